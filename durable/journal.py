@@ -77,8 +77,13 @@ class CorruptJournal(Exception):
 
 def encode_record(data: bytes) -> bytes:
     """Return `data` with the header of a record in front."""
-    fields = FIELDS.pack(len(data), crc32c(data))
-    return fields + crc32c(fields).to_bytes(4, "little") + data
+    return record_header(len(data), crc32c(data)) + data
+
+
+def record_header(length: int, checksum: int) -> bytes:
+    """Return the header of a record whose data has this length and this CRC-32C."""
+    fields = FIELDS.pack(length, checksum)
+    return fields + crc32c(fields).to_bytes(4, "little")
 
 
 class Segment:

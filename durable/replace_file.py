@@ -11,7 +11,7 @@ Source: Pillai et al., "All File Systems Are Not Created Equal" (OSDI 2014); POS
 """
 
 import errno
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from posixpath import dirname, join
 
@@ -29,11 +29,9 @@ def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None
     """
     aside = _aside(path, temporary)
     try:
-        file = _written(disk, aside, content)
-        try:
+        with closing(disk.open(aside, "w")) as file:
+            _append(file, content)
             file.fsync_now()
-        finally:
-            file.close()
         disk.rename(aside, path)
     except OSError:
         _forget(disk, aside)
@@ -73,19 +71,26 @@ def leave_marker(disk: Disk, path: str) -> None:
 
 
 async def replace_file_soon(
-    disk: Disk, path: str, content: bytes, *, temporary: str | None = None, wanted: Callable[[], bool] = lambda: True
+    disk: Disk,
+    path: str,
+    content: bytes | Iterable[bytes | memoryview],
+    *,
+    temporary: str | None = None,
+    wanted: Callable[[], bool] = lambda: True,
 ) -> None:
     """Put `content` at `path` as `replace_file` does, but let other tasks run during the fsync of the file.
+
+    A large content should come in pieces.  Each piece gets an fsync of its own, so that neither the loop nor the fsync of
+    another file has to wait for the whole content.
 
     If another task replaces `path` in that time, `wanted()` must return False.  Then `content` is dropped.
     """
     aside = _aside(path, temporary)
     try:
-        file = _written(disk, aside, content)
-        try:
-            await file.fsync()
-        finally:
-            file.close()
+        with closing(disk.open(aside, "w")) as file:
+            for piece in [content] if isinstance(content, bytes | bytearray | memoryview) else content:
+                _append(file, piece)
+                await file.fsync()
         if not wanted():
             _forget(disk, aside)
             return
@@ -100,15 +105,9 @@ def _aside(path: str, temporary: str | None) -> str:
     return join(dirname(path), temporary) if temporary else path + ".new"
 
 
-def _written(disk: Disk, aside: str, content: bytes) -> File:
-    file = disk.open(aside, "w")
-    try:
-        if (written := file.append(content)) < len(content):
-            raise DiskError(errno.ENOSPC, f"No space left on device after {written} of {len(content)} bytes", aside)
-    except OSError:
-        file.close()
-        raise
-    return file
+def _append(file: File, content: bytes | bytearray | memoryview) -> None:
+    if (written := file.append(content)) < len(content):
+        raise DiskError(errno.ENOSPC, f"No space left on device after {written} of {len(content)} bytes", file.path)
 
 
 def _forget(disk: Disk, aside: str) -> None:

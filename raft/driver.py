@@ -23,7 +23,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from raft.membership import Membership
 from raft.messages import Entry, EntryKind, Message, Snapshot
@@ -48,11 +48,15 @@ class StateMachine(Protocol):
     def apply(self, index: int, data: bytes) -> Any:
         """Apply one committed entry and return the result for `propose`.  Must not raise: every node would stop."""
 
-    def snapshot(self) -> bytes | Awaitable[bytes]:
-        """Return the state at the moment of the call.  A large state may be returned as an awaitable."""
+    def snapshot(self) -> bytes | Awaitable[bytes | bytearray]:
+        """Return the state at the moment of the call.
+
+        A large state may be returned as an awaitable.  Entries are applied while it runs, but `restore` is not called.
+        If it yields a bytearray, that is not copied, and must never change again.
+        """
 
     def restore(self, snapshot: bytes) -> None:
-        """Replace the whole state by the snapshot."""
+        """Replace the whole state by the snapshot.  A large one may be a bytearray, which must not be changed."""
 
     def leadership(self, term: int, leader: int | None) -> None:
         """Take note of a new term or a new leader.  `leader` is None while no leader is known.
@@ -74,6 +78,7 @@ class Driver:
         tick_s: float = 0.1,
         read_ticks: int = 20,
         snapshot_entries: int = 10_000,
+        snapshot_due: Callable[[], bool] | None = None,
         on_failed: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
         """Start to drive `node`.
@@ -83,6 +88,7 @@ class Driver:
         send              hands one message to the network, which may lose it
         read_ticks        the ticks after which an unconfirmed read fails
         snapshot_entries  how many entries are applied between two snapshots
+        snapshot_due      if given, it is asked whether to take a snapshot, and entries are not counted
         on_failed         called after a disk failure or a bug; the node has stopped, and the process should end
         """
         # The parts and their settings.
@@ -90,11 +96,12 @@ class Driver:
         self.failure: BaseException | None = None
         self.stopped = False
         self._send, self._on_failed = send, on_failed
-        self._tick_s, self._read_ticks, self._snapshot_entries = tick_s, read_ticks, snapshot_entries
+        self._tick_s, self._read_ticks = tick_s, read_ticks
+        self._snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
         self._loop = asyncio.get_running_loop()
         # The saving and the snapshots that are in progress.
         self._scheduled = self._saving = False
-        self._snapshot_at = node.applied_index
+        self._snapshot_at: int = node.applied_index
         self._snapshotting: asyncio.Task[None] | None = None
         self._taken: tuple[int, bytes] | None = None  # a snapshot that came while something was being saved
         self._installing: asyncio.Task[None] | None = None
@@ -169,6 +176,12 @@ class Driver:
         self._check()
         self.node.transfer_leadership(to)
         self._soon()
+
+    def forget_progress(self, member: int) -> None:
+        """Make a leader find out again which entries `member` has.  See `Node.forget_progress`."""
+        if not self.stopped:
+            self.node.forget_progress(member)
+            self._soon()
 
     def _check(self) -> None:
         if self.stopped:
@@ -274,7 +287,7 @@ class Driver:
                     succeed(waiting)
             self._due = [(index, waiting) for index, waiting in self._due if index > applied]
         self._compact_late()
-        if applied - self._snapshot_at >= self._snapshot_entries and self._snapshotting is None:
+        if applied > self._snapshot_at and self._snapshotting is None and self._snapshot_due():
             self._take_snapshot(applied)
 
     def _apply(self, entry: Entry) -> None:
@@ -316,10 +329,10 @@ class Driver:
         else:
             self._snapshotting = self._loop.create_task(self._receive(applied, taken))
 
-    async def _receive(self, applied: int, taken: Awaitable[bytes]) -> None:
+    async def _receive(self, applied: int, taken: Awaitable[bytes | bytearray]) -> None:
         """Wait for the machine's snapshot, then compact the log.  If a Ready is being saved, compaction comes later."""
         try:
-            self._taken = applied, await taken
+            self._taken = applied, cast(bytes, await taken)
         except Exception as error:
             self._fail(error)
         finally:

@@ -164,12 +164,17 @@ class Log:
         self._forget_saved_from(1)
         self.taken = self.committed = self.applying = snapshot.index
 
-    def compact(self, snapshot: Snapshot, kept: int) -> None:
-        """Forget the entries up to a snapshot of our own, except the last `kept` ones."""
+    def compact(self, snapshot: Snapshot, kept: int, kept_bytes: int = 1 << 62) -> None:
+        """Forget the entries up to a snapshot of our own, except the last `kept` ones that fit in `kept_bytes`."""
         membership_now = [(at, membership) for at, membership in self.configurations if at > snapshot.index]
         self.configurations = [(snapshot.index, snapshot.membership), *membership_now]
         self.snapshot = snapshot
-        base = max(snapshot.index - kept, self.base_index)
+        base = snapshot.index
+        for entry in reversed(self.slice(snapshot.index - kept + 1, snapshot.index)):
+            kept_bytes -= entry.size
+            if kept_bytes < 0:
+                break
+            base -= 1
         base = min(base, self.taken)  # the rest has not even been handed out to be saved
         term = self.term_at(base)
         assert term is not None

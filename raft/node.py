@@ -244,6 +244,17 @@ class Node:
         self._take_requests()
         transfer.begin(self, to)
 
+    def forget_progress(self, member: int) -> None:
+        """Find out again which entries `member` has, because it may have lost some.  Only a leader has to do anything.
+
+        The paper assumes that a durable entry is never lost, so a match index never goes back.  That is wrong after
+        somebody has emptied a member's folder.  Call this before the first message to such a member, and let no earlier
+        reply of it arrive afterwards.
+        """
+        if member in self.progress:
+            self.progress[member] = Progress(self.log.last_index + 1)
+            self.appends_due = True
+
     def read_index(self, context: bytes) -> None:
         """Ask for an index to read at; the reply is a ReadState with this context in some Ready.
 
@@ -268,7 +279,7 @@ class Node:
         if not membership.voters or term is None:
             return None
         snapshot = Snapshot(index, term, membership, snapshot_data)
-        self.log.compact(snapshot, self.settings.kept_entries)
+        self.log.compact(snapshot, self.settings.kept_entries, self.settings.kept_bytes)
         return snapshot
 
     def _take_requests(self) -> None:

@@ -31,6 +31,7 @@ class Flow(Enum):
 class Progress:
     __slots__ = (
         "acknowledged_round",
+        "checked",
         "checksum",
         "flow",
         "in_flight",
@@ -60,7 +61,8 @@ class Progress:
         """The snapshot being sent.  It is kept even if the leader takes a newer one."""
         self.offset = 0
         """The bytes of `snapshot` that have arrived."""
-        self.checksum: int | None = None
+        self.checksum = self.checked = 0
+        """The checksum of the first `checked` bytes of `snapshot`."""
 
     def may_send(self, window: int) -> bool:
         if self.flow is Flow.PROBE:
@@ -109,4 +111,5 @@ class Progress:
     def _settle(self) -> None:
         self.probe_sent = False
         self.in_flight.clear()
-        self.snapshot, self.offset, self.checksum = None, 0, None
+        self.snapshot = None
+        self.offset = self.checksum = self.checked = 0

@@ -43,6 +43,8 @@ class Settings:
     """A follower ignores larger snapshots."""
     kept_entries: int = 1000
     """Entries kept before a snapshot, so that a follower that is a little behind needs none."""
+    kept_bytes: int = 1 << 62
+    """Fewer entries are kept if they have more bytes than this."""
 
 
 class Refused(Exception):

@@ -16,7 +16,7 @@ Source: [R] §7 and Figure 13; [T] chapter 5.  Figure 13 marks the last chunk wi
 """
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 from zlib import crc32
 
 from raft import replication
@@ -26,6 +26,9 @@ from raft.progress import Flow, Progress
 if TYPE_CHECKING:
     from raft.node import Node
 
+SLICE_BYTES = 32 << 20
+"""The most bytes of a snapshot that one step reads or copies.  A longer step would delay heartbeats."""
+
 
 @dataclass(slots=True)
 class Incoming:
@@ -33,6 +36,7 @@ class Incoming:
 
     key: tuple[int, ...]
     data: bytearray = field(default_factory=bytearray)
+    checksum: int = 0
 
 
 # -- the leader sends -----------------------------------------------------------------------------------------------------
@@ -47,12 +51,17 @@ def send_chunk(node: "Node", member: int, progress: Progress) -> None:
     snapshot, offset = progress.snapshot, progress.offset
     assert snapshot is not None
     data = snapshot.data
-    if progress.checksum is None:
-        progress.checksum = crc32(data)
+    if progress.checked < len(data):
+        progress.checksum = crc32(
+            memoryview(data)[progress.checked : progress.checked + SLICE_BYTES], progress.checksum
+        )
+        progress.checked += SLICE_BYTES
+        if progress.checked < len(data):
+            return  # the reply to the next heartbeat continues here
     node.send(
         InstallSnapshot(
             node.id, member, node.term, snapshot.index, snapshot.term, snapshot.membership,
-            len(data), progress.checksum, offset, data[offset : offset + node.settings.snapshot_chunk_bytes],
+            len(data), progress.checksum, offset, bytes(data[offset : offset + node.settings.snapshot_chunk_bytes]),
         )
     )  # fmt: skip
 
@@ -91,18 +100,20 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
     key = (message.term, message.last_index, message.last_term, message.size, message.checksum)
     if node.incoming is None or node.incoming.key != key:
         node.incoming = Incoming(key)
-    data = node.incoming.data
+    incoming, data = node.incoming, node.incoming.data
     if message.offset == len(data) and len(data) + len(message.chunk) <= message.size:
         data += message.chunk
+        incoming.checksum = crc32(message.chunk, incoming.checksum)
     if len(data) < message.size:
         answer(node, message, len(data))
         return
     # 5., 7. and 8. The snapshot is complete.  It replaces the log, and then the state machine.
     node.incoming = None
-    if crc32(data) != message.checksum:
+    if incoming.checksum != message.checksum:
         answer(node, message, 0)
         return
-    log.install(Snapshot(message.last_index, message.last_term, message.membership, bytes(data)))
+    whole = bytes(data) if len(data) <= SLICE_BYTES else cast(bytes, data)
+    log.install(Snapshot(message.last_index, message.last_term, message.membership, whole))
     node.snapshot_to_save = log.snapshot
     answer(node, message, message.size, installed=True)
 

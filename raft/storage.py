@@ -30,9 +30,10 @@ from posixpath import basename, join
 from typing import Any, cast
 
 import msgpack
+from crc32c import crc32c
 
 from durable.disk import Disk
-from durable.journal import SEGMENT_BYTES, CorruptJournal, Journal, encode_record, whole_records
+from durable.journal import SEGMENT_BYTES, CorruptJournal, Journal, encode_record, record_header, whole_records
 from durable.replace_file import replace_file, replace_file_soon
 from raft.frames import decode_entry
 from raft.membership import Membership
@@ -40,6 +41,8 @@ from raft.messages import Entry, HardState, SavedState, Snapshot
 
 ENTRIES, STATE, SNAPSHOT = range(3)
 SUFFIX = ".snapshot"
+SLICE_BYTES = 4 << 20
+"""The bytes of a snapshot that one turn of the loop checksums or writes.  A long turn would delay heartbeats."""
 
 
 class Unreadable(Exception):
@@ -131,7 +134,14 @@ class Store:
             return
         for group in self._groups.values():
             group.write_state_again(limit)
-        self.when_durable(lambda: journal.drop_before(limit))
+        self.when_durable(lambda: self._drop_before(limit))
+
+    def _drop_before(self, limit: int) -> None:
+        """Delete the segments before position `limit`, but only one large segment in each turn of the loop."""
+        journal = self.journal
+        journal.drop_before(min(limit, journal.segments[0].end + SLICE_BYTES))
+        if len(journal.segments) > 1 and journal.segments[0].end <= limit:
+            self.when_durable(lambda: self._drop_before(limit))
 
     def close(self) -> None:
         """Close the files; what is not durable by then may never be."""
@@ -253,12 +263,12 @@ class GroupStorage:
         Raises OSError.
         """
         disk, path = self.store.disk, self._path(snapshot)
-        await replace_file_soon(disk, path, packed_snapshot(snapshot))
+        await replace_file_soon(disk, path, await packed_in_slices(snapshot))
         self._write_mark(snapshot.index, snapshot.term)
         self._forget_records(snapshot.index)
         for older in disk.listdir(self.store.snapshots):
             if older.startswith(f"{self.group_id}-") and older.endswith(SUFFIX) and older < basename(path):
-                disk.unlink(join(self.store.snapshots, older))
+                await delete(disk, join(self.store.snapshots, older))
 
     def _write_mark(self, index: int, term: int) -> None:
         self._mark = [self.group_id, SNAPSHOT, index, term]
@@ -283,3 +293,27 @@ def packed_snapshot(snapshot: Snapshot) -> bytes:
     """Return the contents of a snapshot file: one journal record, whose checksum reveals damage."""
     fields = (snapshot.index, snapshot.term, snapshot.membership.encode(), snapshot.data)
     return encode_record(cast(bytes, msgpack.packb(fields)))
+
+
+async def packed_in_slices(snapshot: Snapshot) -> list[bytes | memoryview]:
+    """Return the contents of a snapshot file in pieces.  Large data is not copied, and other tasks run meanwhile."""
+    data = memoryview(snapshot.data)
+    if len(data) <= SLICE_BYTES:
+        return [packed_snapshot(snapshot)]
+    # msgpack would copy the data.  So it packs empty data, and we replace those two bytes by a "bin 32" and the length.
+    start = msgpack.packb((snapshot.index, snapshot.term, snapshot.membership.encode(), b""))[:-2]
+    start += b"\xc6" + len(data).to_bytes(4, "big")
+    slices = [data[at : at + SLICE_BYTES] for at in range(0, len(data), SLICE_BYTES)]
+    checksum = crc32c(start)
+    for piece in slices:
+        checksum = crc32c(piece, checksum)
+        await asyncio.sleep(0)
+    return [record_header(len(start) + len(data), checksum) + start, *slices]
+
+
+async def delete(disk: Disk, path: str) -> None:
+    """Delete a file.  The system needs long for a large one, so that is done in a thread.  Raises OSError."""
+    if disk.size(path) <= SLICE_BYTES:
+        disk.unlink(path)
+    else:
+        await asyncio.get_running_loop().run_in_executor(None, disk.unlink, path)

@@ -53,6 +53,8 @@ def frame(payload: bytes) -> bytes:
 class Frames(asyncio.Protocol):
     """A protocol that cuts incoming bytes into payloads.  Override `payload`."""
 
+    payload_max = PAYLOAD_MAX
+
     def __init__(self) -> None:
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._pieces: list[bytes] = []
@@ -71,6 +73,11 @@ class Frames(asyncio.Protocol):
     def empty(self) -> None:
         """Handle an empty frame."""
 
+    def too_large(self, size: int) -> None:
+        """End the connection, because the next frame has more than `payload_max` bytes."""
+        logger.warning("a peer announced a frame of %d bytes, which is too large", size)
+        self.transport.abort()
+
     def data_received(self, data: bytes) -> None:
         self._pieces.append(data)
         self._missing -= len(data)
@@ -80,9 +87,8 @@ class Frames(asyncio.Protocol):
         while not self.transport.is_closing():
             size = int.from_bytes(data[start : start + 4], "big")
             end = start + 4 + size
-            if size > PAYLOAD_MAX:
-                logger.warning("a peer announced a frame of %d bytes, which is too large", size)
-                self.transport.abort()
+            if size > self.payload_max:
+                self.too_large(size)
                 return
             if len(data) < start + 4 or len(data) < end:
                 self._missing = (end if len(data) >= start + 4 else start + 4) - len(data)
