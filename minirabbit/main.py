@@ -25,8 +25,9 @@ from serving.readers import read_rabbitmq_conf
 USAGE = """Usage: mini rabbit start [rabbitmq.conf] [--port 5672] [--management-port 15672]
                          [--dir data/rabbit] [--node-name rabbit@localhost]
                          [--definitions file.json] [--setting value ...]
+                         [--cluster a=HOST:PORT,b=HOST:PORT,c=HOST:PORT]
 
-A RabbitMQ server on one node.  Every setting of rabbitmq.conf can be given in a
+A RabbitMQ server.  Every setting of rabbitmq.conf can be given in a
 file, in the environment (MINI_RABBIT_DEFAULT_USER=ann,
 MINI_RABBIT_LISTENERS_TCP_DEFAULT=5672) or here; the last wins.  By default it
 serves this machine on port 5672, to the user guest with the password guest, and
@@ -37,6 +38,10 @@ of a program: write a password into a file.
 RABBITMQ_DEFAULT_USER, RABBITMQ_DEFAULT_PASS, RABBITMQ_DEFAULT_VHOST and
 RABBITMQ_CONFIG_FILE(S) work as in RabbitMQ, and so does $(VARIABLE) in a file.
 A folder such as conf.d may stand in place of rabbitmq.conf.
+
+With --cluster, the node is one of 3 or 5 fixed members, and --node-name says
+which.  Each member needs its own --dir.  The addresses are for the members
+alone, not for clients.  Beyond loopback they need the same cluster_secret.
 
 """
 

@@ -22,25 +22,34 @@ from minirabbit.store.message_log import Timer
 
 logger = logging.getLogger("minirabbit")
 
+MEMBER_FILE = "member.json"
+"""Only the folder of a member of a cluster has this file (cluster/folder.py)."""
+
 
 class CannotStart(Exception):
     """The server refuses to start.  The text says why, and what can be done."""
 
 
 def open_folder(
-    settings: Any, disk: Disk, later: Callable[[float, Callable[[], None]], Timer], on_broken: Callable[[OSError], None]
+    settings: Any,
+    disk: Disk,
+    later: Callable[[float, Callable[[], None]], Timer],
+    on_broken: Callable[[OSError], None],
+    path: str | None = None,
 ) -> DataFolder | None:
-    """Open the folder that the settings name, if they name one.  Raises CannotStart."""
-    path = settings.dir
+    """Open the folder at `path`, or else the one that the settings name, if they name one.  Raises CannotStart."""
+    path = path or settings.dir
     if not path:
         return None
+    if disk.exists(f"{path}/{MEMBER_FILE}"):
+        advice = "Start it with its --cluster and --node-name, or choose another --dir"
+        raise CannotStart(f"the folder {path!r} belongs to a member of a cluster.  {advice}")
     try:
         return DataFolder(disk, path, later=later, on_broken=on_broken, accept_data_loss=settings.accept_data_loss)
     except BlockingIOError:
-        advice = "If `mini up` runs, use its server (see `mini ps`), or choose another --dir"
-        raise CannotStart(f"the folder {path!r} is in use by another server.  {advice}") from None
+        raise in_use(path) from None
     except (OSError, DamagedFolder, DamagedLog) as error:
-        raise _unusable(path, error) from error
+        raise unusable(path, error) from error
 
 
 def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> None:
@@ -50,7 +59,7 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
     try:
         left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
     except (OSError, DamagedLog, WouldDrop) as error:
-        raise _unusable(path, error) from error
+        raise unusable(path, error) from error
     except BadDefinitions as error:
         raise CannotStart(f"{source}: {error}") from None
     warnings = [f"{source}: {line}" for line in left_out]
@@ -103,7 +112,13 @@ def start_warnings(broker: Broker) -> Iterator[str]:
             yield f"{where}: {reference[0]} in {name} was not replaced, and is used as it is written"
 
 
-def _unusable(path: str, error: Exception) -> CannotStart:
+def in_use(path: str) -> CannotStart:
+    """Return the refusal to start with a folder that is locked."""
+    advice = "If `mini up` runs, use its server (see `mini ps`), or choose another --dir"
+    return CannotStart(f"the folder {path!r} is in use by another server.  {advice}")
+
+
+def unusable(path: str, error: Exception) -> CannotStart:
     """Return the refusal to start with the folder at `path`."""
     remedy = ".  Free some space on its disk" if isinstance(error, OSError) and error.errno in NO_ROOM else ""
     return CannotStart(f"cannot use the folder {path!r}: {error}{remedy}")

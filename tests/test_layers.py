@@ -36,7 +36,7 @@ MAY_IMPORT = {
     "durable": set(),
     "serving": set(),
     "simulation": {"durable", "serving"},
-    "minirabbit": {"durable", "mini_infra", "serving"},
+    "minirabbit": {"durable", "mini_infra", "raft", "serving"},
     "miniredis": {"durable", "mini_infra", "serving"},
     "raft": {"durable", "serving"},
     "minikafka": {"durable", "mini_infra", "raft", "serving"},
@@ -67,6 +67,7 @@ SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
 CONNECTIONS = {
     "minirabbit/client_socket.py",
+    "minirabbit/cluster/links.py",
     "miniredis/client.py",
     "miniredis/replication/connection.py",
     "kvstore/network/peers.py",

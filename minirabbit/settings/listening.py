@@ -74,6 +74,23 @@ def tls_of(settings: Any, group: str = "ssl_options") -> ssl.SSLContext:
     return context
 
 
+def cluster_tls(settings: Any) -> tuple[ssl.SSLContext | None, ssl.SSLContext | None]:
+    """Return the TLS contexts for accepting and for dialling other members, if TLS is set up.  Raises ListenError.
+
+    Both ends must show a certificate of the authority.  Its host name is not checked, because the handshake of the link
+    names the members.
+    """
+    certificate, key, authority = settings.cluster_certfile, settings.cluster_keyfile, settings.cluster_cacertfile
+    if not certificate:
+        return None, None
+    accepting = tls_context(certificate=certificate, key=key, authorities=authority)
+    dialling = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    dialling.check_hostname = False
+    dialling.load_cert_chain(certificate, key)
+    dialling.load_verify_locations(authority)
+    return accepting, dialling
+
+
 def limit_depth(context: ssl.SSLContext, depth: int) -> None:
     """Refuse clients whose chain of certificates has more than `depth` intermediate authorities.
 

@@ -5,6 +5,7 @@ Each row declares one setting.  `serving.config` uses the rows to read files, th
 security_options.py.
 
 Names of our own, for the command line: `--port`, `--management-port`, `--dir`, `--node-name`, `--definitions`.
+The settings of a cluster are our own too (cluster_options.py).
 
 Defaults that differ from RabbitMQ's, and why:
 
@@ -18,6 +19,7 @@ Source: the schemas of RabbitMQ 3.13 (`priv/schema/*.schema`) and the defaults i
 
 from __future__ import annotations
 
+from minirabbit.settings.cluster_options import CLUSTER_OPTIONS, settle_cluster
 from minirabbit.settings.option_kinds import (
     LOOPBACK,
     Address,
@@ -72,7 +74,8 @@ NETWORK = [
     fixed("initial_frame_max", Size, 4096, "Maximum frame size in bytes until the client has agreed on one."),
     fixed("channel_max", Integer, 2047, "Maximum channels per connection, as offered to clients; 0 for no limit.",
           aliases=("max_channels_per_connection",), minimum=0, maximum=65535),
-    fixed("max_message_size", Integer, 128 * 2**20, "Maximum message body in bytes.", minimum=1, maximum=512 * 2**20),
+    fixed("max_message_size", Integer, 128 * 2**20, "Maximum message body in bytes; 16 MiB in a cluster.",
+          minimum=1, maximum=512 * 2**20),
     fixed("consumer_timeout", Milliseconds, 1_800_000, "How long a consumer may hold a message without acknowledging it.",
           minimum=1),
 ]
@@ -160,6 +163,7 @@ def settle(settings: Settings) -> None:
     if settings.prometheus_tcp_listener == "none":
         settings.prometheus_tcp_port = None
     settle_tls(settings)
+    settle_cluster(settings)
     if settings.log_file == "false":
         settings.log_file = ""
     if settings.log_file and "log.console" not in settings.where:
@@ -199,6 +203,7 @@ OPTIONS = Table(
     [
         *PLACE,
         *NETWORK,
+        *CLUSTER_OPTIONS,
         *FIRST_START,
         *RESOURCES,
         *SITES,

@@ -1,0 +1,98 @@
+"""The folder of a member, and the file that says whose folder it is.
+
+    data/rabbit/  lock
+                  member.json   the member's name, the names of all members, the cluster's id, whether it may vote
+                  raft/         the Raft log and its snapshots: the definitions and the quorum queues (raft/storage.py)
+                  classic/      the messages of the classic queues that have their home here (store/data_folder.py)
+
+Raft is safe only if a voter remembers its votes and its entries.  So a member refuses the folder of any other node, and
+a member that has lost its log may not vote until it has caught up.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from durable.disk import Disk
+from durable.real_disk import make_private
+from durable.replace_file import replace_file
+from minirabbit.starting import MEMBER_FILE, in_use, unusable
+from raft.storage import was_founded
+
+FORMAT = 1
+FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool}
+REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
+
+
+class MemberFile:
+    """The locked folder of a member, and what its member.json says.
+
+    cluster_id   the id that the cluster got when it was founded; "" while this member does not know it
+    may_vote     whether the log in this folder holds all that this member has ever promised
+    """
+
+    def __init__(self, disk: Disk, settings: Any) -> None:
+        """Lock the folder that the settings name, and read its file.  A new folder gets one.  Raises CannotStart."""
+        self._disk, self._folder, self._path = disk, settings.dir, f"{settings.dir}/{MEMBER_FILE}"
+        self.name: str = settings.node_name
+        self.members: list[str] = sorted(settings.cluster)
+        self.cluster_id, self.may_vote = "", False
+        try:
+            disk.mkdir(self._folder)
+            self.lock = disk.lock(f"{self._folder}/lock")
+            try:
+                self._open()
+            except Exception:
+                self.lock.close()
+                raise
+        except BlockingIOError:
+            raise in_use(self._folder) from None
+        except (OSError, ValueError) as error:
+            raise unusable(self._folder, error) from error
+
+    def _open(self) -> None:
+        """Read or create the file.  Raises OSError, or ValueError if the folder is not this member's."""
+        disk, folder = self._disk, self._folder
+        is_new = not disk.exists(self._path)
+        if not is_new:
+            self._read()
+        elif disk.exists(f"{folder}/definitions") or disk.exists(f"{folder}/messages"):
+            raise ValueError(
+                "it belongs to a single node.  Choose another --dir; an export of the definitions moves them over"
+            )
+        elif disk.exists(f"{folder}/raft") or disk.exists(f"{folder}/classic"):
+            raise ValueError(f"it has data, but {MEMBER_FILE} is missing.  {REMEDY}")
+        make_private(disk, folder)  # the log holds the hashes of passwords
+        # The loss of the log is saved now, because the next start would find a new log and suspect nothing.
+        journal = f"{folder}/raft/journal"
+        has_log = was_founded(disk, f"{folder}/raft") and disk.exists(journal) and disk.listdir(journal)
+        if is_new or (self.may_vote and not has_log):
+            self.save(may_vote=False)
+
+    def _read(self) -> None:
+        """Take over what the file says.  Raises OSError, or ValueError if it is damaged or not this member's."""
+        try:
+            saved = dict(json.loads(self._disk.read(self._path)))
+        except (ValueError, TypeError, RecursionError):
+            saved = {}
+        if isinstance(saved.get("format"), int) and saved["format"] > FORMAT:
+            raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")
+        if {name: type(value) for name, value in saved.items()} != FIELDS:
+            raise ValueError(f"{MEMBER_FILE} is damaged.  {REMEDY}")
+        if saved["name"] != self.name:
+            raise ValueError(f"it belongs to the member {saved['name']!r}, not to {self.name!r}.  Choose another --dir")
+        if saved["members"] != self.members:
+            raise ValueError(
+                f"its cluster has the members {saved['members']}, not {self.members}.  Members cannot be changed: "
+                "name the same ones, or found a new cluster in new folders"
+            )
+        self.cluster_id, self.may_vote = saved["cluster_id"], saved["may_vote"]
+
+    def save(self, *, cluster_id: str | None = None, may_vote: bool | None = None) -> None:
+        """Change the values that are given.  They are durable on return.  Raises OSError."""
+        cluster_id = self.cluster_id if cluster_id is None else cluster_id
+        may_vote = self.may_vote if may_vote is None else may_vote
+        saved = dict(zip(FIELDS, (FORMAT, self.name, self.members, cluster_id, may_vote), strict=True))
+        replace_file(self._disk, self._path, json.dumps(saved).encode() + b"\n")
+        self.cluster_id, self.may_vote = cluster_id, may_vote

@@ -1,0 +1,259 @@
+"""The links of a member: one ordered TCP connection to each other member, which carries frames in both directions.
+
+The member with the lower id dials.  A link begins with a handshake:
+
+    dialler                          acceptor
+       │── hello ──▶        ◀── hello ──│    the protocol's version, all names, my name, the cluster's id, a random number
+       │── proof ──────────────────────▶│    an HMAC of both hellos, keyed with the secret
+       │◀────────────────────── proof ──│    only if the dialler's proof was right, so a stranger gets nothing to crack
+
+The secret never travels, and the random numbers make an old proof useless.  The secret shows who is at the other end,
+but only TLS keeps others from reading or changing the frames.
+
+raft/transport.py may drop any frame.  A link drops none while it lasts, so commands for classic queues need no numbers
+and no retries.  RabbitMQ gets the same promise from Erlang's distribution, whose cookie is our secret.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import logging
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from random import Random
+from typing import Any, Protocol, cast
+
+import msgpack
+
+from minirabbit.settings.cluster_options import member_names
+from minirabbit.settings.listening import cluster_tls, listening_on
+from raft.transport import Frames
+from serving.listener import Listener, shown
+
+logger = logging.getLogger("minirabbit")
+
+PROTOCOL, VERSION = "minirabbit-link", 1
+HANDSHAKE_BYTES_MAX = 2048
+PAYLOAD_BYTES_MAX = 2**30
+CONNECT_S, HANDSHAKE_S = 1.0, 2.0
+BACKOFF_S = 0.05, 0.5
+"""The wait before dialling again: at first, and at most."""
+REFUSALS_MAX, REFUSALS_S = 10, 60.0
+"""In this time the log gets each refusal once, and no more than this many."""
+
+
+class Events(Protocol):
+    """What the owner of the links is told.  For each member, `linked` and `unlinked` alternate."""
+
+    def linked(self, member: int) -> None:
+        """Take note that payloads can be sent to `member` from now on."""
+
+    def unlinked(self, member: int) -> None:
+        """Take note that the link has ended.  The last payloads in both directions may be lost."""
+
+    def received(self, member: int, payload: bytes) -> None:
+        """Handle the next payload that `member` has sent on the current link."""
+
+
+class Links:
+    """All links of one member.
+
+    cluster_id   returns the id of this member's cluster, or "" while it is not known
+    """
+
+    def __init__(self, settings: Any, random: Random, events: Events, cluster_id: Callable[[], str]) -> None:
+        self.settings, self.random, self.events, self.cluster_id = settings, random, events, cluster_id
+        self.ids = {name: member for member, name in member_names(settings).items()}
+        self.connections: dict[Link, None] = {}  # also those whose handshake is not over
+        self.linked: dict[int, Link] = {}
+        self._loop = asyncio.get_running_loop()
+        self._listener = Listener(lambda: Link(self))
+        self._dialling: list[asyncio.Task[None]] = []
+        self._refusals: dict[str, float] = {}  # when each one was logged
+        self.closed = False
+
+    async def start(self) -> None:
+        """Listen, and begin to dial the members with higher ids.  Raises ListenError."""
+        settings = self.settings
+        accepting, dialling = cluster_tls(settings)
+        await self._listener.start(listening_on([settings.cluster[settings.node_name]], accepting))
+        higher = [name for name in self.ids if name > settings.node_name]
+        self._dialling = [self._loop.create_task(self._keep_dialling(name, dialling)) for name in higher]
+
+    def close(self) -> None:
+        """Write what is queued, and close all connections.  No events follow."""
+        self.closed = True
+        self._listener.stop_accepting()
+        for task in self._dialling:
+            task.cancel()
+        self.linked.clear()
+        for link in list(self.connections):
+            link.flush()
+            link.transport.close()
+
+    def send(self, to: int, payload: bytes) -> None:
+        """Queue a payload for a member, or drop it if there is no link.  All payloads of one turn share a write."""
+        if link := self.linked.get(to):
+            link.send(payload)
+
+    def unsent_bytes(self, to: int) -> int:
+        """Return how many bytes for a member wait in this process.  The owner must keep this number bounded."""
+        link = self.linked.get(to)
+        return link.queued_bytes + link.transport.get_write_buffer_size() if link else 0
+
+    def drop(self, to: int) -> None:
+        """End the link to a member at once, if there is one.  The lower id will dial again."""
+        if link := self.linked.pop(to, None):
+            link.transport.abort()
+            self.events.unlinked(to)
+
+    async def _keep_dialling(self, name: str, tls: ssl.SSLContext | None) -> None:
+        """Dial a member whenever there is no connection to it."""
+        wait_s, longest_s = BACKOFF_S
+        host, port = self.settings.cluster[name]
+        while True:
+            try:
+                async with asyncio.timeout(CONNECT_S):
+                    _, link = await self._loop.create_connection(lambda: Link(self, name), host, port, ssl=tls)
+            except ssl.SSLError as error:
+                self.log_refusal(f"No link with {name} at {shown((host, port))}: TLS failed: {error}")
+            except (OSError, UnicodeError):  # the member is down, or its host has no address
+                pass
+            else:
+                await link.lost
+                if link.member:
+                    wait_s = BACKOFF_S[0]
+            await asyncio.sleep(wait_s)
+            wait_s = min(2 * wait_s, longest_s)
+
+    def log_refusal(self, text: str) -> None:
+        """Log why a connection did not become a link, unless the log has heard enough of that lately."""
+        now = self._loop.time()
+        self._refusals = {said: at for said, at in self._refusals.items() if now - at < REFUSALS_S}
+        if text not in self._refusals and len(self._refusals) < REFUSALS_MAX:
+            self._refusals[text] = now
+            logger.warning("%s", text)
+
+
+class Link(Frames):
+    """One connection between two members: first the handshake, then payloads.
+
+    dialled   the name of the member that we have dialled; empty if the other end has dialled us
+    member    the id of the other end, once it has proved the secret; 0 until then
+    """
+
+    payload_max = HANDSHAKE_BYTES_MAX
+
+    def __init__(self, links: Links, dialled: str = "") -> None:
+        super().__init__()
+        self.links, self.dialled = links, dialled
+        self.member = self.queued_bytes = 0
+        self._loop = asyncio.get_running_loop()
+        self._queued: list[bytes] = []
+        self._their_hello, self._their_name = b"", ""
+        self._refused = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        links = self.links
+        links.connections[self] = None
+        self._deadline = self._loop.call_later(HANDSHAKE_S, self._refuse, "it did not answer in time")
+        hello = (list(links.ids), links.settings.node_name, links.cluster_id(), links.random.randbytes(16))
+        self._our_hello = cast(bytes, msgpack.packb((PROTOCOL, VERSION, *hello)))
+        self.send(self._our_hello)
+        if links.closed:
+            self.transport.abort()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        super().connection_lost(error)
+        self._deadline.cancel()
+        del self.links.connections[self]
+        if self.links.linked.get(self.member) is self:
+            del self.links.linked[self.member]
+            self.links.events.unlinked(self.member)
+        elif self.dialled and not self.member:
+            self._refuse("it hung up during the handshake.  If it is running, compare the TLS settings of both")
+
+    def payload(self, payload: bytes) -> None:
+        if self.member:
+            if self.links.linked.get(self.member) is self:
+                self.links.events.received(self.member, payload)
+        elif self._their_hello:
+            self._check_proof(payload)
+        elif reason := self._check_hello(payload):
+            self._refuse(reason)
+        elif self.dialled:
+            self.send(self._proof(self._our_hello, self._their_hello))
+
+    def empty(self) -> None:
+        self.payload(b"")
+
+    def too_large(self, size: int) -> None:
+        self._refuse("it does not speak the protocol of our links, or only one end uses TLS")
+
+    def send(self, payload: bytes) -> None:
+        """Queue a frame, to be written when this turn of the loop is over."""
+        if not self._queued:
+            self._loop.call_soon(self.flush)
+        self._queued += len(payload).to_bytes(4, "big"), payload
+        self.queued_bytes += len(payload)
+
+    def flush(self) -> None:
+        """Write the queued frames."""
+        queued, self._queued, self.queued_bytes = self._queued, [], 0
+        if queued and not self.transport.is_closing():
+            self.transport.write(b"".join(queued))
+
+    # -- the handshake ----------------------------------------------------------------------------------------------
+
+    def _check_hello(self, hello: bytes) -> str:
+        """Keep the other end's hello if it is right.  Otherwise return the reason to refuse it."""
+        links, fields = self.links, None
+        with suppress(ValueError, TypeError):
+            fields = msgpack.unpackb(hello)
+        match fields:
+            case [protocol, int(version), *_] if protocol == PROTOCOL and version != VERSION:
+                return f"its links have version {version}, and ours have version {VERSION}"
+            case [protocol, _, list(names), str(name), str(cluster_id), bytes()] if protocol == PROTOCOL:
+                if names != list(links.ids) or name not in names:
+                    return f"its members are {names!r:.200}, and ours are {list(links.ids)}"
+                if name != self.dialled if self.dialled else name >= links.settings.node_name:
+                    return f"it is the member {name}.  Compare the addresses in the setting cluster"
+                if cluster_id and links.cluster_id() not in ("", cluster_id):
+                    return f"its folder belongs to the cluster {cluster_id!r:.100}, and ours to {links.cluster_id()!r}"
+                self._their_hello, self._their_name = hello, name
+                return ""
+        return "it does not speak the protocol of our links"
+
+    def _proof(self, provers_hello: bytes, other_hello: bytes) -> bytes:
+        secret = self.links.settings.cluster_secret.encode(errors="surrogateescape")
+        return hmac.digest(secret, provers_hello + other_hello, "sha256")
+
+    def _check_proof(self, proof: bytes) -> None:
+        """Become the link to the other member if its proof is right.  An older link to that member ends."""
+        right = hmac.compare_digest(proof, self._proof(self._their_hello, self._our_hello))
+        if not self.dialled:  # an empty proof tells the dialler why it is refused
+            self.send(self._proof(self._our_hello, self._their_hello) if right else b"")
+        if not right:
+            self._refuse("its cluster_secret differs from ours")
+            return
+        self._deadline.cancel()
+        self.member, self.payload_max = self.links.ids[self._their_name], PAYLOAD_BYTES_MAX
+        self.links.drop(self.member)
+        self.links.linked[self.member] = self
+        self.links.events.linked(self.member)
+
+    def _refuse(self, reason: str) -> None:
+        """Log the first reason, and hang up.  Our hello is written first, so that the other end finds the reason too."""
+        if not self._refused and not self.links.closed:
+            self._refused = True
+            if self.dialled:
+                other = f"{self.dialled} at {shown(self.links.settings.cluster[self.dialled])}"
+            else:
+                other = f"a caller from {(self.transport.get_extra_info('peername') or '?')[0]}"
+            self.links.log_refusal(f"No link with {other}: {reason}")
+        if not self.lost.done():
+            self.flush()
+            self.transport.close()
