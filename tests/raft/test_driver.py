@@ -1,11 +1,12 @@
 """Nodes with disks, clocks and connections: how and when proposals and reads are answered."""
 
 import asyncio
+from functools import partial
 from unittest.mock import patch
 
 import pytest
 
-from raft.driver import OutcomeUnknown
+from raft.driver import Driver, OutcomeUnknown
 from raft.example_kv import OPEN, PUT, encode_command
 from raft.example_server import ReplicatedTable, changed
 from raft.host import Host
@@ -298,6 +299,85 @@ def test_a_snapshot_that_comes_late_is_of_where_it_was_asked_for():
         await asyncio.sleep(1)
         await cluster.driver(1).read()
         assert (cluster.tables[1, 0].get("k"), cluster.tables[1, 0].applied < 10) == (17, True)
+
+    run(scenario)
+
+
+def test_a_snapshot_that_is_being_made_while_another_arrives_is_dropped(monkeypatch):
+    """The leader's snapshot also travels in slices: its checksum takes several steps, and it is never copied."""
+    monkeypatch.setattr("raft.snapshots.SLICE_BYTES", 8)
+
+    async def scenario(world):
+        cluster = Cluster(world, table=LateTable, snapshot_entries=10)
+        leader, session = await cluster.opened()
+        behind, done = leader % 3 + 1, asyncio.Event()
+        table, transport = cluster.tables[behind, 0], cluster.hosts[behind].transport
+        receive = transport.receive
+
+        async def given(data):
+            await done.wait()
+            return bytearray(data)
+
+        table.given = given
+        for number in range(1, 80):
+            await cluster.driver(leader).propose(encode_command(session, number, PUT, "k", number))
+            if number == 15:
+                transport.receive = lambda sender, payload: None
+        transport.receive = receive
+        await asyncio.sleep(1)
+        assert cluster.driver(behind).node.log.snapshot.index > 50, "the leader's snapshot has arrived"
+        assert table.get("k") < 20, "but the machine is not restored while it makes its own"
+        done.set()
+        await asyncio.sleep(1)
+        assert table.get("k") == 79
+        world.power_loss(f"n{behind}")
+        cluster.start(behind)
+        await asyncio.sleep(2)
+        assert cluster.tables[behind, 0].get("k") == 79
+
+    run(scenario)
+
+
+def test_the_owner_may_say_when_a_snapshot_is_due(monkeypatch):
+    due = []
+    monkeypatch.setattr(Host, "driver_class", partial(Driver, snapshot_due=lambda: bool(due)))
+
+    async def scenario(world):
+        cluster = Cluster(world, founders=1, snapshot_entries=1)
+        leader, session = await cluster.opened()
+        driver = cluster.driver(leader)
+        assert driver.node.log.snapshot.index == 0
+        due.append(True)
+        await driver.propose(encode_command(session, 1, PUT, "k", "v"))
+        assert driver.node.log.snapshot.index > 0
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("snapshot_entries", [5, 1000])
+def test_a_leader_that_forgets_a_members_progress_refills_its_emptied_folder(snapshot_entries):
+    async def scenario(world):
+        cluster = Cluster(world, snapshot_entries=snapshot_entries)
+        leader, session = await cluster.opened()
+        for number in range(1, 20):
+            await cluster.driver(leader).propose(encode_command(session, number, PUT, "k", number))
+        emptied = leader % 3 + 1
+        world.kill(f"n{emptied}")
+        await asyncio.sleep(1)
+
+        async def forget():
+            cluster.driver(leader).forget_progress(emptied)
+
+        async def on_an_empty_disk(host):
+            for part in ("raft/journal", "raft/snapshots"):
+                for name in host.disk.listdir(part):
+                    host.disk.unlink(f"{part}/{name}")
+            await cluster.software(emptied, host)
+
+        await world.spawn(f"n{leader}", forget())
+        world.start(f"n{emptied}", on_an_empty_disk)
+        await asyncio.sleep(3)
+        assert cluster.tables[emptied, 0].get("k") == 19
 
     run(scenario)
 

@@ -107,6 +107,12 @@ def test_compaction_keeps_a_tail_and_the_term_before_it():
     assert (full.base_index, full.base_term, terms(full)) == (4, 4, [5])
 
 
+def test_the_kept_tail_is_bounded_in_bytes_too():
+    full = log(1, 2, 3, 4, 5)
+    full.compact(Snapshot(4, 4, THREE, b"state"), kept=3, kept_bytes=full.slice(4, 4)[0].size + 1)
+    assert terms(full) == [4, 5]
+
+
 def test_a_snapshot_from_elsewhere_replaces_everything():
     full = log(1, 1, 1)
     full.append(Entry(4, 1, EntryKind.MEMBERSHIP, Membership.of(9).encode()))

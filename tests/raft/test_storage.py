@@ -8,7 +8,7 @@ import pytest
 from durable.journal import CorruptJournal
 from raft.membership import Membership
 from raft.messages import Entry, EntryKind, HardState, SavedState, Snapshot
-from raft.storage import Store, Unreadable
+from raft.storage import Store, Unreadable, packed_in_slices, packed_snapshot
 from simulation.disk import SimulatedDisk
 from simulation.world import World
 
@@ -302,3 +302,22 @@ def test_a_damaged_snapshot_is_an_error():
     disk.open(f"raft/snapshots/{name}", "w").append(content)
     with pytest.raises(CorruptJournal):
         Store(disk, "raft")
+
+
+def test_a_large_snapshot_is_saved_in_slices_and_in_the_same_format(monkeypatch):
+    monkeypatch.setattr("raft.storage.SLICE_BYTES", 10_000)
+    data = Random(1).randbytes(75_000)
+
+    async def scenario(disk):
+        pieces = await packed_in_slices(snapshot(2, 1, data))
+        assert (max(map(len, pieces)), b"".join(pieces)) == (10_000, packed_snapshot(snapshot(2, 1, data)))
+        store = Store(disk, "raft", segment_bytes=20_000)
+        for index in range(1, 6):
+            store.group(0).save(None, [entry(index, 1, data)])
+        for index in (2, 5):
+            await store.group(0).save_snapshot(snapshot(index, 1, bytearray(data)))
+        store.collect()
+        await asyncio.sleep(10)
+        assert (len(disk.listdir("raft/snapshots")), len(store.journal.segments)) == (1, 1)
+
+    assert found(on_disk(scenario)).snapshot == snapshot(5, 1, data)
