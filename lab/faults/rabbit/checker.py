@@ -29,7 +29,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from lab.faults.frame import Violated
-from lab.faults.rabbit.queues import QUEUES, Queue, Route
+from lab.faults.rabbit.queues import QUEUES, ROUTES, Queue, Route
 
 NO_ACK = "gift"
 """The settlement of a delivery to a consumer with `no-ack`.  The server settles it as soon as it has sent it."""
@@ -123,8 +123,10 @@ class Reader:
     unsure: list[Delivery] = field(default_factory=list)  # settled, and the server has answered nothing since
 
     def asked_at(self) -> float:
-        """Return the moment since which the consumer has had room for the next delivery."""
+        """Return the moment since which the consumer has had room for the next delivery.  Raises Violated if it has none."""
         missing = len(self.deliveries) - self.prefetch
+        if self.prefetch and missing >= len(self.released):
+            raise Violated(f"a consumer of {self.queue.name!r} got more than its prefetch of {self.prefetch}")
         return self.began_at if not self.prefetch or missing < 0 else self.released[missing]
 
     def settle(self, deliveries: Iterable[Delivery], how: str, now: float) -> None:
@@ -154,6 +156,9 @@ class History:
 
     stays   for each message and queue, all deliveries of that message from that queue
     """
+
+    queues, routes = QUEUES, ROUTES  # the cluster's scenario has other tables
+    life_means = "life"  # what a story calls the attribute `life`
 
     def __init__(self, windows: Windows) -> None:
         self.windows = windows
@@ -205,7 +210,7 @@ class History:
     def _check_routing(self, delivery: Delivery) -> None:
         """Raise Violated if the message must not be in this queue at all."""
         message, queue = delivery.message, delivery.queue
-        sources = [QUEUES[name] for name in message.route.queues]
+        sources = [self.queues[name] for name in message.route.queues]
         if queue not in sources and not any(queue.name in source.heirs for source in sources):
             raise Violated("no route leads there")
         if message.answer == "nack" and queue.refuses and not self.disk_failed:
@@ -277,7 +282,9 @@ class History:
             if death:
                 raise Violated(f"it was published there, and its history says that it has died: {death}")
             return
-        source = next(QUEUES[name] for name in message.route.queues if delivery.queue.name in QUEUES[name].heirs)
+        source = next(
+            self.queues[name] for name in message.route.queues if delivery.queue.name in self.queues[name].heirs
+        )
         if death == "expired":
             ttl_s = least(message.ttl_s, source.ttl_s)
             if ttl_s is None:
@@ -384,7 +391,7 @@ class History:
             raise Violated("\n".join(lost[:5]) + more)
 
     def _missing(self, message: Message) -> list[str]:
-        return [why for name in message.route.queues if (why := self._loss_in(message, QUEUES[name]))]
+        return [why for name in message.route.queues if (why := self._loss_in(message, self.queues[name]))]
 
     def _loss_in(self, message: Message, queue: Queue) -> str:
         """Return a sentence that says how the queue has lost the message, or "" if it has not."""
@@ -406,18 +413,20 @@ class History:
         rejected = any(each.settled == "reject" for each in deliveries)
         expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
         if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
-            missing = [target for target in queue.heirs if self._loss_in(message, QUEUES[target])]
+            missing = [target for target in queue.heirs if self._loss_in(message, self.queues[target])]
             return f"it came neither from {queue.name!r} nor, as a dead letter, from {missing}" if missing else ""
         return f"it was never settled in {queue.name!r}" if deliveries else f"it never came from {queue.name!r}"
 
     def story(self, message: Message) -> str:
         """Return everything that is known of a message, one line for each event."""
         how = "persistent" if message.persistent else "transient"
-        lines = [f"{message.sent_at:.3f} life {message.life}: published, {how}, priority {message.priority}"]
+        lines = [
+            f"{message.sent_at:.3f} {self.life_means} {message.life}: published, {how}, priority {message.priority}"
+        ]
         if message.answer:
             lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
         events = [
-            (each.at, f"life {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
+            (each.at, f"{self.life_means} {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
             for (name, _), deliveries in self.stays.items()
             if name == message.name
             for each in deliveries

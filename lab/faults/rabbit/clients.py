@@ -57,11 +57,12 @@ class Pace:
 class Place(Protocol):
     """The run as its clients see it.  It tells them how to reach the server and when to stop, and it holds the history."""
 
-    history: History
     pace: Pace
     publishing: bool
     consuming: bool
 
+    @property
+    def history(self) -> History: ...
     def now(self) -> float: ...
     async def join(self) -> tuple[Client, int]:
         """Return a new connection, and how often the server has been restarted so far.  Raises one of LOST."""
@@ -135,7 +136,7 @@ class Publisher:
 
     def _publish(self, client: Client, stream: str, serial: int, incarnation: int) -> Message:
         random, pace = self.random, self.place.pace
-        route = ROUTES[random.choice(self.routes)]
+        route = self.place.history.routes[random.choice(self.routes)]
         name = f"{stream}.{serial}".encode()
         ttl_s = random.choice((0.0, 0.05, 0.5, 2.0, 30.0)) if route.key == "fresh" else None
         message = Message(
@@ -257,7 +258,7 @@ class Desk:
         self.place, self.client, self.queue = place, client, queue
         self.gifts = queue.readers == "gifts" and not last
         self.held: dict[int, Delivery] = {}
-        alone = last or queue.readers == "alone"
+        alone = queue.readers == "alone" or (last and queue.readers != "single")
         self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())
 
     async def open(self) -> None:
@@ -274,6 +275,8 @@ class Desk:
         received = await self.client.receive(patience_s)
         if received is None:
             return False
+        if received.method == "basic.cancel" and self.queue.home:
+            raise ConnectionError("the node of the queue is down")
         if received.method != "basic.deliver":
             raise Violated(f"a consumer of {self.queue.name!r} got {received}")
         self._deliver(received)

@@ -35,12 +35,13 @@ class Queue:
     ttl_s     its `x-message-ttl`, in seconds
     most      its `x-max-length`
     refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
-    limit     its `x-delivery-limit` if it is a quorum queue, and otherwise None
+    limit     its `x-delivery-limit`, or None
     late      whether it gets dead letters at least once; their source holds them until there is room, even across a restart
     ranked    whether it is a priority queue
     ordered   whether its messages come in the order in which they were published; dead letters need not
     readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers with
-              `no-ack`; "nobody": it is read at the end only
+              `no-ack`; "single": several consumers, of which one is active; "nobody": it is read at the end only
+    home      in a cluster, the node of a classic queue; its consumers are cancelled when that node is down
     """
 
     name: str
@@ -54,10 +55,11 @@ class Queue:
     ordered: bool = True
     arguments: Mapping[str, object] = field(default_factory=dict)
     late: bool = False
+    home: int = 0
 
     @property
     def quorum(self) -> bool:
-        return self.limit is not None
+        return self.arguments.get("x-queue-type") == "quorum"
 
 
 BURIED: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
@@ -141,11 +143,13 @@ ROUTES = {
 }
 
 
-def reachable(routes: tuple[str, ...]) -> list[Queue]:
+def reachable(
+    routes: tuple[str, ...], all_routes: Mapping[str, Route] = ROUTES, all_queues: Mapping[str, Queue] = QUEUES
+) -> list[Queue]:
     """Return the queues that messages of these routes can reach.  Dead-letter queues come last."""
-    names = dict.fromkeys(queue for route in routes for queue in ROUTES[route].queues)
-    names |= dict.fromkeys(target for name in names for target in QUEUES[name].heirs)
-    return [QUEUES[name] for name in names]
+    names = dict.fromkeys(queue for route in routes for queue in all_routes[route].queues)
+    names |= dict.fromkeys(target for name in names for target in all_queues[name].heirs)
+    return [all_queues[name] for name in names]
 
 
 async def declare(client: Client) -> None:

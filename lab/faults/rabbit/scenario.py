@@ -5,6 +5,7 @@
     operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
     progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
+               (workload.py)
     checked    nothing that was confirmed is missing                                      checker.py
     empty      the server is ended once more, and comes back with empty queues: no settled message returns
 
@@ -18,8 +19,7 @@ simulated.py a simulated host.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
@@ -39,17 +39,18 @@ from lab.faults.frame import (
     quiet,
 )
 from lab.faults.rabbit.checker import History, Strike, Windows
-from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Desk, Pace, Publisher
+from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher
 from lab.faults.rabbit.operators import Operator
 from lab.faults.rabbit.owners import Owned, Owner, read_all
 from lab.faults.rabbit.progress import check_blocked, drain_stock, fill_stock
-from lab.faults.rabbit.queues import ROUTES, Queue, count_ready, declare, reachable
+from lab.faults.rabbit.queues import ROUTES, count_ready, declare
 from lab.faults.rabbit.wire import Client, Fault
+from lab.faults.rabbit.workload import RETRY_S as RETRY_S
+from lab.faults.rabbit.workload import Workload
 
 CRASHES = ("kill", "power_failure", "stop")
 ALARMS = ("memory_alarm", "disk_alarm")
 ALARM_AFTER_S = 1.5  # the server notices within this time that memory or disk is low, or that it is so no more
-RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 
 
 class Server(frame.Server, Protocol):
@@ -119,32 +120,28 @@ class Report(frame.Report):
             "longest unavailability": f"{self.longest_unavailability_s:.2f} s",
         }
 
+    def tally(self, history: History) -> None:
+        """Count the messages and the deliveries of a run."""
+        confirms = [message.answer for message in history.messages.values()]
+        deliveries = [each for of_message in history.stays.values() for each in of_message]
+        self.published, self.confirmed = len(confirms), confirms.count("ack")
+        self.refused, self.unknown = confirms.count("nack"), confirms.count("")
+        self.delivered = len(deliveries)
+        self.redelivered = sum(each.flagged for each in deliveries)
+        self.died = sum(bool(each.death) for each in deliveries)
 
-class Arena:
+
+class Arena(Workload):
     """One run: the nemesis and the final checks.  The clients get their connections from it."""
 
     def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
         self.server, self.plan, self.note = server, plan, note
-        self.pace = plan.pace
-        self.history = History(plan.windows)
         self.report = Report()
-        self.publishing = self.consuming = True
-        self.now = asyncio.get_running_loop().time
-        self.queues = reachable(plan.routes)
-        self._random = random
+        super().__init__(History(plan.windows), plan.pace, plan.routes, random, plan.calm_s)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave that running."""
-        publishers = [
-            Publisher(f"p{number}", self, fork(self._random), self.plan.routes)
-            for number in range(self.plan.publishers)
-        ]
-        many = {"crowd": self.plan.consumers, "nobody": 0}
-        consumers = [
-            Consumer(self, fork(self._random), queue)
-            for queue in self.queues
-            for _ in range(many.get(queue.readers, 1))
-        ]
+        publishers, consumers = self._clients(self.plan.publishers, self.plan.consumers)
         self.owners = [Owner(f"o{number}", self, fork(self._random)) for number in range(self.plan.owners)]
         for number in range(self.plan.operators):
             self.owners.append(
@@ -167,20 +164,15 @@ class Arena:
             self.report.violations.append(str(broken))
         finally:
             await cancel(tasks)
-        self._tally()
+        self.report.tally(self.history)
+        self.report.operations = sorted({operation for owner in self.owners for operation in owner.done})
         return self.report
 
     async def _run_faults(self, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]) -> None:
         """Run the nemesis, read every queue to its end, and check.  Raises Violated."""
         random = fork(self._random)
         await self._nemesis(random)
-        self.publishing = False
-        await self._ended(publishers, "publishers to have their answers")
-        await self._until(self._aged, "messages to expire in a queue that nobody reads")
-        self.consuming = False
-        await self._ended(consumers, "consumers to leave")
-        for queue in self.queues:
-            await self._until(partial(self._drained, queue), f"{queue.name!r} to be read to its end")
+        await self._read_everything(publishers, consumers)
         self.history.verify()
         for owner in self.owners:
             for owned in owner.queues:
@@ -191,45 +183,6 @@ class Arena:
         await self._end_server(random.choice([fault for fault in self.plan.faults if fault in CRASHES] or ["stop"]))
         await self.server.start()
         await self._until_served(self._all_empty)
-
-    async def _ended(self, clients: list[asyncio.Task[None]], what: str) -> None:
-        _, waiting = await asyncio.wait(clients, timeout=self.plan.calm_s)
-        if waiting:
-            raise Violated(f"timed out after {self.plan.calm_s:g} s of waiting for {what}")
-
-    async def _until(self, reached: Callable[[], Awaitable[bool]], what: str) -> None:
-        """Poll until `reached()` is true.  Raises Violated after `calm_s`."""
-        deadline = self.now() + self.plan.calm_s
-        while True:
-            last: object = None
-            try:
-                if await reached():
-                    return
-            except LOST as error:
-                last = error
-            if self.now() > deadline:
-                raise Violated(f"timed out after {self.plan.calm_s:g} s of waiting for {what}; last error: {last!r}")
-            await asyncio.sleep(2 * RECONNECT_S)
-
-    async def _aged(self) -> bool:
-        """Return whether all queues that have a time to live are empty."""
-        async with self._client() as client:
-            queues = [queue for queue in self.queues if queue.ttl_s is not None]
-            return not any([(await count_ready(client, queue.name))[0] for queue in queues])
-
-    async def _drained(self, queue: Queue) -> bool:
-        """Read a queue as its exclusive consumer until it is empty.  Raises Refused while it has another consumer."""
-        async with self._client() as client:
-            consumer = Desk(self, client, self.history.life, queue, prefetch=50, last=True)
-            await consumer.open()
-            while True:
-                while await consumer.take(RECONNECT_S / 2):
-                    if len(consumer.held) == consumer.reader.prefetch:
-                        break
-                if consumer.held:
-                    consumer.settle_up_to(max(consumer.held), "ack")
-                elif not await consumer.ask() and not await consumer.take(RETRY_S if queue.late else 0):
-                    return True
 
     async def _verified(self, owner: Owner, owned: Owned) -> bool:
         """Compare a queue with what its owner knows."""
@@ -347,26 +300,6 @@ class Arena:
             await client.hang_up()
             raise ConnectionError("the server died during the handshake")
         return client, life
-
-    @asynccontextmanager
-    async def _client(self) -> AsyncIterator[Client]:
-        client, _ = await self.join()
-        try:
-            yield client
-            await client.close()
-        finally:
-            await client.hang_up()
-
-    def _tally(self) -> None:
-        confirms = [message.answer for message in self.history.messages.values()]
-        deliveries = [each for of_message in self.history.stays.values() for each in of_message]
-        report = self.report
-        report.published, report.confirmed = len(confirms), confirms.count("ack")
-        report.refused, report.unknown = confirms.count("nack"), confirms.count("")
-        report.delivered = len(deliveries)
-        report.redelivered = sum(each.flagged for each in deliveries)
-        report.operations = sorted({operation for owner in self.owners for operation in owner.done})
-        report.died = sum(bool(each.death) for each in deliveries)
 
 
 async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:
