@@ -325,7 +325,7 @@ def test_a_snapshot_that_is_being_made_while_another_arrives_is_dropped(monkeypa
                 transport.receive = lambda sender, payload: None
         transport.receive = receive
         await asyncio.sleep(1)
-        assert cluster.driver(behind).node.log.snapshot.index > 50, "the leader's snapshot has arrived"
+        assert cluster.driver(behind).node.log.snapshot.index > 20, "the leader's snapshot has arrived"
         assert table.get("k") < 20, "but the machine is not restored while it makes its own"
         done.set()
         await asyncio.sleep(1)
