@@ -12,7 +12,7 @@ Work is grouped by turns of the event loop.  `begin_turn` reads the clock once; 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -26,7 +26,10 @@ from minirabbit.resources.paging import holders, memory_of_messages, page_out
 from minirabbit.services import HOPS_A_TURN as HOPS_A_TURN
 
 if TYPE_CHECKING:
+    from minirabbit.cluster.forwarding import Forwarder
+    from minirabbit.cluster.member import Member
     from minirabbit.queues.entry import Entry
+    from minirabbit.queues.queue import Queue
     from minirabbit.store.contract import Store
     from minirabbit.store.definitions import Definitions
     from serving.clock import Clock
@@ -52,6 +55,7 @@ class OpenSession(Login, Protocol):
     def channels(self) -> Mapping[int, OpenChannel]: ...
     def unblock(self) -> None: ...
     def go_on(self) -> None: ...
+    def take_output(self) -> list[bytes]: ...
 
 
 class Broker(Catalog):
@@ -61,7 +65,12 @@ class Broker(Catalog):
     to_flush          sessions with output that is not written yet.  The sessions fill it, and the server empties it
     busy              sessions with work that did not fit into their share of a turn, even if their clients have left
     waiting_for_disk  channels whose confirms wait until the log is durable
+    cluster           this node as a member of a cluster (cluster/), or None on a single node
+    forwarder         in a cluster, what sessions call instead of their queues
     """
+
+    cluster: Member | None = None
+    forwarder: Forwarder | None = None
 
     def __init__(
         self,
@@ -163,10 +172,14 @@ class Broker(Catalog):
 
     # -- memory and alarms ------------------------------------------------------------------------------------------
 
+    def real_queues(self) -> Iterator[Queue]:
+        """The queues whose messages are on this node.  On a single node these are all."""
+        return self.all_queues()
+
     def memory_bytes(self) -> int:
         """The bytes that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
         delivered = (channel.unacked.values() for session in self.sessions for channel in session.channels.values())
-        return memory_of_messages(self.all_queues(), delivered, self.alarms.paging_limit)
+        return memory_of_messages(self.real_queues(), delivered, self.alarms.paging_limit)
 
     def look_at_alarms(self, memory_used: int, disk_free: int | None) -> bool:
         """Update the alarms, and unblock publishers if the last one has ended.  Return whether the alarms changed."""
@@ -184,6 +197,6 @@ class Broker(Catalog):
 
     def _page_out(self) -> None:
         """Take some waiting messages out of memory, unless the disk is full.  Go on until memory is no longer short."""
-        if self.store.refusing is None and DISK not in self.alarms and page_out(holders(self.all_queues())):
+        if self.store.refusing is None and DISK not in self.alarms and page_out(holders(self.real_queues())):
             self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from serving.open_connections import OpenConnections
 
-ALARM, STARTING = "alarm", "starting"
+ALARM, STARTING, CLUSTER = "alarm", "starting", "cluster"
 PUBLISHES_A_TURN, LATELY_MS = 50, 20
 """A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
 If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
@@ -97,6 +97,8 @@ class Client(Connection):
         self.session.receive(data)
         if self.session.blocked:
             self.hold(ALARM, deaf=True)
+        elif self.session.awaited is not None and self.session.held:
+            self.hold(CLUSTER, deaf=True)
         elif self.session in broker.busy or (
             broker.counts.received - received > PUBLISHES_A_TURN
             and broker.now_ms - broker.consumer_woken_ms < LATELY_MS
@@ -127,6 +129,8 @@ class Client(Connection):
             self.close("closed")
         elif session.throttled and not self.is_crowded:
             self.server.throttled[self] = None
+        if self.held and session.awaited is None:
+            self.resume(CLUSTER)
 
     def crowded(self) -> None:
         self.session.pause_output()

@@ -55,7 +55,12 @@ def build(process: Process) -> Server:
     if settings.dir:
         settings.dir = os.path.abspath(settings.dir)  # the log says where it is
     memory = total_memory()
-    server = Server(
+    server_class = Server
+    if settings.cluster:
+        from minirabbit.cluster.server import ClusterServer  # a single node starts sooner without it
+
+        server_class = ClusterServer
+    server = server_class(
         settings,
         clock=SteadyClock(),
         random=SystemRandom(),  # a client that sees some names must not be able to compute other names, or salts

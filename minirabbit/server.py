@@ -35,6 +35,7 @@ from minirabbit.resources.alarms import Alarms
 from minirabbit.settings.listening import endpoints_of
 from minirabbit.sites import Site, open_sites, places_of
 from minirabbit.starting import CannotStart, open_folder, restore_broker
+from minirabbit.store.data_folder import DataFolder
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire.content import HEARTBEAT
 from serving.background import Background, report
@@ -68,6 +69,9 @@ class Server:
     disk_free      called for the free bytes of the disk that holds the log; None where nobody can know
     """
 
+    broker_class: type[Broker] = Broker
+    client_class: type[Client] = Client
+
     def __init__(
         self,
         settings: Any,
@@ -91,7 +95,7 @@ class Server:
         self.connections = OpenConnections(
             limits=Limits(slow_reader_bytes=SLOW_READER_BYTES, crowded_bytes=CROWDED_BYTES)
         )
-        self.listener = Listener(lambda: Client(self), backlog=settings.tcp_listen_options_backlog)
+        self.listener = Listener(lambda: self.client_class(self), backlog=settings.tcp_listen_options_backlog)
         if settings.tcp_listen_options_keepalive:
             self.listener.keepalive_seconds = KEEPALIVE_SECONDS
         self.clients: dict[Session, Client] = {}
@@ -114,10 +118,10 @@ class Server:
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
         try:
-            self._folder = folder = open_folder(settings, disk, self.loop.call_later, self._fail)
+            self._folder = folder = self._open_folder()
         except CannotStart as error:
             raise StartError(str(error)) from error
-        self.broker = Broker(
+        self.broker = self.broker_class(
             settings,
             clock=clock,
             random=random,
@@ -129,6 +133,12 @@ class Server:
 
     # -- life -------------------------------------------------------------------------------------------------------
 
+    def _open_folder(self) -> DataFolder | None:
+        return open_folder(self.settings, self.disk, self.loop.call_later, self._fail)
+
+    async def _restore(self) -> None:
+        restore_broker(self.broker, self.disk, self._folder)
+
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         """Where clients connect, once started."""
         return self.listener.addresses
@@ -138,7 +148,7 @@ class Server:
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         self.begin_turn()
         try:
-            restore_broker(self.broker, self.disk, self._folder)
+            await self._restore()
         except CannotStart as error:
             self.over = True  # no part of a failed start is written
             raise StartError(str(error)) from error
@@ -158,9 +168,7 @@ class Server:
         for site in self.sites:
             await site.stop()
         if not self.over:
-            self.begin_turn()
-            for session in list(self.clients):
-                session.close(ConnectionForced.code, f"{ConnectionForced.name} - {FORCED}")
+            self._close_sessions()
             self.broker.finish_work()
             self.end_turn()
             if self.clients:
@@ -181,6 +189,11 @@ class Server:
                 self.request_stop(1)
         if self._folder is not None:
             self._folder.lock.close()
+
+    def _close_sessions(self) -> None:
+        self.begin_turn()
+        for session in list(self.clients):
+            session.close(ConnectionForced.code, f"{ConnectionForced.name} - {FORCED}")
 
     def _fail(self, error: OSError) -> None:
         """Drop all clients and exit, because the disk may have lost written data.  Nothing more may be confirmed."""
@@ -217,7 +230,7 @@ class Server:
             return
         self.in_turn = False
         broker = self.broker
-        broker.end_turn()
+        self._end_broker_turn()
         to_flush, clients = broker.to_flush, self.clients
         while to_flush:
             sessions = list(to_flush)
@@ -235,6 +248,9 @@ class Server:
         next_at = broker.timers.next_at
         if next_at is not None and (self._timer is None or next_at < self._timer_ms):
             self._set_timer(next_at)
+
+    def _end_broker_turn(self) -> None:
+        self.broker.end_turn()
 
     def _flush(self, client: Client) -> None:
         """Write a client's output.  If a bug makes that fail, drop only this client."""
@@ -306,7 +322,8 @@ class Server:
         self._checks += 1
         each_second = self._checks % 2 == 0
         for session, client in list(self.clients.items()):
-            client.heard = client.heard or session.blocked  # we do not listen to it, so its silence says nothing
+            if session.blocked or session.awaited is not None:
+                client.heard = True  # we do not listen to it, so its silence says nothing
             due = look(client, session.heartbeat, now)
             if due is Due.BEAT:
                 client.write(HEARTBEAT)
@@ -329,17 +346,20 @@ class Server:
             logger.warning("Connections that the alarm blocks: %d", blocked, extra={"event": "blocked"})
         self._blocked = blocked
         if self._checks % DEAD_LETTER_CHECKS == 0:
-            queues = (queue for queue in self.broker.all_queues() if queue.dead_lettered)
+            queues = (queue for queue in self.broker.real_queues() if queue.dead_lettered)
             counts = Counter({(queue.host.name, queue.name): queue.dead_lettered for queue in queues})
             news, self._dead_letters = counts - self._dead_letters, counts
             if news:
                 text, (_, name) = "Messages dead-lettered: %d, most of them by the queue %r", news.most_common(1)[0][0]
                 logger.info(text, news.total(), name, extra={"event": "dead-lettered"})
 
+    def _free_bytes(self) -> int | None:
+        return self.disk_free()
+
     def _check_resources(self) -> None:
         """Compare memory and disk with their limits; an alarm stops publishers, and its end lets them go on."""
         self.octets = 0
-        disk_free = self.disk_free()
+        disk_free = self._free_bytes()
         refusing = self.broker.store.refusing
         if refusing is not None:
             disk_free = 0

@@ -90,6 +90,10 @@ class Services:
         if self.definitions is not None:
             self.definitions.drop(kind, key)
 
+    def new_queue_number(self) -> int:
+        """Return a number that no other queue has."""
+        return self.store.new_queue()
+
     def make_name(self, prefix: str) -> str:
         """Return a new unique name, such as `amq.gen-JzTY20BRgKO-HjmUJj0wLg`."""
         return f"{prefix}-{urlsafe_b64encode(self.random.randbytes(16)).decode().rstrip('=')}"

@@ -190,12 +190,12 @@ class VirtualHost:
         check_declaration(name, self.name, arguments, durable=durable, exclusive=exclusive, auto_delete=auto_delete)
         self._check_room_for(name)
         durable = durable and not exclusive  # an exclusive queue cannot outlive its connection, so it survives nothing
-        number = self.broker.store.new_queue()  # a transient queue needs one too: it may be paged out to the log
+        number = self.broker.new_queue_number()  # a transient queue needs one too: it may be paged out to the log
         if durable:
             value = {"auto_delete": auto_delete, "arguments": dict(arguments), "number": number}
             self.broker.remember("queue", (self.name, name), value)
-        queue = new_queue(
-            self, name, durable=durable, owner=owner, auto_delete=auto_delete, arguments=arguments, number=number
+        queue = self._new_queue(
+            name, durable=durable, owner=owner, auto_delete=auto_delete, arguments=arguments, number=number
         )
         self._add_queue(queue)
         if owner is not None:
@@ -222,6 +222,9 @@ class VirtualHost:
         limit = self.broker.settings.cluster_queue_limit
         if self.broker.queue_count >= limit:
             raise PreconditionFailed(f"cannot declare queue '{name}': queue limit in cluster ({limit}) is reached")
+
+    def _new_queue(self, name: str, **declared: Any) -> Queue:
+        return new_queue(self, name, **declared)
 
     def _add_queue(self, queue: Queue) -> None:
         self.queues[queue.name] = queue
@@ -376,7 +379,10 @@ class VirtualHost:
         letter = dead_letter_of(message, queue.name, reason, self.now_ms, exchange.name, queue.dead_letter_routing_key)
         properties = properties_of(letter.header)
         for target in self._targets_of(letter, properties, exchange, reason):
-            target.publish(letter, properties)
+            self._send_letter(target, letter, properties)
+
+    def _send_letter(self, target: Queue, letter: Message, properties: Properties) -> None:
+        target.publish(letter, properties)
 
     def forward_letter(self, queue: Queue, letter: Message, reached: set[int]) -> str:
         """Publish a held dead letter to those of its targets whose numbers are not in `reached`, and add their numbers.
@@ -395,12 +401,17 @@ class VirtualHost:
         for target in targets:
             if target.number in reached:
                 continue
-            # Ask first: with "reject-publish-dlx", a full target would dead-letter the letter at every attempt.
-            if target.has_room_for(letter) and target.publish(letter, properties):
-                reached.add(target.number)
+            if refusal := self._offer_letter(queue, target, letter, properties):
+                obstacle = refusal
             else:
-                obstacle = f"queue '{target.name}' is full"
+                reached.add(target.number)
         return obstacle
+
+    def _offer_letter(self, source: Queue, target: Queue, letter: Message, properties: Properties) -> str:
+        """Publish a held dead letter to one target.  Return "" if the target has it now, and otherwise the reason."""
+        # Ask first: with "reject-publish-dlx", a full target would dead-letter the letter at every attempt.
+        accepted = target.has_room_for(letter) and target.publish(letter, properties)
+        return "" if accepted else f"queue '{target.name}' is full"
 
     def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange, reason: str) -> list[Queue]:
         """Return the queues that a dead letter is routed to, except those that would close a cycle."""

@@ -1,1 +1,1 @@
-"""Three or five nodes that act as one broker."""
+"""minirabbit on three or five nodes.  The tour is README.md beside this file."""

@@ -73,13 +73,14 @@ class Channel:
     __slots__ = (
         *("budget", "confirms", "last_delivery_tag", "last_queue", "number", "prefetch", "reply_name"),
         *("reply_subscription", "session", "subscriptions", "transaction", "unacked", "vhost"),
-        *("_delivered_until", "_settled_until"),
+        *("_delivered_until", "_settled_until", "forwarder"),
     )
 
     def __init__(self, session: ChannelHost, vhost: VirtualHost, number: int) -> None:
         self.session = session
         self.vhost = vhost
         self.number = number
+        self.forwarder = session.broker.forwarder  # None on a single node
         self.last_delivery_tag = 0
         self.unacked: dict[int, Entry] = {}
         self.subscriptions: dict[str, Subscription] = {}

@@ -108,6 +108,10 @@ class Confirms:
         """How many publishes wait for their ack or nack."""
         return self.last_tag - self.answered
 
+    def _smallest_open(self) -> int:
+        """Return the first publish that still waits, or the next one if none does."""
+        return self._waiting[0].first if self._waiting else self.last_tag + 1
+
     def take(self) -> list[Answer]:
         """Return the acks and nacks for all that was decided since the last call."""
         safe, refused = self._safe, self._refused
@@ -119,7 +123,7 @@ class Confirms:
             return confirms
         safe.sort()  # nearly sorted already, so this takes linear time
         # One ack with `multiple` covers the safe publishes before the first one that waits or was refused.
-        smallest_open = self._waiting[0].first if self._waiting else self.last_tag + 1
+        smallest_open = self._smallest_open()
         limit = min(smallest_open, refused[0]) if refused else smallest_open
         if safe[-1] < limit:
             covered = len(safe)

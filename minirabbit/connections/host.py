@@ -12,6 +12,7 @@ from minirabbit.virtual_host import QueueOwner
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
+    from minirabbit.cluster.answers import Answer
     from minirabbit.connections.channel import Channel
     from minirabbit.connections.share import Share
     from minirabbit.definitions.access import User
@@ -43,6 +44,8 @@ class ChannelHost(Output, QueueOwner, Protocol):
     share: Share  # the work that this client may still cause in this turn
     to_wake: dict[Consumer, None]  # consumers that may have room again
     to_confirm: dict[Channel, None]  # channels with publishes that can be confirmed
+    awaited: Answer | None  # in a cluster: what the present method waits for
+    released: Answer | None  # in a cluster: done when the queues know that the last channels have ended
 
     def understands(self, capability: str) -> bool: ...
     def in_pieces(self, items: Collection[Any], work_each: int, handle: Callable[[Any], None]) -> None: ...

@@ -27,7 +27,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
-from minirabbit.connections.share import METHOD_WORK, REQUEUE_WORK, Postponed, Share
+from minirabbit.connections.share import METHOD_WORK, REQUEUE_WORK, Postponed, Share, Waiting
 from minirabbit.connections.subscription import wake
 from minirabbit.definitions.access import check_right
 from minirabbit.errors import (
@@ -58,6 +58,7 @@ from minirabbit.wire.reader import PROTOCOL_HEADER, Item, Reader
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
+    from minirabbit.cluster.answers import Answer
     from minirabbit.connections.channel import Channel
     from minirabbit.definitions.access import User
     from minirabbit.queues.entry import Entry
@@ -85,6 +86,7 @@ class Session:
       and the socket has room, it calls `resume_output()` in a later turn: the deliveries of one turn are limited.
     - Stops reading the socket while `blocked` is true (an alarm holds this publisher).
     - Stops reading while `is_busy` is true, and does not write while `share.jobs` has any.  The broker calls `go_on()`.
+    - Stops reading if input is `held` while `awaited` is set: in a cluster, a method may wait for other nodes.
     - `tick()` about once a second: handshakes that take too long, consumers that never acknowledge.
     - Heartbeats: `heartbeat` is the agreed interval in seconds, 0 for none.
 
@@ -98,10 +100,40 @@ class Session:
 
     # Every message reads some of these.  Without slots, Python is slower for an object with more than 30 attributes.
     __slots__ = (
-        "__dict__", "blocked", "broker", "capabilities", "channel_max", "channels", "client_properties",
-        "closed_channels", "closing", "connected_at_ms", "destinations", "end_at_ms", "ended", "exclusive_queues",
-        "frame_max", "handshake", "heartbeat", "held", "is_local", "mechanism", "name", "out", "reader", "share",
-        "throttled", "tls", "to_confirm", "to_wake", "unread", "unsent_bytes", "user", "vhost",
+        "__dict__",
+        "awaited",
+        "blocked",
+        "broker",
+        "capabilities",
+        "channel_max",
+        "channels",
+        "client_properties",
+        "closed_channels",
+        "closing",
+        "connected_at_ms",
+        "destinations",
+        "end_at_ms",
+        "ended",
+        "exclusive_queues",
+        "frame_max",
+        "handshake",
+        "heartbeat",
+        "held",
+        "is_local",
+        "mechanism",
+        "name",
+        "out",
+        "reader",
+        "released",
+        "share",
+        "throttled",
+        "tls",
+        "to_confirm",
+        "to_wake",
+        "unread",
+        "unsent_bytes",
+        "user",
+        "vhost",
     )  # fmt: skip
 
     def __init__(self, broker: Broker, name: str = "", *, is_local: bool = True, tls: bool = False) -> None:
@@ -136,7 +168,9 @@ class Session:
 
         # What comes in.
         self.blocked = False  # an alarm holds this publisher: nothing that it sends is carried out
-        self.held: list[Item] = []  # methods that wait for the end of an alarm, or for a later turn
+        self.held: list[Item] = []  # methods that wait for the end of an alarm, for a later turn, or for `awaited`
+        self.awaited: Answer | None = None  # in a cluster: what the present method waits for
+        self.released: Answer | None = None  # in a cluster: done when the queues know that the last channels have ended
         self.share = Share()
         self.channels: dict[int, Channel] = {}
         self.closed_channels: dict[int, bool] = {}  # we sent Channel.Close; True if the client did so too
@@ -198,7 +232,7 @@ class Session:
                 return
             self.send(start(self.broker.cluster_name, " ".join(self.broker.settings.auth_mechanisms.values())))
         items = self.reader.receive(data)
-        if self.held:
+        if self.held or self.awaited is not None:
             self.held += items
         else:
             self._take(items)
@@ -211,7 +245,7 @@ class Session:
             self._hold_publishes(items)
         else:
             self._carry_out(items)
-        if self.reader.error is not None and not self.held:
+        if self.reader.error is not None and not self.held and self.awaited is None:
             self.refuse(0, self.reader.error_method, self.reader.error)
 
     def _carry_out(self, items: Iterable[Item]) -> None:
@@ -246,6 +280,8 @@ class Session:
                 published -= header is not None
                 self.held = [(number, payload, header, body), *remaining]
                 self.broker.busy[self] = None
+            except Waiting:
+                self.held = list(remaining)
             except AmqpError as error:
                 self.refuse(number, payload, error)
             except Exception:  # a bug in the server ends only this connection
@@ -258,16 +294,20 @@ class Session:
         kind = payload[:4]
         if number == 0 and kind == ConnectionClose.ID:
             self._release()
-            self.send(ConnectionCloseOk().frame(0))
             self._await_end()  # the client closes the socket
+            reply = ConnectionCloseOk().frame(0)
+            if self.released is None:
+                self.send(reply)
+            else:
+                self.released.then(partial(self.send, reply))
         elif number == 0 and kind == ConnectionCloseOk.ID and self.closing:
             self._end()
         elif self.closing:
             pass
         elif number == 0:
-            reply = self.handshake.take(self, payload)
-            if reply is not None:
-                self.send(reply.frame(0))
+            method = self.handshake.take(self, payload)
+            if method is not None:
+                self.send(method.frame(0))
         elif kind == ChannelOpen.ID and self.vhost is not None and self.closed_channels.get(number, True):
             open_channel(self, self.vhost, number)
         elif number in self.closed_channels:
@@ -310,7 +350,15 @@ class Session:
             self.share.do_a_piece()
             self.broker.to_flush[self] = None
             self.broker.busy[self] = None
-        elif self.held and not self.blocked:
+        elif self.held and not self.blocked and self.awaited is None:
+            items, self.held = self.held, []
+            self._take(items)
+
+    def stop_waiting(self, answer: Answer) -> None:
+        """Go on with the methods that were held, if they waited for this answer of the cluster."""
+        if self.awaited is answer:
+            self.awaited = None
+            self.broker.to_flush[self] = None
             items, self.held = self.held, []
             self._take(items)
 
@@ -320,7 +368,7 @@ class Session:
         """While memory or disk is low, carry out what comes before the first publish, and hold back the rest."""
         first_publish = next((index for index, item in enumerate(items) if item[2] is not None), len(items))
         self._carry_out(items[:first_publish])
-        if self.held:  # an earlier method was postponed
+        if self.held or self.awaited is not None:  # an earlier method was postponed, or waits
             self.held += items[first_publish:]
         elif first_publish < len(items) and not self.closing:
             self.held = items[first_publish:]
@@ -419,6 +467,8 @@ class Session:
         """
         consumers: list[Consumer] = []
         entries: list[Entry] = []
+        if self.broker.forwarder is not None:
+            self.released = self.broker.forwarder.end_channels(channels)
         for channel in channels:
             self.to_confirm.pop(channel, None)
             del self.channels[channel.number]
@@ -466,14 +516,17 @@ class Session:
     def _await_end(self, within_ms: int = CLOSE_OK_MS) -> None:
         """Stop carrying out methods, and wait up to `within_ms` for the client to reply or to close its socket."""
         self.closing = True
-        self.blocked = False
+        self.blocked, self.awaited = False, None
         self.held.clear()
+        self.broker.to_flush[self] = None
         self.end_at_ms = self.broker.now_ms + within_ms
 
     def _release(self) -> None:
         """Give back all that this connection holds, and delete the queues that live as long as it does."""
         self.end_channels(*self.channels.values())
-        if self.vhost is not None:
+        if self.broker.forwarder is not None:
+            self.released = self.broker.forwarder.end_connection(self)
+        elif self.vhost is not None:
             for queue in tuple(self.exclusive_queues.values()):
                 self.vhost.remove_queue(queue, "exclusive")
         self.to_wake.clear()
@@ -483,6 +536,7 @@ class Session:
         if not self.closing:
             self._release()
         self.closing = self.ended = True
+        self.awaited = None
         self.out.clear()
         self.broker.to_flush.pop(self, None)
 

@@ -29,6 +29,10 @@ class Postponed(Exception):
     """A method has changed nothing, and must be carried out in a later turn."""
 
 
+class Waiting(Exception):
+    """A method has begun, and waits for the cluster.  The session's later methods must wait too."""
+
+
 class Share:
     """The work that one session may still do in this turn, and the jobs that did not fit.
 

@@ -52,11 +52,15 @@ class Transaction:
         self.check_idle()
         self.publications.append(publication)
 
+    def take(self) -> tuple[list[Publication], list[Settlement]]:
+        """Remove and return all that has waited for the commit."""
+        taken, self.publications, self.settlements = (self.publications, self.settlements), [], []
+        return taken
+
     def commit(self) -> None:
         """Publish, then settle deliveries.  Tx.CommitOk is sent as soon as the messages are durable."""
         channel = self.channel
-        publications, self.publications = self.publications, []
-        settlements, self.settlements = self.settlements, []
+        publications, settlements = self.take()
         accepted, in_log = True, False
         for message, properties, queues, mandatory in publications:
             left = [queue for queue in queues if not queue.deleted]

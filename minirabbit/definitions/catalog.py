@@ -56,6 +56,10 @@ class Catalog(Services):
 
     # -- virtual hosts ----------------------------------------------------------------------------------------------
 
+    def new_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
+        """Return an empty virtual host, without adding or storing it."""
+        return VirtualHost(self, name, metadata)
+
     def add_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
         """Create a virtual host with RabbitMQ's predeclared exchanges, or change the metadata of the one that exists.
 
@@ -69,7 +73,7 @@ class Catalog(Services):
             limit = self.settings.vhost_max
             if len(self.virtual_hosts) >= limit:
                 raise PreconditionFailed(f"cannot create vhost '{name}': vhost limit of {limit} is reached")
-            host = VirtualHost(self, name, metadata)
+            host = self.new_virtual_host(name, metadata)
             self.remember("vhost", (name,), host.metadata)
             self.virtual_hosts[name] = host
         elif metadata is not None:

@@ -30,7 +30,7 @@ def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, An
         kept[kind].append((key, value))
     # Policies come before queues: a queue follows the policies that exist when it is restored.
     for (name,), value in kept["vhost"]:
-        broker.virtual_hosts[name] = VirtualHost(broker, name, value)
+        broker.virtual_hosts[name] = broker.new_virtual_host(name, value)
     _restore_users(broker, kept)
     _restore_policies_and_parameters(broker, kept)
     # Exchanges and queues come before the bindings that refer to them.
@@ -67,7 +67,7 @@ def _host(broker: Catalog, name: str) -> VirtualHost:
     """Return the virtual host of a stored declaration.  If its own record is missing, create it, so that nothing is lost."""
     if name not in broker.virtual_hosts:
         logger.warning("The vhost '%s' was never stored; it is created again, without its metadata", name)
-        broker.virtual_hosts[name] = host = VirtualHost(broker, name)
+        broker.virtual_hosts[name] = host = broker.new_virtual_host(name)
         broker.remember("vhost", (name,), host.metadata)
     return broker.virtual_hosts[name]
 

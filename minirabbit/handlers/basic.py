@@ -32,6 +32,7 @@ from minirabbit.wire.methods import (
 
 if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
+    from minirabbit.queues.entry import Entry
 
 
 @handles(BasicQos)
@@ -90,8 +91,14 @@ def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
     entry = queue.get(asked.no_ack)
     if entry is None:
         return BasicGetEmpty()
+    send_got(channel, entry, asked.no_ack, queue.ready)
+    return None
+
+
+def send_got(channel: Channel, entry: Entry, no_ack: bool, left: int) -> None:
+    """Send Basic.GetOk with a message, and the number of messages that are `left` in its queue."""
     channel.last_delivery_tag += 1
-    if not asked.no_ack:
+    if not no_ack:
         channel.unacked[channel.last_delivery_tag] = entry
     message = entry.message
     channel.session.send(
@@ -100,13 +107,12 @@ def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
             channel.last_delivery_tag,
             entry.redelivered,
             message.address,
-            queue.ready,
+            left,
             message.header,
             message.body,
             channel.session.frame_max,
         )
     )
-    return None
 
 
 @handles(BasicNack)

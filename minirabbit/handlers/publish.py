@@ -59,6 +59,9 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     if channel.transaction is not None:
         channel.transaction.publish(Publication(message, properties, queues, destination.mandatory))
         return
+    if channel.forwarder is not None:
+        channel.forwarder.publish(channel, message, properties, queues, destination.mandatory)
+        return
     if len(queues) == 1:
         accepted = queues[0].publish(message, properties)
     else:

@@ -78,6 +78,8 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     new_name = "" if getattr(method, "queue", "-") else session.broker.make_name("amq.gen")
     check(session.user, channel.vhost.name, method, new_name)
     check_binding(session.user, channel.vhost, method)
+    if channel.forwarder is not None and channel.forwarder.carry_out(channel, method):
+        return
     before = len(session.out)
     reply = handler.run(channel, method)
     if reply is not None and not getattr(method, "no_wait", False):

@@ -36,19 +36,23 @@ RETRY_MIN_MS, RETRY_MAX_MS = 10, 1000
 """The pause between two attempts.  It is short after a success, and doubles while no letter gets through."""
 FAILURES_MAX = 32
 """An attempt ends when this many letters have failed.  Up to that number, a letter that fails does not delay later ones."""
+UNDER_WAY = "its target has not answered yet"
+"""The one obstacle that needs no warning.  In a cluster, a letter takes a moment to reach a classic queue."""
 
 
 class HeldLetters(Queue):
     """The held dead letters of one queue.  They wait as the messages of any queue do, so the log can take them out of memory.
 
     source   the queue that dead-lettered them
+    offered  the position of the letter that was offered last
     """
 
-    __slots__ = ("_pause_ms", "_reached", "source")
+    __slots__ = ("_pause_ms", "_reached", "offered", "source")
 
     def __init__(self, source: Queue) -> None:
         super().__init__(source.host, source.name, durable=True, number=source.number)
         self.source = source
+        self.offered = 0
         self._pause_ms = RETRY_MIN_MS
         self._reached: dict[int, set[int]] = {}  # the position of a letter -> the numbers of the queues that have it
 
@@ -102,6 +106,7 @@ class HeldLetters(Queue):
         if not entry.place:
             self._last_position += 1
             entry.place = self._last_position
+        self.offered = entry.place
         reached = self._reached.pop(entry.place, set())
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
         if not obstacle:
@@ -109,11 +114,17 @@ class HeldLetters(Queue):
         keeps = self.source.rules.at_least_once  # a policy may have ended the promise
         if keeps:
             self._reached[entry.place] = reached
-        if not self._warned or (not keeps and not self.ready):
+        if obstacle != UNDER_WAY and (not self._warned or (not keeps and not self.ready)):
             self._warned = True
             fate = "wait" if keeps else "are dropped, because its strategy is no longer at-least-once"
             logger.warning("Dead letters of queue '%s' in vhost '%s' %s: %s", self.name, self.host.name, fate, obstacle)
         return not keeps
+
+    def note_reached(self, position: int, target: int) -> None:
+        """Record that the queue with the number `target` has the letter at this position, which was under way."""
+        if position in self._reached:
+            self._reached[position].add(target)
+            self.forward_soon()
 
     def delete(self) -> int:
         """Forget the letters, because their queue is deleted.  Return how many there were."""

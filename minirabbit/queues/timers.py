@@ -62,6 +62,10 @@ class Timers:
         """Cancel the timer with this owner and callback, if there is one."""
         self._tickets.pop((owner, deed), None)
 
+    def pending(self) -> list[tuple[int, Any, Callable[[Any], None]]]:
+        """Return the time, the owner and the callback of each timer, in the order in which they will run."""
+        return [(when_ms, *key) for key, (when_ms, _) in sorted(self._tickets.items(), key=lambda item: item[1])]
+
     def run_due(self, now_ms: int) -> None:
         """Run all timers that are due, in order of time.  A timer that they set runs in a later call, even if it is due."""
         due: list[tuple[int, int, Key]] = []

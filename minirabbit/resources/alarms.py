@@ -22,6 +22,8 @@ class Alarms:
     paging_ratio     the share of that limit at which messages are kept out of memory
     disk_limit       free bytes on the disk below which the disk alarm begins
     memory_is_short  whether the paging ratio is reached
+    local            the resources that are low on this node
+    elsewhere        in a cluster, those that are low on other nodes or in the whole; they count from the next `look`
     """
 
     def __init__(self, memory_limit: int, paging_ratio: float, disk_limit: int) -> None:
@@ -31,6 +33,8 @@ class Alarms:
         self.memory_used = 0
         self.disk_free: int | None = None
         self.memory_is_short = False
+        self.local: tuple[str, ...] = ()
+        self.elsewhere: set[str] = set()
         self._low: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
@@ -60,5 +64,6 @@ class Alarms:
             low.append(MEMORY)
         if disk_free is not None and disk_free < self.disk_limit:
             low.append(DISK)
-        before, self._low = self._low, tuple(low)
+        self.local = tuple(low)
+        before, self._low = self._low, (*low, *sorted(self.elsewhere.difference(low)))
         return before != self._low

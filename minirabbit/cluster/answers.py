@@ -1,0 +1,60 @@
+"""The result of a command that is still on its way: a future that needs no event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+
+class Answer:
+    """A value that comes later.  An exception as the value means that the command was refused."""
+
+    __slots__ = ("_callbacks", "done", "value")
+
+    def __init__(self) -> None:
+        self.done = False
+        self.value: Any = None
+        self._callbacks: list[Callable[[], None]] = []
+
+    @classmethod
+    def of(cls, value: Any) -> Answer:
+        """Return an answer that is done already."""
+        answer = cls()
+        answer.finish(value)
+        return answer
+
+    def finish(self, value: Any = None) -> None:
+        """Set the value, and call those who wait for it."""
+        self.done, self.value = True, value
+        callbacks, self._callbacks = self._callbacks, []
+        for callback in callbacks:
+            callback()
+
+    def then(self, callback: Callable[[], None]) -> None:
+        """Call `callback` when the value is there, which may be at once."""
+        if self.done:
+            callback()
+        else:
+            self._callbacks.append(callback)
+
+    def result(self) -> Any:
+        """Return the value, or raise it if it is an exception."""
+        if isinstance(self.value, Exception):
+            raise self.value
+        return self.value
+
+
+def all_of(answers: Sequence[Answer]) -> Answer:
+    """Return an answer that is done when all of these are.  Its value says whether each of their values is True."""
+    whole, missing = Answer(), len(answers) + 1
+
+    def count() -> None:
+        nonlocal missing
+        missing -= 1
+        if not missing:
+            whole.finish(all(answer.value is True for answer in answers))
+
+    for answer in answers:
+        answer.then(count)
+    count()
+    return whole

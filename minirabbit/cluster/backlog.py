@@ -1,0 +1,59 @@
+"""The size of all quorum queues together, which every node holds in memory and writes into each snapshot."""
+
+from __future__ import annotations
+
+from itertools import chain
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from minirabbit.queues.queue import ENTRY_OCTETS
+from minirabbit.resources.paging import holders
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.replica import Replica
+    from minirabbit.message import Message
+
+SMALL_HEADER_BYTES = 128
+"""ENTRY_OCTETS has room for a content header of this size."""
+
+
+class Backlog:
+    """A measure of the backlog.  It is not a part of the replicated state.
+
+    Queues count bodies, but a header can be large too.  Adding up all headers takes long.  So their average is used, and
+    it is found anew when many large headers have come, or when it decides whether the limit is reached.
+
+    size_bytes   the result of the last `measure`
+    added_bytes  what was published since then
+    """
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self.size_bytes = self.added_bytes = 0
+        self._header_bytes = 0.0  # the average, less SMALL_HEADER_BYTES
+        self._new_header_bytes = float("inf")
+        self._measured_at = -1
+
+    def add(self, message: Message, copies: int) -> None:
+        """Count a publish."""
+        self.added_bytes += (len(message.header) + len(message.body) + ENTRY_OCTETS) * copies
+        if len(message.header) > SMALL_HEADER_BYTES:
+            self._new_header_bytes += len(message.header) * copies
+
+    def measure(self, limit: int) -> int:
+        """Return the bytes of the backlog.  This costs nothing while no entry is applied."""
+        replica = self._replica
+        if self._measured_at == replica.applied:
+            return self.size_bytes
+        queues = holders(replica.queues.values())
+        size_bytes = sum(queue.memory_bytes for queue in queues)
+        count = sum(queue.ready + queue.unacked for queue in queues)
+        is_decisive = size_bytes < limit <= size_bytes + count * self._header_bytes
+        if is_decisive or self._new_header_bytes > limit / 16:
+            channels = (channel for node in replica.incarnations.values() for channel in node.channels.values())
+            entries = chain(*(queue.in_memory() for queue in queues), *(each.unacked.values() for each in channels))
+            average = sum(map(len, map(attrgetter("message.header"), entries))) / max(count, 1)
+            self._header_bytes, self._new_header_bytes = max(0, average - SMALL_HEADER_BYTES), 0
+        self.size_bytes, self.added_bytes = size_bytes + int(count * self._header_bytes), 0
+        self._measured_at = replica.applied
+        return self.size_bytes

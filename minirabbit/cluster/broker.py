@@ -1,0 +1,73 @@
+"""The broker of a member.  Sessions use it like that of a single node, but its definitions are the replica's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.broker import Broker
+from minirabbit.cluster.hosts import ClusterHost
+from minirabbit.definitions.access import Users
+from minirabbit.definitions.policies import Policies
+from minirabbit.store.definitions import check_storable
+from minirabbit.wire.types import encode_table
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.member import Member
+    from minirabbit.queues.queue import Queue
+    from minirabbit.virtual_host import VirtualHost
+
+
+class ClusterBroker(Broker):
+    """One node of a cluster.  Its store and its timers are those of its classic queues.
+
+    records   the virtual hosts, users, permissions, policies and parameters, encoded for snapshots
+    new_name  while an entry is applied: the name that its node has chosen for a new queue
+    """
+
+    cluster: Member
+
+    def __init__(self, settings: Any, **services: Any) -> None:
+        super().__init__(settings, **services)
+        self.definitions = None  # the Raft log stores them
+        self.records: dict[tuple[str, ...], bytes] = {}
+        self.new_name = ""
+
+    # -- definitions ------------------------------------------------------------------------------------------------
+
+    def remember(self, kind: str, key: tuple[str, ...], value: Mapping[str, Any]) -> None:
+        check_storable(kind, key, value)
+        if kind not in ("exchange", "queue", "binding"):  # a snapshot reads these from the virtual hosts
+            self.records[kind, *key] = encode_table(dict(value))
+
+    def forget(self, kind: str, key: tuple[str, ...]) -> None:
+        self.records.pop((kind, *key), None)
+
+    def forget_definitions(self) -> None:
+        """Forget all definitions, because a snapshot replaces them."""
+        loopback_only, self.users = self.users.loopback_only, Users(self.random)
+        self.users.loopback_only = loopback_only
+        self.virtual_hosts, self.parameters, self.global_parameters, self.queue_count = {}, {}, {}, 0
+        self.policies, self.operator_policies = Policies(), Policies()
+
+    def new_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
+        return ClusterHost(self.cluster, name, metadata)
+
+    def new_queue_number(self) -> int:
+        self.cluster.replica.last_queue += 1
+        return self.cluster.replica.last_queue
+
+    def make_name(self, prefix: str) -> str:
+        """Return a new unique name.  A name for direct replies says on which node the client waits."""
+        return self.new_name or super().make_name(f"g{self.cluster.id}" if prefix == "g" else prefix)
+
+    # -- messages ---------------------------------------------------------------------------------------------------
+
+    def real_queues(self) -> Iterator[Queue]:
+        return (proxy.local for proxy in self.cluster.replica.proxies.values() if proxy.local is not None)
+
+    def confirm(self, batch: int) -> None:
+        self.cluster.home.answer_publishes(batch, True)
+
+    def refuse_confirms(self) -> None:
+        self.cluster.home.answer_publishes(float("inf"), False)

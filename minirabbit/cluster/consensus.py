@@ -1,0 +1,199 @@
+"""The member's Raft node (raft/), which talks over the links and applies its log to the replica.
+
+Raft is safe only if no node forgets its votes and its entries.  A member with an empty folder may have forgotten both, and
+it cannot tell its first start from a later one.  So it first asks all other members for their terms:
+
+    all say 0    nobody has ever voted, so the cluster is founded now, and the member is a voter
+    otherwise    it begins in the highest of those terms, so that no deposed leader can use it for a majority.  It neither
+                 votes nor runs for election until its own join is applied: by then it has all that it may have promised
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from minirabbit.cluster import snapshots
+from minirabbit.cluster.replica import TIME
+from raft.driver import Driver, OutcomeUnknown
+from raft.frames import decode, encode
+from raft.membership import Membership
+from raft.messages import HardState, Message, RequestPreVote, RequestVote, TimeoutNow
+from raft.node import Node
+from raft.ready import Refused, Settings
+from raft.storage import Store
+
+if TYPE_CHECKING:
+    from durable.disk import Disk
+    from minirabbit.cluster.folder import MemberFile
+    from minirabbit.cluster.member import Member
+
+logger = logging.getLogger("minirabbit")
+
+RAFT, PROPOSAL = b"r", b"p"
+"""The first byte of a payload with a message of Raft, and of one with an entry for the leader."""
+ELECTIONS = (RequestPreVote, RequestVote, TimeoutNow)
+SETTINGS = Settings(election_ticks=7, kept_bytes=64 * 1024 * 1024)
+"""A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader."""
+
+
+class Consensus:
+    """The replicated log of one member.
+
+    begin_turn  is called before the member changes, so that the server sends the results
+    on_failed   the log cannot be written: the node must stop
+    """
+
+    def __init__(
+        self,
+        member: Member,
+        file: MemberFile,
+        disk: Disk,
+        begin_turn: Callable[[], None],
+        on_failed: Callable[[BaseException], None],
+    ) -> None:
+        """Read the log, and restore its snapshot.  Raises CorruptJournal, Unreadable, OSError."""
+        self._member, self._file, self._begin_turn, self._on_failed = member, file, begin_turn, on_failed
+        self._store = Store(disk, f"{member.settings.dir}/raft", on_broken=on_failed)
+        self._storage = self._store.group(0)
+        if self._storage.is_new:
+            self._storage.found(Membership.of(*member.names))
+        self._saved = self._storage.take()
+        if self._saved.snapshot.index:
+            member.restore(self._saved.snapshot.data)
+        self.driver: Driver | None = None
+
+    @property
+    def term(self) -> int:
+        """The present term, or the saved one before the node has started."""
+        return self._saved.hard_state.term if self.driver is None else self.driver.node.term
+
+    def start_if_safe(self) -> None:
+        """Start the Raft node, unless the folder was empty and the term of some member is still unknown."""
+        member, terms = self._member, [peer.term for peer in self._member.peers.values()]
+        if self.driver is not None or (None in terms and not self._file.may_vote):
+            return
+        saved = self._saved
+        if not self._file.may_vote:
+            term = max(self.term, *filter(None, terms), 0)
+            if term == 0:
+                self._save(may_vote=True)
+            else:
+                logger.info("%s has no complete log, and votes only when it has caught up", member.name)
+                saved = replace(saved, hard_state=HardState(term, member.id, saved.hard_state.commit))
+        self._saved = type(saved)()  # the node keeps what it needs
+        node = Node(member.id, saved, SETTINGS, Random(member.broker.random.getrandbits(64)), saved.snapshot.index)
+        self.driver = Driver(
+            node, self._storage, self, self._send, snapshot_due=self._snapshot_due, on_failed=self._on_failed
+        )
+
+    def on_caught_up(self, cluster_id: int) -> None:
+        """Record that this member may vote, and to which cluster its folder belongs."""
+        if not (self._file.may_vote and self._file.cluster_id):
+            self._save(cluster_id=f"{cluster_id:016x}", may_vote=True)
+
+    def _save(self, *, cluster_id: str | None = None, may_vote: bool) -> None:
+        try:
+            self._file.save(cluster_id=cluster_id, may_vote=may_vote)
+        except OSError as error:
+            self._on_failed(error)
+
+    def close(self) -> None:
+        """Stop the node, and close its files."""
+        if self.driver is not None:
+            self.driver.stop()
+        self._store.close()
+
+    # -- what the member asks for -----------------------------------------------------------------------------------
+
+    def propose(self, entry: bytes) -> None:
+        """Hand an entry to the leader, if one is known.  It may be lost."""
+        leader = None if self.driver is None else self.driver.node.leader
+        if leader is not None and leader != self._member.id:
+            self._member.network.send(leader, PROPOSAL + entry)
+        else:
+            self._append(entry)
+
+    def _append(self, entry: bytes) -> None:
+        if self.driver is not None:
+            with suppress(Refused, OutcomeUnknown):
+                self.driver.append(TIME.pack(self._member.broker.clock.now_ms()) + entry)
+
+    def read(self, on_success: Callable[[], None]) -> None:
+        """Call `on_success` when this node has applied all that is committed now.  Without a majority, it is never called."""
+
+        def finished(read: asyncio.Future[None]) -> None:
+            if read.exception() is None:
+                on_success()
+
+        if self.driver is not None:
+            with suppress(Refused, OutcomeUnknown):
+                self.driver.read().add_done_callback(finished)
+
+    def hand_over(self) -> None:
+        """If this node leads, ask the linked member with the longest log to take over."""
+        linked = [node for node, peer in self._member.peers.items() if peer.is_linked]
+        if self.driver is not None and self.driver.node.leader == self._member.id and linked:
+            with suppress(Refused, OutcomeUnknown):
+                self.driver.transfer_leadership(max(linked, key=self.driver.node.match_index))
+
+    # -- the links --------------------------------------------------------------------------------------------------
+
+    def on_linked(self, node: int) -> None:
+        """Check a member's log anew.  It may have started again, with an empty or an older folder."""
+        if self.driver is not None:
+            self.driver.forget_progress(node)
+
+    def receive(self, payload: bytes) -> None:
+        """Handle a payload that begins with RAFT or PROPOSAL."""
+        if payload.startswith(PROPOSAL):
+            self._append(payload[1:])
+        elif self.driver is not None:
+            _, message = decode(payload[1:])
+            if self._file.may_vote or not isinstance(message, ELECTIONS):
+                self.driver.step(message)
+
+    def _send(self, message: Message) -> None:
+        if self._file.may_vote or not isinstance(message, ELECTIONS):
+            self._member.network.send(message.to, RAFT + encode(0, message))
+
+    # -- what the driver calls (raft.driver.StateMachine) -------------------------------------------------------------
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply one committed entry."""
+        self._begin_turn()
+        self._member.replica.apply(index, data)
+
+    def leadership(self, term: int, leader: int | None) -> None:
+        """Take note of a new term or a new leader."""
+        self._begin_turn()
+        self._member.on_leader(leader)
+
+    def restore(self, snapshot: bytes) -> None:
+        """Replace the state by the leader's snapshot."""
+        self._begin_turn()
+        self._member.restore(snapshot)
+        logger.info("%s was refilled from a snapshot", self._member.name, extra={"event": "snapshot"})
+
+    def _snapshot_due(self) -> bool:
+        """Return whether the log has outgrown the state.  So snapshots cost no more than the log itself."""
+        replica = self._member.replica
+        return replica.work >= max(replica.backlog.size_bytes, int(self._member.settings.cluster_snapshot_after))
+
+    def snapshot(self) -> Awaitable[bytearray]:
+        """Capture the state now, and encode it during the next turns."""
+        self._member.replica.work = 0
+        return _joined(snapshots.capture(self._member.replica))
+
+
+async def _joined(slices: Iterable[bytes]) -> bytearray:
+    data = bytearray()
+    for piece in slices:
+        data += piece
+        await asyncio.sleep(0)
+    return data

@@ -1,0 +1,201 @@
+"""What the sessions of a member call instead of their queues: it forwards their work, and lets them wait for the answers.
+
+A publish does not wait: its confirm follows later.  Any other method that needs an answer stops its whole connection until
+the answer is there.  So a client's methods take effect in the order in which it sent them, as on a single node.
+RabbitMQ stops only the channel.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Generator, Sequence
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Any, cast
+
+from minirabbit.cluster.answers import Answer, all_of
+from minirabbit.cluster.handlers import CLUSTER_HANDLERS, Steps
+from minirabbit.cluster.outbox import Outbox
+from minirabbit.cluster.proxies import LOG, QueueProxy, RemoteConfirms
+from minirabbit.connections.direct_replies import PREFIX
+from minirabbit.connections.publications import hand_over
+from minirabbit.connections.share import Postponed, Waiting
+from minirabbit.errors import AmqpError, InternalError
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.member import Member
+    from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
+    from minirabbit.message import Message
+    from minirabbit.queues.queue import Queue
+    from minirabbit.wire.declaring import Method
+    from minirabbit.wire.properties import Properties
+
+logger = logging.getLogger("minirabbit")
+
+
+class Forwarder:
+    """The clients' side of a member.
+
+    outboxes      by the id of a home node, and LOG
+    confirms_due  the channels that have confirms to send at the end of this turn
+    """
+
+    def __init__(self, member: Member) -> None:
+        self.member = member
+        self._numbers = count(1)
+        self.outboxes = {home: Outbox(name, self._numbers) for home, name in {LOG: "", **member.names}.items()}
+        self.confirms_due: dict[Channel, None] = {}
+        self._connections: dict[object, int] = {}  # a number for each session that has declared an exclusive queue
+
+    # -- methods ----------------------------------------------------------------------------------------------------
+
+    def carry_out(self, channel: Channel, method: Method) -> bool:
+        """Carry out a method, or return False if the handler of a single node can.  Raises Waiting if it is not done."""
+        handler = CLUSTER_HANDLERS.get(type(method))
+        if handler is None:
+            return False
+        result = handler(self, channel, method)
+        if not isinstance(result, Generator):
+            reply_to(channel, method, result)
+        elif not advance(channel, method, result, Answer.of(None)):
+            raise Waiting
+        return True
+
+    def queue(self, channel: Channel, name: str) -> QueueProxy:
+        """Return the queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another connection."""
+        owner = self.member.replica.owners.get((self.member.id, self._connections.get(channel.session, 0)))
+        return cast(QueueProxy, channel.vhost.queue(owner, name))
+
+    def define(self, channel: Channel, method: Any) -> Answer:
+        """Put a method that changes definitions into the log.  The answer comes when it holds on every node."""
+        session = channel.session
+        if getattr(method, "exclusive", False):
+            self._connections.setdefault(session, next(self._numbers))
+        name = "" if getattr(method, "queue", "-") else session.broker.make_name("amq.gen")
+        command = "method", channel.vhost.name, self._connections.get(session, 0), method.encode(), name
+        return self.member.everywhere(self.outboxes[LOG].ask(*command))
+
+    # -- publishes --------------------------------------------------------------------------------------------------
+
+    def publish(
+        self, channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool
+    ) -> None:
+        """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if an outbox is full."""
+        room = self.wait_for_room(queues)
+        if room is not None:
+            session = cast("Session", channel.session)
+            session.awaited = room
+            room.then(partial(session.stop_waiting, room))
+            raise Postponed
+        on_answer = None
+        if channel.confirms is not None:
+            confirms = cast(RemoteConfirms, channel.confirms)
+            on_answer = partial(confirms.finish, confirms.begin())
+            self.member.broker.counts.received_confirm += 1
+        self.send(channel, message, properties, queues, mandatory, on_answer)
+
+    def wait_for_room(self, queues: Sequence[Queue]) -> Answer | None:
+        """Return the answer that a publisher to these queues must wait for, or None."""
+        for queue in cast("Sequence[QueueProxy]", queues):
+            if (room := queue.outbox.wait_for_room()) is not None:
+                return room
+        return None
+
+    def send(
+        self,
+        channel: Channel,
+        message: Message,
+        properties: Properties,
+        queues: Sequence[Queue],
+        mandatory: bool,
+        on_answer: Callable[[Any], None] | None,
+    ) -> None:
+        """Send a message once to each server that has some of its queues.  `on_answer` gets True if all have it safely."""
+        proxies = cast("Sequence[QueueProxy]", queues)
+        if len(proxies) == 1:
+            proxies[0].outbox.publish((proxies[0].number,), message, on_answer)
+            return
+        if not proxies:
+            hand_over(channel, message, properties, (), mandatory)
+            outbox = None if message.exchange else self.outbox_for_replies(message.routing_key)
+            if outbox is not None:
+                content = message.address, message.header, message.body
+                outbox.tell("reply", channel.vhost.name, message.routing_key, *content)
+        targets: dict[Outbox, list[int]] = {}
+        for proxy in proxies:
+            targets.setdefault(proxy.outbox, []).append(proxy.number)
+        answers = [Answer() for _ in targets]
+        for (outbox, numbers), answer in zip(targets.items(), answers, strict=True):
+            outbox.publish(numbers, message, on_answer and answer.finish)
+        if on_answer is not None:
+            whole = all_of(answers)
+            whole.then(lambda: on_answer(whole.value))
+
+    def outbox_for_replies(self, name: str) -> Outbox | None:
+        """Return the outbox of the other node whose client waits for direct replies under this name, or None."""
+        homes = (home for home in self.member.names if home != self.member.id)
+        return next((self.outboxes[home] for home in homes if name.startswith(f"{PREFIX}g{home}-")), None)
+
+    def send_confirms(self) -> None:
+        """Send the confirms that this turn's answers allow, unless their channel has ended."""
+        for channel in self.confirms_due:
+            if cast("Session", channel.session).channels.get(channel.number) is channel:
+                channel.send_confirms()
+        self.confirms_due.clear()
+
+    # -- the end ----------------------------------------------------------------------------------------------------
+
+    def end_channels(self, channels: Sequence[Channel]) -> Answer:
+        """Let the queue servers end the consumers of these channels and requeue their deliveries."""
+        answers = []
+        for outbox in self.outboxes.values():
+            if numbers := [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]:
+                answers.append(outbox.ask("close", numbers))
+        for channel in channels:
+            for consumer in channel.subscriptions.values():
+                if consumer.queue is not None:
+                    consumer.queue.remove_consumer(consumer)
+        return all_of(answers)
+
+    def end_connection(self, session: Session) -> Answer:
+        """Delete the exclusive queues of a session.  The answer also waits for the end of its channels."""
+        answers = [] if session.released is None else [session.released]
+        if number := self._connections.pop(session, 0):
+            answers.append(self.member.everywhere(self.outboxes[LOG].ask("disconnect", number)))
+        return all_of(answers)
+
+
+def advance(channel: Channel, method: Method, steps: Steps, answer: Answer) -> bool:
+    """Run a handler until it waits for an answer that is not there.  Return whether it has ended.  Raises AmqpError."""
+    try:
+        while answer.done:
+            answer = steps.throw(answer.value) if isinstance(answer.value, Exception) else steps.send(answer.value)
+    except StopIteration as end:
+        reply_to(channel, method, end.value)
+        return True
+    channel.session.awaited = answer
+    answer.then(partial(go_on, channel, method, steps, answer))
+    return False
+
+
+def go_on(channel: Channel, method: Method, steps: Steps, answer: Answer) -> None:
+    """Continue a handler with its answer, unless the server has closed its channel or its connection meanwhile."""
+    session = cast("Session", channel.session)
+    if session.closing:
+        return
+    try:
+        if channel.number not in session.closed_channels:
+            advance(channel, method, steps, answer)
+    except AmqpError as error:
+        session.refuse(channel.number, method.ID, error)
+    except Exception:  # a bug in the server ends only this connection
+        logger.exception("%s: %s failed", session.name, method.NAME)
+        session.refuse(channel.number, method.ID, InternalError())
+    session.stop_waiting(answer)
+
+
+def reply_to(channel: Channel, method: Method, reply: Method | None) -> None:
+    """Send the reply to a method, unless the client has asked for none."""
+    if reply is not None and not getattr(method, "no_wait", False):
+        channel.send(reply)

@@ -1,0 +1,222 @@
+"""The methods that have to wait for the cluster.  All others are carried out as on a single node (minirabbit/handlers).
+
+A handler here is a generator.  It yields the answer that it waits for, and gets that answer's value, or its error is raised:
+
+    count = yield from ask(queue, "purge", queue.number)
+    return QueuePurgeOk(count)
+
+Meanwhile the connection's later methods wait (forwarding.py).  The user's rights are checked before a handler runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from minirabbit.cluster.answers import Answer, all_of
+from minirabbit.cluster.commands import NodeDown, QueueGone
+from minirabbit.cluster.proxies import LOG, Delivery, QueueProxy, RemoteConfirms, RemoteSubscription
+from minirabbit.connections.direct_replies import PSEUDO_QUEUE
+from minirabbit.definitions.refusals import without_line_ends
+from minirabbit.errors import NotFound, NotImplemented_, PreconditionFailed
+from minirabbit.handlers import basic, confirm
+from minirabbit.handlers import queue as single_node
+from minirabbit.handlers.table import HANDLERS
+from minirabbit.message import Message
+from minirabbit.queues.arguments import check_consumer
+from minirabbit.wire import methods as m
+from minirabbit.wire.declaring import Method
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.forwarding import Forwarder
+    from minirabbit.connections.channel import Channel
+
+Steps = Generator[Answer, Any, Any]
+Handler = Callable[["Forwarder", "Channel", Any], Steps | Method | None]
+H = TypeVar("H", bound=Handler)
+
+QUORUM_PREFETCH = 2000
+"""The prefetch of a consumer of a quorum queue that has set none, as in RabbitMQ."""
+
+CLUSTER_HANDLERS: dict[type[Method], Handler] = {}
+
+
+def handles(*methods: type[Method]) -> Callable[[H], H]:
+    """Enter a function into CLUSTER_HANDLERS."""
+
+    def enter(function: H) -> H:
+        CLUSTER_HANDLERS.update(dict.fromkeys(methods, function))
+        return function
+
+    return enter
+
+
+def ask(queue: QueueProxy, *command: Any) -> Steps:
+    """Send a command to a queue's server, and return the answer.  Raises NotFound with RabbitMQ's texts."""
+    try:
+        return (yield queue.outbox.ask(*command))
+    except QueueGone:
+        raise QueueGone(f"no queue '{queue.name}' in vhost '{queue.host.name}'") from None
+    except NodeDown:
+        home, kind = f"home node '{queue.outbox.name}'", "durable queue" if queue.durable else "queue"
+        raise NotFound(
+            f"{home} of {kind} '{queue.name}' in vhost '{queue.host.name}' is down or inaccessible"
+        ) from None
+
+
+# -- definitions ----------------------------------------------------------------------------------------------------------
+
+
+@handles(m.ExchangeDeclare, m.ExchangeDelete, m.ExchangeBind, m.ExchangeUnbind, m.QueueBind, m.QueueUnbind)
+def define(node: Forwarder, channel: Channel, asked: Method) -> Steps:
+    """Let every node carry out the method, in the order of the log."""
+    if getattr(asked, "passive", False):
+        return HANDLERS[asked.ID].run(channel, asked)
+    return (yield node.define(channel, asked))
+
+
+@handles(m.QueueDeclare)
+def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
+    """Declare a queue through the log, and then ask the queue for its counts."""
+    if asked.queue.startswith(PSEUDO_QUEUE):
+        outbox = node.outbox_for_replies(asked.queue)
+        with suppress(NodeDown):
+            if outbox is not None and (yield outbox.ask("reply", channel.vhost.name, asked.queue)):
+                return m.QueueDeclareOk(asked.queue, 0, 1)
+        return single_node.declare(channel, asked)
+    while True:
+        name = asked.queue if asked.passive else (yield node.define(channel, asked)).queue
+        if asked.passive or name in channel.vhost.queues:
+            queue = node.queue(channel, name)
+            try:
+                ready, consumers = yield from ask(queue, "count", queue.number)
+            except QueueGone:  # its home has deleted it, and the log will soon know: then it can be declared anew
+                if asked.passive:
+                    raise
+                continue
+            channel.last_queue = name
+            return m.QueueDeclareOk(name, ready, consumers)
+        if not asked.queue:  # a queue with a name of the server's choice has expired already
+            raise NotFound(f"no queue '{name}' in vhost '{channel.vhost.name}'")
+
+
+@handles(m.QueueDelete)
+def delete(node: Forwarder, channel: Channel, asked: m.QueueDelete) -> Steps:
+    """Delete a queue.  A classic queue is deleted by its home first, which alone knows whether it is unused or empty."""
+    name = without_line_ends(asked.queue)
+    if name not in channel.vhost.queues:
+        yield node.member.everywhere(Answer.of(None))  # another client's deletion may not have reached all nodes yet
+        return m.QueueDeleteOk(0)
+    queue, count = node.queue(channel, name), 0
+    if queue.home == LOG:
+        return (yield node.define(channel, asked))
+    with suppress(QueueGone):
+        count = yield from ask(queue, "delete", queue.number, asked.if_unused, asked.if_empty)
+    yield node.member.everywhere(node.outboxes[LOG].ask("remove", queue.number))
+    return m.QueueDeleteOk(count)
+
+
+@handles(m.QueuePurge)
+def purge(node: Forwarder, channel: Channel, asked: m.QueuePurge) -> Steps:
+    """Drop the ready messages of a queue."""
+    queue = node.queue(channel, asked.queue)
+    return m.QueuePurgeOk((yield from ask(queue, "purge", queue.number)))
+
+
+# -- consumers ------------------------------------------------------------------------------------------------------------
+
+
+@handles(m.BasicConsume)
+def consume(node: Forwarder, channel: Channel, asked: m.BasicConsume) -> Steps:
+    """Start a consumer, and its stand-in at the queue."""
+    if asked.queue == PSEUDO_QUEUE or asked.consumer_tag in channel.subscriptions:
+        return basic.consume(channel, asked)
+    queue, prefetch, limit = node.queue(channel, asked.queue), channel.prefetch, channel.global_prefetch
+    priority = check_consumer(queue.name, channel.vhost.name, queue.kind, asked.arguments)
+    if queue.home == LOG:
+        if limit:
+            raise NotImplemented_(f"queue '{queue.name}' in vhost '{channel.vhost.name}' does not support global qos")
+        prefetch = prefetch or QUORUM_PREFETCH
+    tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")
+    channel.subscriptions[tag] = consumer = RemoteSubscription(channel, tag, asked, queue)
+    consumer.priority = priority
+    options = asked.no_ack, asked.exclusive, priority, prefetch, limit
+    yield from ask(queue, "consume", consumer.channel_number, consumer.number, queue.number, tag, *options)
+    return m.BasicConsumeOk(tag)
+
+
+@handles(m.BasicCancel)
+def cancel(node: Forwarder, channel: Channel, asked: m.BasicCancel) -> Steps:
+    """End a consumer.  The deliveries that are on their way still reach it, before the reply."""
+    consumer = channel.subscriptions.get(asked.consumer_tag)
+    if isinstance(consumer, RemoteSubscription):
+        with suppress(NodeDown):
+            yield cast(QueueProxy, consumer.queue).outbox.ask("cancel", consumer.channel_number, consumer.number)
+    return basic.cancel(channel, asked)
+
+
+@handles(m.BasicQos)
+def qos(node: Forwarder, channel: Channel, asked: m.BasicQos) -> Method:
+    """Set a prefetch limit.  The limit of the whole channel is kept by each home node for its own queues."""
+    reply = basic.qos(channel, asked)
+    for home, outbox in node.outboxes.items():
+        if home != LOG and channel in outbox.channels:
+            outbox.tell("limit", outbox.channels[channel], channel.global_prefetch)
+    return reply
+
+
+@handles(m.BasicGet)
+def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
+    """Fetch one message, if there is one."""
+    queue = node.queue(channel, asked.queue)
+    number = 0 if asked.no_ack else queue.outbox.number_of(channel)
+    got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
+    if got is None:
+        return m.BasicGetEmpty()
+    ready, delivery, redelivered, *fields = got
+    entry = Delivery(Message(*fields), queue, number, delivery)
+    entry.redelivered = redelivered
+    basic.send_got(channel, entry, asked.no_ack, ready)
+    return None
+
+
+# -- the channel ----------------------------------------------------------------------------------------------------------
+
+
+@handles(m.ConfirmSelect)
+def select_confirms(node: Forwarder, channel: Channel, asked: m.ConfirmSelect) -> Method:
+    """Confirm each publish from now on, when its queue servers have answered."""
+    if channel.confirms is None and channel.transaction is None:
+        channel.confirms = RemoteConfirms(channel, node.confirms_due)
+    return confirm.select(channel, asked)
+
+
+@handles(m.TxCommit)
+def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
+    """Send what a transaction has gathered, and wait for all answers.  As in RabbitMQ, a failure may keep a part of it."""
+    if channel.transaction is None:
+        raise PreconditionFailed("channel is not transactional")
+    publications, settlements = channel.transaction.take()
+    answers = []
+    for message, properties, queues, mandatory in publications:
+        while (room := node.wait_for_room(queues)) is not None:
+            with suppress(NodeDown):
+                yield room
+        answers.append(Answer())
+        node.send(channel, message, properties, queues, mandatory, answers[-1].finish)
+    for entries, outcome in settlements:
+        channel.settle_now(entries.values(), outcome)
+    if settlements:
+        answers += [outbox.ask("close", ()) for outbox in node.outboxes.values() if channel in outbox.channels]
+    if not (yield all_of(answers)):
+        raise PreconditionFailed("partial tx completion")
+    return m.TxCommitOk()
+
+
+@handles(m.ChannelClose)
+def close(node: Forwarder, channel: Channel, asked: m.ChannelClose) -> Steps:
+    """End the channel.  The reply says that its acks are carried out, and that its other deliveries are back."""
+    channel.session.end_channels(channel)
+    yield cast(Answer, channel.session.released)
+    return m.ChannelCloseOk()

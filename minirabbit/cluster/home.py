@@ -1,0 +1,169 @@
+"""The classic queues whose home is this node.  Their messages are in this node's message log, and nowhere else.
+
+The replicated definitions say which classic queues exist, and where.  A node that starts does not know them yet, and its
+replay of the log passes through old states.  So the home waits until the node has joined, and then reconciles: it opens
+the queues that it should have, and drops those that were deleted while it was away.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.cluster.commands import NodeDown, unpack
+from minirabbit.cluster.proxies import LOG, QueueProxy
+from minirabbit.cluster.queue_server import ChannelStandIn, Origin, QueueServer
+from minirabbit.connections.channel import AFTER_QOS_MS
+from minirabbit.connections.direct_replies import deliver_reply, is_known
+from minirabbit.definitions.refusals import refuse_deletion
+from minirabbit.message import Message
+from minirabbit.queues.queue import Queue
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from minirabbit.cluster.commands import Command
+    from minirabbit.cluster.member import Member
+    from minirabbit.store.contract import Recovered
+    from minirabbit.store.definitions import Definitions
+
+
+class Home(QueueServer):
+    """The server of this node's classic queues.
+
+    origins        each member, this one included, by its id
+    is_reconciled  whether the queues here are those that the definitions name
+    """
+
+    COMMANDS = (*QueueServer.COMMANDS, "limit", "delete", "reply", "question")
+
+    def __init__(self, member: Member, definitions: Definitions) -> None:
+        """`definitions` says which queue of the message log belongs to which queue of the cluster."""
+        super().__init__(member.broker)
+        self._member, self._store, self._definitions = member, member.broker.store, definitions
+        self.origins = {node: Origin(deque()) for node in member.names}
+        self.is_reconciled = False
+        self._early: dict[int, deque[tuple[int, bytes]]] = {node: deque() for node in member.names}
+        self._undurable: deque[tuple[int, Origin, int]] = deque()  # the batch, origin and ticket of publishes
+        # The durable queues of earlier runs, by their number in the cluster: key, number in the message log, messages.
+        self._unopened: dict[int, tuple[tuple[str, ...], int, Recovered]] = {}
+
+    def recover(self) -> None:
+        """Read the message log.  Raises DamagedLog, OSError."""
+        stored: list[Any] = [(key, value) for kind, key, value in self._definitions.everything() if kind == "queue"]
+        held = self._store.recover([value["number"] for _, value in stored])
+        self._unopened = {value["queue"]: (key, value["number"], held[value["number"]]) for key, value in stored}
+
+    # -- which queues are here --------------------------------------------------------------------------------------
+
+    def reconcile(self, proxies: Iterable[QueueProxy]) -> None:
+        """Make the queues here agree with the definitions, which are up to date now."""
+        own = {proxy.number: proxy for proxy in proxies if proxy.home == self._member.id}
+        for number in [number for number in self.queues if number not in own]:
+            self.drop(number)
+        for number in [number for number in self._unopened if number not in own]:
+            key, number_in_log, _ = self._unopened.pop(number)
+            self._definitions.drop("queue", key)
+            self._store.drop_queue(number_in_log)
+        self.is_reconciled = True
+        for proxy in own.values():
+            self.open(proxy)
+
+    def open(self, proxy: QueueProxy) -> None:
+        """Give a proxy its real queue: the one that is here, the one of an earlier run, or a new one."""
+        host = self._member.broker.virtual_hosts[proxy.host.name]
+        queue, recovered = self.queues.get(proxy.number), None
+        if queue is None:
+            if proxy.number in self._unopened:
+                _, number, recovered = self._unopened.pop(proxy.number)
+            else:
+                number = self._store.new_queue()
+                if proxy.durable:
+                    self._definitions.put("queue", (host.name, proxy.name), {"number": number, "queue": proxy.number})
+            declared: Any = {"durable": proxy.durable, "auto_delete": proxy.auto_delete, "arguments": proxy.arguments}
+            queue = self.queues[proxy.number] = Queue(host, proxy.name, number=number, **declared)
+        queue.host, proxy.local = host, queue  # a snapshot replaces the virtual hosts and the proxies
+        queue.use_policy(host.policy_definition(proxy))
+        if recovered is not None:
+            queue.recover(recovered)
+
+    def drop(self, number: int) -> int:
+        """Delete a queue here, and return how many of its messages were ready."""
+        queue = self.queues.pop(number)
+        if queue.durable:
+            self._definitions.drop("queue", (queue.host.name, queue.name))
+        self.services.counts.keep_of(queue)
+        return queue.delete()
+
+    def remove(self, proxy: QueueProxy) -> int:
+        """Delete a queue here, and ask the log to forget it.  Return how many of its messages were ready."""
+        self._member.forwarder.outboxes[LOG].tell("remove", proxy.number)
+        proxy.local = None
+        return self.drop(proxy.number)
+
+    # -- commands ---------------------------------------------------------------------------------------------------
+
+    def receive(self, node: int, last_queue: int, batch: bytes) -> None:
+        """Take commands of another node.  They wait until this node knows all queues up to the number `last_queue`."""
+        self._early[node].append((last_queue, batch))
+        self.catch_up()
+
+    def catch_up(self) -> None:
+        """Carry out the commands that need not wait any longer."""
+        for node, early in self._early.items():
+            while early and (early[0][0] <= self._member.replica.last_queue or not self._member.has_joined):
+                self.run(self.origins[node], unpack(early.popleft()[1]))
+
+    def run(self, origin: Origin, commands: Iterable[Command]) -> None:
+        """Carry out commands, or refuse them if this node is not a part of the cluster."""
+        if self._member.has_joined:
+            super().run(origin, commands)
+        else:
+            origin.events += [("answer", command[1], NodeDown()) for command in commands if command[1]]
+
+    def forget(self, node: int) -> None:
+        """End the consumers of a node whose link is lost, and requeue their deliveries."""
+        origin, self.origins[node] = self.origins[node], Origin(deque())
+        self._early[node].clear()
+        self.close(origin, origin.channels)
+
+    def limit(self, origin: Origin, channel: int, limit: int) -> None:
+        """Set the prefetch limit that the consumers of a channel share."""
+        owner = origin.channel(channel)
+        owner.budget.limit = limit
+        self.services.timers.at(self.services.now_ms + AFTER_QOS_MS, owner, ChannelStandIn.wake)
+
+    def delete(self, origin: Origin, number: int, if_unused: bool, if_empty: bool) -> int:
+        """Delete a queue if the two flags allow it, and return how many of its messages were ready."""
+        queue = self._queue(number)
+        refuse_deletion(queue, if_unused, if_empty, queue.host.name)
+        return self.remove(self._member.replica.proxies[number])
+
+    def reply(self, origin: Origin, vhost: str, name: str, *content: bytes) -> bool:
+        """Deliver a direct reply, if there is a `content`.  Return whether a client of this node waits under that name."""
+        host = self._member.broker.virtual_hosts.get(vhost)
+        if host is not None and content:
+            address, header, body = content
+            deliver_reply(host, name, Message(address, header, body))
+        return host is not None and is_known(host, name)
+
+    def question(self, origin: Origin, question: bytes) -> bytes:
+        """Answer the management API of another node."""
+        return self._member.on_question(question)
+
+    # -- confirms ---------------------------------------------------------------------------------------------------
+
+    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
+        if not ticket:
+            return
+        if accepted and message.persistent and message.number:
+            self._undurable.append((self._store.batch, origin, ticket))
+            self._store.sync()
+        else:
+            origin.events.append(("answer", ticket, accepted))
+
+    def answer_publishes(self, batch: float, accepted: bool) -> None:
+        """Answer the publishes that wait for the disk, up to this batch of the message log."""
+        while self._undurable and self._undurable[0][0] <= batch:
+            _, origin, ticket = self._undurable.popleft()
+            origin.events.append(("answer", ticket, accepted))

@@ -1,0 +1,146 @@
+"""A virtual host of the cluster, and the second host that its quorum queues live in.
+
+A queue gets the time and its timers from its host, and sends its dead letters through it.  A classic queue uses the
+node's own clock.  A quorum queue must do the same on every node, so its host has the time of the log, and timers that run
+only while an entry is applied.  Both hosts share the exchanges and bindings.
+
+    a dead letter   to a quorum queue                  to a classic queue
+    from classic    a command in the log               directly if both have one home, else a command over the link
+    from quorum     directly, in the same log entry    each node applies the entry, and the home sends itself a command
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, cast
+
+from minirabbit.cluster.proxies import LOG, QueueProxy
+from minirabbit.queues.arguments import QUORUM
+from minirabbit.queues.held_letters import UNDER_WAY
+from minirabbit.queues.quorum_queue import QuorumQueue
+from minirabbit.routing.consistent_hash import HashMatcher
+from minirabbit.routing.routes import Removed, Routing
+from minirabbit.virtual_host import VirtualHost
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.member import Member
+    from minirabbit.message import Message
+    from minirabbit.queues.queue import Queue
+    from minirabbit.routing.bindings import Binding
+    from minirabbit.routing.exchanges import Exchange
+    from minirabbit.wire.properties import Properties
+
+
+class ClusterRouting(Routing["Queue"]):
+    """Routing that depends only on the bindings that exist, so that a node restored from a snapshot routes like the others.
+
+    On a single node, a consistent-hash exchange keeps the gaps that removed bindings have left.  Here they are closed.
+    """
+
+    def _remove(self, bindings: Iterable[Binding[Queue]], exchange: Exchange | None = None) -> Removed[Queue]:
+        removed = super()._remove(bindings, exchange)
+        for source in {binding.source for binding in removed.bindings}:
+            if isinstance(self._matchers.get(source), HashMatcher):
+                self._matchers[source] = matcher = HashMatcher["Queue"](source)
+                for binding in self._from[source]:
+                    matcher.add(binding)
+        return removed
+
+
+class ClusterHost(VirtualHost):
+    """A virtual host whose queues are proxies.  Its definitions change only while the log is applied."""
+
+    def __init__(self, member: Member, name: str, metadata: Any = None) -> None:
+        super().__init__(member.broker, name, metadata)
+        self._member = member
+        self.routing = ClusterRouting()
+        self._quorum_host = QuorumHost(member, self)
+
+    def _new_queue(self, name: str, *, home: int | None = None, **declared: Any) -> Queue:
+        """Return a proxy.  The home of a new classic queue is the node through which it is declared."""
+        member, replica = self._member, self._member.replica
+        if home is None:
+            home = LOG if declared["arguments"].get("x-queue-type") == QUORUM else replica.proposer
+        proxy = QueueProxy(self, name, home, member.forwarder.outboxes[home], **declared)
+        replica.proxies[proxy.number] = proxy
+        if home == LOG:
+            proxy.local = replica.queues[proxy.number] = QuorumQueue(self._quorum_host, name, **declared)
+        elif home == member.id and member.home.is_reconciled:
+            member.home.open(proxy)
+        return proxy
+
+    def _drop(self, queue: Queue) -> int:
+        """Delete a proxy, and its real queue if this node has it."""
+        proxy, member = cast(QueueProxy, queue), self._member
+        super()._drop(proxy)
+        del member.replica.proxies[proxy.number]
+        local, proxy.local = proxy.local, None
+        if local is None:
+            return 0
+        if proxy.home != LOG:
+            return member.home.drop(proxy.number)
+        self.broker.counts.keep_of(local)
+        return member.replica.queues.pop(proxy.number).delete()
+
+    def drop(self, proxy: QueueProxy) -> None:
+        """Delete a queue, while the log is applied."""
+        self._drop(proxy)
+
+    def remove_queue(self, queue: Queue, why: str) -> None:
+        """Delete a classic queue of this node, which has expired or has lost its last consumer."""
+        proxy = cast("QueueProxy | None", self.queues.get(queue.name))
+        if proxy is not None and proxy.local is queue:
+            self._member.home.remove(proxy)
+
+    def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange, reason: str) -> list[Queue]:
+        """Return the queues for a dead letter of a classic queue: real ones if they have the same home, else proxies."""
+        proxies = cast("list[QueueProxy]", super()._targets_of(letter, properties, exchange, reason))
+        return [proxy.local if proxy.home != LOG and proxy.local is not None else proxy for proxy in proxies]
+
+
+class QuorumHost(VirtualHost):
+    """The host of a virtual host's quorum queues.  Nothing that it tells them differs from node to node."""
+
+    def __init__(self, member: Member, shared: ClusterHost) -> None:
+        super().__init__(member.replica.services, shared.name)
+        self._member = member
+        self.routing = shared.routing
+        self._under_way: set[tuple[int, int, int]] = set()  # the held letters that this node's home is storing
+
+    def remove_queue(self, queue: Queue, why: str) -> None:
+        """Delete a quorum queue that has expired."""
+        self._member.replica.drop_queue(queue.number)
+
+    def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange, reason: str) -> list[Queue]:
+        """Return the queues for a dead letter, by their numbers: real quorum queues, and proxies of classic ones."""
+        proxies = cast("list[QueueProxy]", super()._targets_of(letter, properties, exchange, reason))
+        queues = self._member.replica.queues
+        return [queues.get(proxy.number, proxy) for proxy in sorted(proxies, key=attrgetter("number"))]
+
+    def _send_letter(self, target: Queue, letter: Message, properties: Properties) -> None:
+        """Publish a dead letter at most once.  Every node gets here, so for a classic queue only its home does it."""
+        if not isinstance(target, QueueProxy) or target.home == self._member.id:
+            target.publish(letter, properties)
+
+    def _offer_letter(self, source: Queue, target: Queue, letter: Message, properties: Properties) -> str:
+        """Offer a held letter to a target.  A classic queue has it only when its home has said so in the log."""
+        if not isinstance(target, QueueProxy):
+            return super()._offer_letter(source, target, letter, properties)
+        assert source.held_letters is not None
+        key = source.number, source.held_letters.offered, target.number
+        if target.home == self._member.id and key not in self._under_way and self._has_room(target, letter):
+            self._under_way.add(key)
+            target.outbox.publish((target.number,), letter, lambda answer: self._stored(key, answer))
+        return UNDER_WAY
+
+    @staticmethod
+    def _has_room(target: QueueProxy, letter: Message) -> bool:
+        return target.local is not None and target.local.has_room_for(letter)
+
+    def _stored(self, key: tuple[int, int, int], answer: object) -> None:
+        """Tell the log that a classic queue has a letter safely.  After a refusal, the next attempt offers it again."""
+        if answer is True:
+            self._member.forwarder.outboxes[LOG].ask("forwarded", *key).then(lambda: self._under_way.discard(key))
+        else:
+            self._under_way.discard(key)

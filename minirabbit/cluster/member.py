@@ -1,0 +1,393 @@
+"""One member of the cluster: when it serves clients, when others count as down, and what it sends them.
+
+    starting ── its join is applied ──▶ joined ── a read succeeds ──▶ serving
+        ▲                                                                │
+        └── clients get 320 ◀── its lease ends, it is declared down, ────┘
+                                or it needs a snapshot
+
+**The lease.**  Twice a second a member does a Raft read, which succeeds when it has applied all that was committed before.
+It serves only for `cluster_pause_after` from the start of its last successful read.  So a node in a minority pauses by
+itself.  And a change holds on every serving node as soon as each has reported it, or at the latest after that time.
+
+**Down.**  The leader declares a member down in the log if it is silent for longer than its lease, or if its link stays
+closed.  Its deliveries then go to other consumers.  If it is alive after all, it joins again as a new incarnation.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol
+
+from minirabbit.cluster.answers import Answer
+from minirabbit.cluster.changes import first_changes
+from minirabbit.cluster.commands import Event, NodeDown, batches, pack, unpack
+from minirabbit.cluster.forwarding import Forwarder
+from minirabbit.cluster.home import Home
+from minirabbit.cluster.proposals import Proposals
+from minirabbit.cluster.proxies import LOG
+from minirabbit.cluster.replica import JOIN_SETTINGS, LEADER, SENDER, Replica
+from minirabbit.errors import ConnectionForced
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.broker import ClusterBroker
+    from minirabbit.store.definitions import Definitions
+
+logger = logging.getLogger("minirabbit")
+
+STATUS, COMMANDS, EVENTS = b"s", b"c", b"e"
+"""The first byte of a payload on a link says what it is.  consensus.py has two more kinds."""
+UNLINKED_MS = 1000
+"""A member whose link to the leader stays closed for this long is down.  Most likely its process has ended."""
+BACKLOG = "room for quorum queues"
+"""The resource that is low when the backlog has reached its limit."""
+
+
+class Network(Protocol):
+    """The links to the other members (links.py)."""
+
+    def send(self, to: int, payload: bytes) -> None: ...
+    def drop(self, to: int) -> None: ...
+
+
+class Log(Protocol):
+    """The Raft group (consensus.py)."""
+
+    @property
+    def term(self) -> int: ...
+    def propose(self, entry: bytes) -> None: ...
+    def read(self, on_success: Callable[[], None]) -> None: ...
+    def on_caught_up(self, cluster_id: int) -> None: ...
+
+
+@dataclass
+class Peer:
+    """What a member knows of another one.  Times are on this member's monotonic clock.
+
+    term, applied, alarms  from its last status; `term` is None until a status has come over the present link
+    serves_until_ms        if it is down: when its lease ends at the latest
+    """
+
+    heard_ms: int
+    is_linked: bool = False
+    term: int | None = None
+    applied: int = 0
+    alarms: tuple[str, ...] = ()
+    serves_until_ms: int = 0
+
+
+class Member:
+    """This node as a part of the cluster.
+
+    id, names    members are numbered from 1, in the order of their names
+    leader       its id, or None if none is known
+    has_joined   the present incarnation is in the log, and this node has applied the log up to there
+    serving      it has joined, and its lease is valid: only then has it clients
+    on_question  answers the management API of another node
+    """
+
+    network: Network
+    log: Log
+
+    def __init__(self, broker: ClusterBroker, definitions: Definitions) -> None:
+        """`definitions` belongs to the message log of the classic queues."""
+        self.broker, self.settings = broker, broker.settings
+        self.names: dict[int, str] = dict(enumerate(sorted(self.settings.cluster), 1))
+        self.id = next(node for node, name in self.names.items() if name == self.settings.node_name)
+        self.peers = {node: Peer(self.now_ms) for node in self.names if node != self.id}
+        self.leader: int | None = None
+        self.has_joined = self.serving = self._is_stopping = False
+        self.on_question: Callable[[bytes], bytes] = bytes
+        self.document: Any = None  # the definitions that the first join loads
+        self.forwarder = Forwarder(self)
+        self.replica = Replica(self)
+        self.home = Home(self, definitions)
+        broker.cluster, broker.forwarder = self, self.forwarder
+        self._proposals = Proposals(self.id, 0, lambda entry: None)
+        self._log_events: deque[Event] = deque()
+        self._lease_ends_ms = self._leads_since_ms = 0
+        self._last_change = self._last_change_ms = 0  # the replica's last change, and when this node saw it
+        self._spreading: deque[tuple[int, int, Answer, Any]] = deque()  # a change, its time, its answer and value
+
+    @property
+    def now_ms(self) -> int:
+        """The monotonic time."""
+        return self.broker.clock.monotonic_us() // 1000
+
+    @property
+    def online(self) -> set[int]:
+        """The members that have joined and are not down, as the log says."""
+        return {node for node, incarnation in self.replica.incarnations.items() if incarnation.is_up}
+
+    # -- joining and pausing ----------------------------------------------------------------------------------------
+
+    def join(self) -> None:
+        """Begin a new incarnation, and propose its join."""
+        self._proposals = Proposals(self.id, self.broker.random.getrandbits(63) + 1, self.log.propose)
+        settings = {name: getattr(self.settings, name) for name in JOIN_SETTINGS}
+        self._proposals.propose([pack((settings, first_changes(self.broker, self.document)))], self.now_ms)
+
+    def events_for(self, node: int, incarnation: int) -> deque[Event]:
+        """Return where the replica puts the events of an incarnation.  Those of any other than ours are dropped."""
+        return self._log_events if (node, incarnation) == (self.id, self._proposals.incarnation) else deque(maxlen=0)
+
+    def on_joined(self, node: int, incarnation: int, warnings: Iterable[str]) -> None:
+        """Take note of a join that the replica has applied.  `warnings` are about the definitions that it has loaded."""
+        if (node, incarnation) == (self.id, self._proposals.incarnation):
+            self.has_joined, self.document = True, None
+            for line in warnings:
+                logger.warning("%s: %s", self.settings.load_definitions, line)
+            self.log.on_caught_up(self.replica.cluster_id)
+            self._open_outboxes()
+            self.home.reconcile(self.replica.proxies.values())
+            self._renew_lease()
+        elif node == self.id and self.has_joined:
+            self.pause("a late join of an earlier run has replaced this one")
+        else:
+            self._open_outboxes()
+
+    def on_down(self, node: int, incarnation: int, lease_ms: int) -> None:
+        """Take note that an incarnation has ended.  If it is only cut off, it may go on serving for `lease_ms`."""
+        if node != self.id:
+            self.peers[node].serves_until_ms = self.now_ms + lease_ms
+            if self.has_joined:
+                self._end_classic_traffic(node)
+        elif incarnation == self._proposals.incarnation:
+            self.pause("the leader has declared it down")
+
+    def _renew_lease(self) -> None:
+        started_ms = self.now_ms
+
+        def renew() -> None:
+            self._lease_ends_ms = max(self._lease_ends_ms, started_ms + self.settings.cluster_pause_after)
+            if self.has_joined and not self.serving and not self._is_stopping and self.now_ms < self._lease_ends_ms:
+                self.serving = True
+                logger.info("%s has joined the cluster, and serves clients", self.name, extra={"event": "joined"})
+
+        self.log.read(renew)
+
+    @property
+    def name(self) -> str:
+        """The name of this node."""
+        return self.names[self.id]
+
+    def check_lease(self) -> None:
+        """Pause if the lease has ended.  What was decided since then may rest on old definitions, so it is not sent."""
+        if self.serving and self.now_ms >= self._lease_ends_ms:
+            for session in self.broker.sessions:
+                session.take_output()
+            self.pause(f"it has not reached a majority for {self.settings.cluster_pause_after} ms")
+
+    def pause(self, why: str) -> None:
+        """End this incarnation: close all clients, give up all open commands, and join anew."""
+        error = ConnectionForced(f"node '{self.name}' is paused: {why}")
+        if self.serving:
+            logger.warning("%s closes its clients and pauses: %s", self.name, why, extra={"event": "paused"})
+        had_joined, self.has_joined, self.serving = self.has_joined, False, False
+        for session in list(self.broker.sessions):
+            session.close(error.code, error.text)
+        self._log_events.clear()
+        self.forwarder.outboxes[LOG].close(error)
+        while self._spreading:
+            self._spreading.popleft()[2].finish(error)
+        if had_joined:
+            for node in self.names:
+                self._end_classic_traffic(node)
+        if not self._is_stopping:
+            self.join()
+
+    def begin_to_stop(self) -> None:
+        """Admit no more clients, and never join again."""
+        self._is_stopping, self.serving = True, False
+
+    def leave(self) -> None:
+        """Tell the cluster that this node stops."""
+        self.forwarder.outboxes[LOG].tell("leave")
+
+    def restore(self, snapshot: bytes) -> None:
+        """Replace the replica's state.  The events in the skipped entries are lost, so the clients cannot go on."""
+        if self._proposals.incarnation:
+            self.pause("it has fallen too far behind")
+        self.home.is_reconciled = False
+        self.replica.restore(snapshot)
+        for peer in self.peers.values():  # the snapshot does not say how long ago a member was declared down
+            peer.serves_until_ms = self.now_ms + self.settings.cluster_pause_after
+
+    # -- the other members ------------------------------------------------------------------------------------------
+
+    def on_leader(self, leader: int | None) -> None:
+        """Take note of a new leader, or that there is none."""
+        self.leader, self._leads_since_ms = leader, self.now_ms
+        if leader == self.id:
+            logger.info("%s is the leader of term %d", self.name, self.log.term, extra={"event": "elected"})
+        if leader is not None:
+            self._proposals.send_again(self.now_ms)
+            self._renew_lease()
+
+    def on_linked(self, node: int) -> None:
+        """Take note of a new link."""
+        self.peers[node].is_linked, self.peers[node].heard_ms = True, self.now_ms
+        self._open_outboxes()
+        self._send_status()
+        if node == self.leader:
+            self._proposals.send_again(self.now_ms)
+
+    def on_unlinked(self, node: int) -> None:
+        """Take note of a lost link.  To each of its two ends, the classic queues and the clients of the other are gone."""
+        peer = self.peers[node]
+        peer.is_linked, peer.term, peer.alarms = False, None, ()
+        self._end_classic_traffic(node)
+
+    def _end_classic_traffic(self, node: int) -> None:
+        if node != self.id and self.peers[node].is_linked:
+            self.network.drop(node)  # so that the other end does the same; this calls `on_unlinked`
+            return
+        self.forwarder.outboxes[node].close(NodeDown())
+        self.home.forget(node)
+
+    def _open_outboxes(self) -> None:
+        if self.has_joined:
+            linked = {node for node in self.online if node == self.id or self.peers[node].is_linked}
+            for node in (LOG, *linked):
+                self.forwarder.outboxes[node].is_open = True
+
+    def receive(self, node: int, payload: bytes) -> None:
+        """Handle a status, commands or events from another member."""
+        peer, kind = self.peers[node], payload[:1]
+        if kind == STATUS:
+            peer.term, peer.applied, peer.alarms = unpack(payload[1:])
+        elif kind == COMMANDS:
+            self.home.receive(node, int.from_bytes(payload[1:9]), payload[9:])
+        elif kind == EVENTS:
+            self.forwarder.outboxes[node].receive(unpack(payload[1:]))
+
+    def _send_status(self) -> None:
+        status = STATUS + pack((self.log.term, self.replica.applied, self.broker.alarms.local))
+        for node in self.peers:
+            self.network.send(node, status)
+
+    def ask(self, node: int, question: bytes) -> Answer:
+        """Ask the management API of another node."""
+        return self.forwarder.outboxes[node].ask("question", question)
+
+    def tick(self) -> None:
+        """Do the regular work, twice a second."""
+        now_ms = self.now_ms
+        self._renew_lease()
+        self._proposals.tick(now_ms)
+        self.replica.backlog.measure(self.settings.cluster_backlog_limit)
+        self._send_status()
+        for node, peer in self.peers.items():
+            if self.leader == self.id and node in self.online:
+                self._declare_down_if_lost(node, peer, now_ms)
+            if peer.is_linked and now_ms - peer.heard_ms > self.settings.cluster_pause_after:
+                self.network.drop(node)
+
+    def _declare_down_if_lost(self, node: int, peer: Peer, now_ms: int) -> None:
+        incarnation = self.replica.incarnations[node]
+        # An earlier leader may have renewed its lease, so its silence counts from this leader's election at most.
+        lease_ms = max(peer.heard_ms, self._leads_since_ms) + incarnation.settings.cluster_pause_after - now_ms
+        if lease_ms <= 0 or (not peer.is_linked and now_ms - peer.heard_ms > UNLINKED_MS):
+            self.log.propose(SENDER.pack(LEADER, 0, 0) + pack([(node, incarnation.id, max(lease_ms, 0))]))
+            text = "%s declares %s down: its deliveries go to other consumers"
+            logger.warning(text, self.name, self.names[node], extra={"event": "node down"})
+
+    def let_time_pass(self) -> None:
+        """On the leader, propose an empty entry, because a timer of a quorum queue is due."""
+        self.log.propose(SENDER.pack(LEADER, 0, 0) + pack(()))
+
+    def update_alarms(self) -> bool:
+        """Note which resources are low on other nodes, and whether the backlog is full.  Return whether that has changed."""
+        backlog, limit, alarms = self.replica.backlog, self.settings.cluster_backlog_limit, self.broker.alarms
+        if backlog.size_bytes < limit <= backlog.size_bytes + backlog.added_bytes:
+            backlog.measure(limit)
+        low = {alarm for peer in self.peers.values() for alarm in peer.alarms}
+        if backlog.size_bytes >= limit:
+            low.add(BACKLOG)
+        before, alarms.elsewhere = alarms.elsewhere, low
+        return before != low
+
+    # -- changes of definitions -------------------------------------------------------------------------------------
+
+    def change(self, change: bytes) -> Answer:
+        """Put a change of the management API (changes.py) into the log."""
+        if not self.serving:
+            return Answer.of(ConnectionForced(f"node '{self.name}' is paused"))
+        return self.everywhere(self.forwarder.outboxes[LOG].ask("change", change))
+
+    def everywhere(self, applied: Answer) -> Answer:
+        """Return an answer with the value of `applied`, that waits until every serving node has the present definitions.
+
+        Otherwise a client could bind a queue through one node, and its next publish through another would reach no queue.
+        """
+        answer = Answer()
+
+        def spread() -> None:
+            if isinstance(applied.value, Exception):
+                answer.finish(applied.value)
+            else:
+                self._note_changes()
+                self._spreading.append((self._last_change, self._last_change_ms, answer, applied.value))
+
+        applied.then(spread)
+        return answer
+
+    def _note_changes(self) -> None:
+        if self._last_change != self.replica.last_change:
+            self._last_change, self._last_change_ms = self.replica.last_change, self.now_ms
+            self._send_status()
+
+    def _is_everywhere(self, index: int, applied_ms: int) -> bool:
+        """Return whether no node serves clients without the entry `index`, which this node applied at `applied_ms`."""
+        now_ms = self.now_ms
+        return all(
+            self.peers[node].applied >= index
+            or now_ms >= applied_ms + incarnation.settings.cluster_pause_after
+            or (not incarnation.is_up and now_ms >= self.peers[node].serves_until_ms)
+            for node, incarnation in self.replica.incarnations.items()
+            if node != self.id
+        )
+
+    # -- the end of a turn ------------------------------------------------------------------------------------------
+
+    def run_own_commands(self) -> None:
+        """Carry out the commands for this node's classic queues.  This comes before the message log is written."""
+        self.home.catch_up()
+        if self.forwarder.outboxes[self.id].commands:
+            self.home.run(self.home.origins[self.id], self.forwarder.outboxes[self.id].take())
+
+    def exchange(self) -> bool:
+        """Hand out this turn's events, and send its commands.  Return whether some are left for another turn."""
+        outboxes, own_events = self.forwarder.outboxes, self.home.origins[self.id].events
+        # Events and answers let the sessions go on, which may add commands.
+        for outbox, events in (outboxes[LOG], self._log_events), (outboxes[self.id], own_events):
+            if events:
+                outbox.receive(_drained(events))
+        self._note_changes()
+        while self._spreading and self._is_everywhere(*self._spreading[0][:2]):
+            _, _, answer, value = self._spreading.popleft()
+            answer.finish(value)
+        self.forwarder.send_confirms()
+        # Send the commands for the log.
+        if self.has_joined:
+            now_ms = self.now_ms
+            self._proposals.on_applied(self.replica.incarnations[self.id].last_number, now_ms)
+            if outboxes[LOG].commands and self._proposals.has_room:
+                self._proposals.propose(batches(outboxes[LOG].take()), now_ms)
+        # Send the commands and events of classic queues.
+        for node in self.peers:
+            if outboxes[node].commands:
+                for batch in batches(outboxes[node].take()):
+                    self.network.send(node, COMMANDS + self.replica.last_queue.to_bytes(8) + batch)
+            if events := self.home.origins[node].events:
+                for batch in batches(_drained(events)):
+                    self.network.send(node, EVENTS + batch)
+        return bool(outboxes[self.id].commands or self.home.origins[self.id].events)
+
+
+def _drained(events: deque[Event]) -> list[Event]:
+    taken = list(events)
+    events.clear()
+    return taken

@@ -1,0 +1,138 @@
+"""The commands that a node sends to one queue server, and what it expects back.
+
+A node has one outbox for the Raft log, and one for each member as the home of classic queues, itself included.  Commands
+gather during a turn, and leave together at its end.  If the other side is lost, everything that was expected of it ends:
+publishes are nacked, requests fail, and consumers are cancelled.
+
+A publisher must not outrun the other side.  So after every MARK_BYTES of publishes the outbox asks for an answer, and it is
+full while FULL_BYTES are unanswered.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Protocol
+
+from minirabbit.cluster.answers import Answer
+from minirabbit.cluster.commands import Command, Event, NodeDown
+from minirabbit.queues.queue import ENTRY_OCTETS
+
+if TYPE_CHECKING:
+    from minirabbit.errors import AmqpError
+    from minirabbit.message import Message
+
+MARK_BYTES, FULL_BYTES = 512 * 1024, 2 * 1024 * 1024
+
+
+class Receiver(Protocol):
+    """A consumer on this node, as the events see it."""
+
+    def receive(self, delivery: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> None: ...
+    def cancelled(self) -> None: ...
+
+
+class Outbox:
+    """The way to one queue server.
+
+    name       of the home node; empty for the log
+    numbers    gives tickets, and the numbers of channels and consumers.  None is given twice, so after a loss of the
+               other side, an ack for an old delivery cannot be mistaken for a new one
+    is_open    if not, a command fails at once
+    commands   those that have not left yet
+    channels   the number of each channel that has consumed or got from this server
+    consumers  by their numbers
+    """
+
+    def __init__(self, name: str, numbers: Iterator[int]) -> None:
+        self.name, self.numbers = name, numbers
+        self.is_open = False
+        self.commands: list[Command] = []
+        self.channels: dict[object, int] = {}
+        self.consumers: dict[int, Receiver] = {}
+        self._tickets: dict[int, Callable[[Any], None]] = {}
+        self._marks: deque[tuple[int, Answer]] = deque()  # the bytes before each mark, and its answer
+        self._unmarked_bytes = self._unanswered_bytes = 0
+
+    # -- commands ---------------------------------------------------------------------------------------------------
+
+    def tell(self, name: str, *arguments: Any) -> None:
+        """Send a command that needs no answer."""
+        if self.is_open:
+            self.commands.append((name, 0, *arguments))
+
+    def ask(self, name: str, *arguments: Any) -> Answer:
+        """Send a command, and return its answer.  That is NodeDown if the other side is away."""
+        answer = Answer()
+        if self.is_open:
+            self._tickets[ticket := next(self.numbers)] = answer.finish
+            self.commands.append((name, ticket, *arguments))
+        else:
+            answer.finish(NodeDown())
+        return answer
+
+    def publish(self, queues: Sequence[int], message: Message, on_answer: Callable[[Any], None] | None = None) -> None:
+        """Send a message to queues.  `on_answer` gets True if all of them have it safely."""
+        if not self.is_open:
+            if on_answer is not None:
+                on_answer(False)
+            return
+        ticket = 0
+        if on_answer is not None:
+            self._tickets[ticket := next(self.numbers)] = on_answer
+        header, body = message.header, message.body
+        self.commands.append(("publish", ticket, queues, message.address, header, body, message.persistent))
+        self._unmarked_bytes += len(header) + (len(body) + ENTRY_OCTETS) * len(queues)
+        if self._unmarked_bytes >= MARK_BYTES:
+            self._marks.append((self._unmarked_bytes, self.ask("close", ())))
+            self._unanswered_bytes += self._unmarked_bytes
+            self._unmarked_bytes = 0
+
+    def wait_for_room(self) -> Answer | None:
+        """Return the answer that a publisher must wait for, or None if it may go on."""
+        while self._marks and self._marks[0][1].done:
+            self._unanswered_bytes -= self._marks.popleft()[0]
+        return self._marks[0][1] if self._unanswered_bytes >= FULL_BYTES else None
+
+    def settle(self, channel: int, outcome: str, delivery: int) -> None:
+        """Acknowledge, reject or requeue a delivery.  Deliveries that follow one another share a command."""
+        last: Command = self.commands[-1] if self.commands else ("",)
+        if last[0] == "settle" and last[2] == channel and last[3] == outcome:
+            last[4].append(delivery)
+        else:
+            self.tell("settle", channel, outcome, [delivery])
+
+    def number_of(self, channel: object) -> int:
+        """Return the number by which the other side knows a channel."""
+        if channel not in self.channels:
+            self.channels[channel] = next(self.numbers)
+        return self.channels[channel]
+
+    def take(self) -> list[Command]:
+        """Remove and return the commands that have gathered."""
+        commands, self.commands = self.commands, []
+        return commands
+
+    # -- events -----------------------------------------------------------------------------------------------------
+
+    def receive(self, events: Iterable[Event]) -> None:
+        """Hand events to those who wait for them.  A delivery for a channel that has ended is dropped."""
+        for name, number, *fields in events:
+            if name == "answer":
+                if (on_answer := self._tickets.pop(number, None)) is not None:
+                    on_answer(fields[0])
+            elif name == "deliver":
+                if (consumer := self.consumers.get(number)) is not None:
+                    consumer.receive(*fields)
+            elif (consumer := self.consumers.pop(number, None)) is not None:
+                consumer.cancelled()
+
+    def close(self, error: AmqpError) -> None:
+        """End all that was expected of the other side, which is lost.  Open commands get `error` as their answer."""
+        tickets, consumers = self._tickets, self.consumers
+        self.is_open = False
+        self.commands, self.channels, self.consumers, self._tickets = [], {}, {}, {}
+        for on_answer in tickets.values():
+            on_answer(error)
+        for consumer in consumers.values():
+            consumer.cancelled()

@@ -1,0 +1,166 @@
+"""What a channel works with in a cluster: a proxy for each queue, and consumers and confirms that wait for events.
+
+A proxy has the name, the arguments and the rules of its queue, so routing and declaring work as on a single node.  But it has
+no messages.  It turns each call into a command, and puts that into the outbox of the queue's server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, cast
+
+from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES
+from minirabbit.connections.confirms import Confirms
+from minirabbit.connections.subscription import Subscription
+from minirabbit.message import Message
+from minirabbit.queues.arguments import CLASSIC, QUORUM
+from minirabbit.queues.entry import Entry
+from minirabbit.queues.queue import Queue
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.outbox import Outbox
+    from minirabbit.connections.channel import Channel
+    from minirabbit.queues.consumers import Consumer
+    from minirabbit.queues.host import QueueHost
+    from minirabbit.wire.methods import BasicConsume
+    from minirabbit.wire.properties import Properties
+
+LOG = 0
+"""The `home` of a quorum queue, which lives in the Raft log and so on every node."""
+
+
+class Delivery(Entry):
+    """An unacknowledged delivery on the client's node.  `channel` and `number` name it at its queue server."""
+
+    __slots__ = ("channel",)
+
+    def __init__(self, message: Message, queue: Queue, channel: int, number: int) -> None:
+        super().__init__(message, queue)
+        self.channel, self.number = channel, number
+
+
+class QueueProxy(Queue):
+    """A queue of the cluster, as every node knows it.
+
+    number  names the queue in commands
+    home    the id of the member that has the messages, or LOG
+    local   the real queue, if this node has it
+    """
+
+    def __init__(self, host: QueueHost, name: str, home: int, outbox: Outbox, **declared: Any) -> None:
+        self.home, self.outbox = home, outbox
+        self.kind = QUORUM if home == LOG else CLASSIC
+        self.local: Queue | None = None
+        super().__init__(host, name, **declared)
+
+    @property
+    def is_down(self) -> bool:
+        """Whether this is a classic queue whose home node is away."""
+        return self.home != LOG and not self.outbox.is_open
+
+    def publish(self, message: Message, properties: Properties) -> bool:
+        """Send a dead letter to the queue.  Nobody waits for the outcome."""
+        self.outbox.publish((self.number,), message)
+        return True
+
+    def acknowledge(self, entry: Entry) -> None:
+        self.outbox.settle(cast(Delivery, entry).channel, "ack", entry.number)
+
+    def reject(self, entry: Entry) -> None:
+        self.outbox.settle(cast(Delivery, entry).channel, "reject", entry.number)
+
+    def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
+        """Give deliveries back.  If their channel has ended, the command `close` has done that already."""
+        if not lost:
+            for entry in entries:
+                self.outbox.settle(cast(Delivery, entry).channel, "requeue", entry.number)
+
+    def remove_consumer(self, consumer: Consumer) -> None:
+        """Forget a consumer that the queue server has removed."""
+        consumer.queue = None
+        self.outbox.consumers.pop(cast(RemoteSubscription, consumer).number, None)
+
+    def wake(self, *consumers: Consumer) -> None:
+        """Renew the credit of consumers whose client reads again."""
+        for consumer in consumers:
+            cast(RemoteSubscription, consumer).renew_credit()
+
+    def use_policy(self, definition: Mapping[str, Any]) -> None:
+        super().use_policy(definition)
+        if self.local is not None:
+            self.local.use_policy(definition)
+
+    def expire(self) -> None:
+        """Do nothing: only the real queue knows whether it is used."""
+
+    def delete(self) -> int:
+        """Mark the proxy as deleted.  Its virtual host deletes the real queue."""
+        self.deleted = True
+        return 0
+
+
+class RemoteSubscription(Subscription):
+    """A consumer whose deliveries come as events.  `channel_number` and `number` name it at its queue server."""
+
+    __slots__ = ("_outbox", "_used_credit", "channel_number", "number")
+
+    def __init__(self, channel: Channel, tag: str, asked: BasicConsume, queue: QueueProxy) -> None:
+        super().__init__(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
+        self.queue, self._outbox = queue, queue.outbox
+        self.channel_number, self.number = queue.outbox.number_of(channel), next(queue.outbox.numbers)
+        self._used_credit = 0
+        queue.outbox.consumers[self.number] = self
+
+    def receive(self, delivery: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> None:
+        """Write a delivery to the client.  `delivery` is 0 if it needs no ack."""
+        message, entry = Message(address, header, body), None
+        if delivery:
+            entry = Delivery(message, cast(Queue, self.queue), self.channel_number, delivery)
+        self.deliver(message, redelivered, entry)
+        self._used_credit += len(header) + len(body) + DELIVERY_BYTES
+        self.renew_credit()
+
+    def renew_credit(self) -> None:
+        """Give the used credit back if it is half of all, unless the client does not read."""
+        if self._used_credit >= CREDIT_BYTES // 2 and not self.paused:
+            self._outbox.tell("credit", self.channel_number, self.number, self._used_credit)
+            self._used_credit = 0
+
+    def cancelled(self) -> None:
+        """Tell the client that the queue is gone.  If the client itself is deleting it, that reply comes first."""
+        awaited = self.channel.session.awaited
+        if awaited is not None and not awaited.done:
+            awaited.then(self._cancel)
+        else:
+            self._cancel()
+
+    def _cancel(self) -> None:
+        if self.channel.subscriptions.get(self.tag) is self:
+            super().cancelled()
+
+
+class RemoteConfirms(Confirms):
+    """The confirms of a channel whose publishes are answered by several queue servers, in any order."""
+
+    __slots__ = ("_channel", "_due", "_open")
+
+    def __init__(self, channel: Channel, due: dict[Channel, None]) -> None:
+        """`due` collects the channels that have confirms to send."""
+        super().__init__()
+        self._channel, self._due = channel, due
+        self._open: dict[int, None] = {}
+
+    def begin(self) -> int:
+        """Record that the next publish waits for its answer, and return its tag."""
+        self.last_tag += 1
+        self._open[self.last_tag] = None
+        return self.last_tag
+
+    def finish(self, tag: int, answer: object) -> None:
+        """Record the answer to a publish.  Anything but True is a nack."""
+        del self._open[tag]
+        (self._safe if answer is True else self._refused).append(tag)
+        self._due[self._channel] = None
+
+    def _smallest_open(self) -> int:
+        return next(iter(self._open), self.last_tag + 1)

@@ -1,0 +1,238 @@
+"""The side that has the messages: it carries out commands on real queues, for the clients of any node.
+
+    a client's node                          the queue's side
+    Channel ── QueueProxy ── commands ──▶    QueueServer ── Queue
+    Subscription ◀────────── events ──────   ConsumerStandIn ◀┘
+
+There are two such servers on each node.  The replica (replica.py) has the quorum queues, and takes its commands from the
+Raft log.  The home (home.py) has this node's classic queues, and takes them from the links.  Both use the `Queue` of a single
+node, which does not know that its consumers are stand-ins.
+
+A queue cannot see whether a distant client reads its socket.  So a stand-in has credit, which each delivery uses up, and
+which the client's node renews.  RabbitMQ's `credit_flow` does the same between a queue and a channel.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES, Command, Event, QueueGone
+from minirabbit.errors import AmqpError, InternalError
+from minirabbit.message import Message
+from minirabbit.queues.consumers import Budget, Consumer, end_subscriptions
+from minirabbit.wire.properties import properties_of
+
+if TYPE_CHECKING:
+    from minirabbit.queues.entry import Entry
+    from minirabbit.queues.queue import Queue
+    from minirabbit.services import Services
+
+logger = logging.getLogger("minirabbit")
+
+
+class Origin:
+    """A node that sends commands: the channels of its clients, and the events that go back to it."""
+
+    def __init__(self, events: deque[Event]) -> None:
+        self.events = events
+        self.channels: dict[int, ChannelStandIn] = {}
+
+    def channel(self, number: int) -> ChannelStandIn:
+        """Return the stand-in with this number.  It is created when it is first needed."""
+        if number not in self.channels:
+            self.channels[number] = ChannelStandIn(self.events)
+        return self.channels[number]
+
+
+class ChannelStandIn:
+    """The consumers of a client's channel, and its unacknowledged deliveries, each by a number."""
+
+    def __init__(self, events: deque[Event]) -> None:
+        self.events = events
+        self.consumers: dict[int, ConsumerStandIn] = {}
+        self.unacked: dict[int, Entry] = {}
+        self.last_delivery = 0
+        self.budget = Budget()
+
+    def hold(self, entry: Entry | None) -> int:
+        """Remember a delivery, and return its number.  A delivery that needs no ack has no entry, and the number 0."""
+        if entry is None:
+            return 0
+        self.last_delivery += 1
+        self.unacked[self.last_delivery] = entry
+        return self.last_delivery
+
+    def wake(self) -> None:
+        """Let deliveries go on to the consumers that have room again.  Consumers of the same queue take turns."""
+        stalled: dict[Queue, list[Consumer]] = {}
+        for consumer in self.consumers.values():
+            if consumer.stalled and consumer.queue is not None:
+                stalled.setdefault(consumer.queue, []).append(consumer)
+        for queue, consumers in stalled.items():
+            queue.wake(*consumers)
+
+
+class ConsumerStandIn(Consumer):
+    """A consumer whose deliveries become events."""
+
+    __slots__ = ("_channel", "credit", "number")
+
+    def __init__(self, channel: ChannelStandIn, number: int, tag: str, **options: Any) -> None:
+        super().__init__(tag, budget=channel.budget, **options)
+        self._channel = channel
+        self.number = number
+        self.credit = CREDIT_BYTES
+
+    def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
+        channel, header, body = self._channel, message.header, message.body
+        channel.events.append(("deliver", self.number, channel.hold(entry), redelivered, message.address, header, body))
+        self.credit -= len(header) + len(body) + DELIVERY_BYTES
+        if self.credit <= 0:
+            self.paused = True
+
+    def cancelled(self) -> None:
+        del self._channel.consumers[self.number]
+        self._channel.events.append(("cancelled", self.number))
+
+
+class QueueServer:
+    """Real queues by their numbers, and one method for each command (commands.py).
+
+    services  the time, the timers and the dead letters of these queues
+    """
+
+    COMMANDS: tuple[str, ...] = ("consume", "cancel", "credit", "get", "settle", "close", "purge", "count")
+
+    def __init__(self, services: Services) -> None:
+        self.services = services
+        self.queues: dict[int, Queue] = {}
+        self._methods: dict[str, Callable[..., Any]] = {name: getattr(self, name) for name in self.COMMANDS}
+
+    def run(self, origin: Origin, commands: Iterable[Command]) -> None:
+        """Carry out commands in their order.  This never raises: an error is the answer."""
+        for name, ticket, *arguments in commands:
+            answer = ["answer", ticket, None]
+            try:
+                if name == "publish":
+                    self.publish(origin, ticket, *arguments)
+                    continue
+                if ticket:  # the answer comes before the deliveries that the command causes
+                    origin.events.append(answer)
+                answer[2] = self._methods[name](origin, *arguments)
+            except AmqpError as error:
+                answer[2] = error.with_traceback(None)
+            except Exception:  # a bug must not stop the node, because the same command would stop all of them
+                logger.exception("The command %s failed", name)
+                answer[2] = InternalError()
+            if name == "publish":  # it has failed, so it gets a nack
+                origin.events.append(answer)
+
+    def _queue(self, number: int) -> Queue:
+        """Return the queue with this number, after the waiting dead letters have reached theirs.  Raises QueueGone."""
+        if self.services.dead_letters or self.services.to_forward:
+            self.services.bury()
+        if number not in self.queues:
+            raise QueueGone
+        return self.queues[number]
+
+    # -- messages come ----------------------------------------------------------------------------------------------
+
+    def publish(
+        self, origin: Origin, ticket: int, queues: Sequence[int], address: bytes, header: bytes, body: bytes, keep: bool
+    ) -> None:
+        """Hand a message to its queues.  A message for a deleted queue is gone with that queue."""
+        message, properties, accepted = Message(address, header, body, keep), properties_of(header), True
+        for number in queues:
+            queue = self.queues.get(number)
+            if queue is not None and not queue.publish(message, properties):
+                accepted = False
+        self._published(origin, ticket, message, len(queues), accepted)
+
+    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
+        """Answer a publish, now or when it is durable."""
+        raise NotImplementedError
+
+    # -- consumers --------------------------------------------------------------------------------------------------
+
+    def consume(self, origin: Origin, channel: int, number: int, queue: int, tag: str, *options: Any) -> None:
+        """Add a consumer to a queue."""
+        no_ack, exclusive, priority, prefetch, limit = options
+        target, owner = self._queue(queue), origin.channel(channel)
+        owner.budget.limit = limit
+        consumer = ConsumerStandIn(
+            owner, number, tag, no_ack=no_ack, exclusive=exclusive, priority=priority, prefetch=prefetch
+        )
+        target.add_consumer(consumer)
+        owner.consumers[number] = consumer
+
+    def cancel(self, origin: Origin, channel: int, number: int) -> None:
+        """Remove a consumer.  Its channel keeps what it has not acknowledged."""
+        owner = origin.channels.get(channel)
+        consumer = None if owner is None else owner.consumers.pop(number, None)
+        if consumer is not None and consumer.queue is not None:
+            consumer.queue.remove_consumer(consumer)
+
+    def credit(self, origin: Origin, channel: int, number: int, size_bytes: int) -> None:
+        """Let a queue send more to a consumer."""
+        owner = origin.channels.get(channel)
+        consumer = None if owner is None else owner.consumers.get(number)
+        if consumer is not None and consumer.queue is not None:
+            consumer.credit += size_bytes
+            consumer.paused = consumer.credit <= 0
+            consumer.queue.wake(consumer)
+
+    # -- messages go ------------------------------------------------------------------------------------------------
+
+    def get(self, origin: Origin, channel: int, number: int, no_ack: bool) -> Sequence[Any] | None:
+        """Take one message.  Return how many are left and the fields of a delivery, or None if the queue is empty."""
+        queue = self._queue(number)
+        entry = queue.get(no_ack)
+        if entry is None:
+            return None
+        delivery, message = 0 if no_ack else origin.channel(channel).hold(entry), entry.message
+        return queue.ready, delivery, entry.redelivered, message.address, message.header, message.body
+
+    def settle(self, origin: Origin, channel: int, outcome: str, deliveries: Iterable[int]) -> None:
+        """Acknowledge, reject or requeue deliveries."""
+        owner = origin.channels.get(channel)
+        if owner is None:
+            return
+        returned: dict[Queue, list[Entry]] = {}
+        for delivery in deliveries:
+            entry = owner.unacked.pop(delivery, None)
+            if entry is None:  # its queue is deleted, and so a snapshot has left it out
+                continue
+            if outcome == "ack":
+                entry.queue.acknowledge(entry)
+            elif outcome == "reject":
+                entry.queue.reject(entry)
+            else:
+                returned.setdefault(entry.queue, []).append(entry)
+        for queue, entries in returned.items():
+            queue.requeue(entries)
+        owner.wake()
+
+    def close(self, origin: Origin, channels: Iterable[int]) -> bool:
+        """End the consumers of these channels, and requeue their deliveries.
+
+        Without channels this does nothing, and its answer says that all earlier commands are carried out.
+        """
+        ended = [origin.channels.pop(number) for number in list(channels) if number in origin.channels]
+        consumers = [consumer for channel in ended for consumer in channel.consumers.values()]
+        end_subscriptions(consumers, [entry for channel in ended for entry in channel.unacked.values()])
+        return True
+
+    # -- the whole queue --------------------------------------------------------------------------------------------
+
+    def purge(self, origin: Origin, number: int) -> int:
+        """Drop the ready messages, and return how many there were."""
+        return self._queue(number).purge()
+
+    def count(self, origin: Origin, number: int) -> tuple[int, int]:
+        """Return the numbers of ready messages and of consumers.  This counts as a use of the queue."""
+        queue = self._queue(number)
+        queue.touch()
+        return queue.ready, len(queue.consumers)

@@ -1,0 +1,255 @@
+"""The replicated state machine: all definitions, and all quorum queues with their consumers.
+
+Every node applies the same entries in the same order, so every node knows which consumer gets which message.  Only the
+node of that consumer writes the delivery to a socket.  A new leader therefore has nothing to recover.
+
+    entry    the leader's time u64 | node u8 | incarnation u64 | number u64 | a batch of commands (commands.py)
+
+Each start of a node is a new incarnation.  Its entry with the number 0 joins the cluster, and the later ones are numbered
+without gaps.  A node sends an entry again until it sees it applied, and `apply` takes only the next number.  This one rule
+keeps the order and removes duplicates.  An entry of the node 0 comes from the leader itself: it names the incarnations that
+are down, or it is empty and only lets time pass.
+
+`apply` is deterministic.  It uses the time in the entry, the settings that the proposing node gave when it joined, and no
+random numbers.  It never raises, because the same entry would stop every node at every start.
+
+Source: RabbitMQ's `rabbit_fifo`, the state machine of one quorum queue, numbers the messages of each publisher like this.
+"""
+
+from __future__ import annotations
+
+import logging
+import struct
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, cast
+
+from minirabbit.cluster import snapshots
+from minirabbit.cluster.backlog import Backlog
+from minirabbit.cluster.changes import apply_change
+from minirabbit.cluster.commands import unpack
+from minirabbit.cluster.queue_server import Origin, QueueServer
+from minirabbit.errors import NotFound
+from minirabbit.handlers.table import HANDLERS
+from minirabbit.queues.queue import ENTRY_OCTETS
+from minirabbit.queues.timers import TURN_WORK
+from minirabbit.services import Services
+from minirabbit.store.no_log import NoLog
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.hosts import ClusterHost
+    from minirabbit.cluster.member import Member
+    from minirabbit.cluster.proxies import QueueProxy
+    from minirabbit.message import Message
+    from minirabbit.queues.queue import Queue
+
+logger = logging.getLogger("minirabbit")
+
+TIME, SENDER = struct.Struct(">Q"), struct.Struct(">BQQ")
+LEADER = 0
+JOIN_SETTINGS = ("vhost_max", "cluster_queue_limit", "default_queue_type", "cluster_pause_after")
+"""The settings that matter to the other nodes.  They may differ among nodes and among starts, so they are in the log."""
+
+
+class Incarnation(Origin):
+    """One life of a member, from its join until it is down.
+
+    id           a random number that the member chose
+    last_number  the number of its last entry that was applied
+    """
+
+    def __init__(self, id: int, settings: dict[str, Any], events: deque[Any]) -> None:
+        super().__init__(events)
+        self.id, self.settings = id, SimpleNamespace(**settings)
+        self.last_number = 0
+        self.is_up = True
+
+
+class Owner:
+    """A connection that has declared exclusive queues.  `key` is its node, and its number there."""
+
+    def __init__(self, key: tuple[int, int]) -> None:
+        self.key = key
+        self.exclusive_queues: dict[str, Queue] = {}
+
+
+class Replica(QueueServer):
+    """This node's copy of the replicated state.  The definitions are in the broker, where the sessions read them.
+
+    applied       the index of the last entry
+    last_change   the index of the last entry that changed a definition for a client
+    cluster_id    the first incarnation that ever joined; 0 before that
+    incarnations  the latest one of each member
+    proxies       all queues by their numbers;  `queues` has the real quorum queues;  `last_queue` is the highest number
+    proposer      the node whose entry is being applied
+    work          the cost of applying all entries since the last snapshot, in bytes
+    """
+
+    COMMANDS = (*QueueServer.COMMANDS, "method", "change", "remove", "disconnect", "forwarded", "leave")
+
+    def __init__(self, member: Member) -> None:
+        broker = member.broker
+        super().__init__(Services(None, clock=broker.clock, random=broker.random, store=NoLog()))
+        self.member, self.broker = member, broker
+        self.services.now_ms = self.applied = self.last_change = self.cluster_id = self.last_queue = 0
+        self.incarnations: dict[int, Incarnation] = {}
+        self.owners: dict[tuple[int, int], Owner] = {}
+        self.proxies: dict[int, QueueProxy] = {}
+        self.proposer = self.work = 0
+        self.backlog = Backlog(self)
+
+    # -- entries ----------------------------------------------------------------------------------------------------
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply one committed entry."""
+        services = self.services
+        self.applied = index
+        self.work += len(data) + ENTRY_OCTETS
+        try:
+            services.now_ms = max(services.now_ms, *TIME.unpack_from(data))
+            services.timers.work_left = TURN_WORK
+            services.timers.run_due(services.now_ms)
+            self.proposer, incarnation, number = SENDER.unpack_from(data, TIME.size)
+            self._apply_batch(incarnation, number, unpack(memoryview(data)[TIME.size + SENDER.size :]))
+        except Exception:
+            logger.exception("Entry %d of the log failed", index)
+        # No dead letter may be on its way between two entries, because a snapshot would miss it.
+        while services.dead_letters or services.to_forward:
+            try:
+                services.bury()
+            except Exception:
+                logger.exception("A dead letter of entry %d failed", index)
+
+    def _apply_batch(self, incarnation: int, number: int, batch: Any) -> None:
+        known = self.incarnations.get(self.proposer)
+        if self.proposer == LEADER:
+            for node, lost, lease_ms in batch:
+                if self.incarnations[node].id == lost and self._take_down(node):
+                    self.member.on_down(node, lost, lease_ms)
+        elif known is None or known.id != incarnation:
+            if number == 0:
+                self._join(incarnation, *batch)
+        elif known.is_up and number == known.last_number + 1:
+            known.last_number = number
+            self.run(known, batch)
+
+    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
+        """Answer at once: an entry is applied only when a majority has it durably."""
+        self.work += copies * ENTRY_OCTETS
+        self.backlog.add(message, copies)
+        if ticket:
+            origin.events.append(("answer", ticket, accepted))
+
+    # -- members come and go ----------------------------------------------------------------------------------------
+
+    def _join(self, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
+        """Begin a new incarnation of the proposer.  Its earlier one ends, if the leader has not ended it yet."""
+        node, is_new = self.proposer, not self.cluster_id
+        if node in self.incarnations:
+            self._take_down(node)
+        self.cluster_id = self.cluster_id or incarnation
+        self.add_incarnation(node, incarnation, settings)
+        with self._as_proposed():
+            try:
+                warnings = apply_change(self.broker, first_changes, is_new=is_new)
+            except Exception as error:
+                warnings = [f"The definitions are refused: {error}"]
+        self.member.on_joined(node, incarnation, warnings or ())
+
+    def add_incarnation(self, node: int, id: int, settings: dict[str, Any]) -> Incarnation:
+        """Make this the latest incarnation of a member."""
+        self.incarnations[node] = Incarnation(id, settings, self.member.events_for(node, id))
+        return self.incarnations[node]
+
+    def leave(self, origin: Origin) -> None:
+        """End the proposer's incarnation, because it stops."""
+        self._take_down(self.proposer)
+        self.member.on_down(self.proposer, self.incarnations[self.proposer].id, 0)
+
+    def _take_down(self, node: int) -> bool:
+        """Requeue the deliveries of a node's clients, and delete its transient queues.  Return False if it was down."""
+        incarnation = self.incarnations[node]
+        if not incarnation.is_up:
+            return False
+        incarnation.is_up = False
+        self.close(incarnation, incarnation.channels)
+        for proxy in [proxy for proxy in self.proxies.values() if proxy.home == node and not proxy.durable]:
+            self.drop_queue(proxy.number)
+        self.owners = {key: owner for key, owner in self.owners.items() if key[0] != node}
+        return True
+
+    # -- definitions ------------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def _as_proposed(self, new_name: str = "") -> Iterator[None]:
+        """Let the broker use the proposer's settings, and the name that it has chosen for a new queue."""
+        broker = self.broker
+        own, broker.settings, broker.new_name = broker.settings, self.incarnations[self.proposer].settings, new_name
+        try:
+            yield
+        finally:
+            broker.settings, broker.new_name = own, ""
+
+    def method(self, origin: Origin, vhost: str, connection: int, payload: bytes, new_name: str) -> Any:
+        """Carry out an AMQP method with the handler of a single node, and return its reply."""
+        host, handler = self.broker.virtual_hosts.get(vhost), HANDLERS[payload[:4]]
+        if host is None:
+            raise NotFound(f"vhost '{vhost}' is deleted")
+        key, version = (self.proposer, connection), host.routing.version
+        channel = SimpleNamespace(vhost=host, session=self.owners.setdefault(key, Owner(key)) if connection else None)
+        with self._as_proposed(new_name):
+            reply = handler.run(cast(Any, channel), handler.method.decode(payload))
+        if host.routing.version != version:
+            self.last_change = self.applied
+        return reply
+
+    def change(self, origin: Origin, change: bytes) -> Any:
+        """Apply a change of the management API.  Return its result, or the exception that refuses it."""
+        self.last_change = self.applied
+        with self._as_proposed():
+            try:
+                return apply_change(self.broker, change)
+            except Exception as error:
+                return error
+
+    def remove(self, origin: Origin, number: int) -> None:
+        """Forget a classic queue that its home has deleted."""
+        self.drop_queue(number)
+
+    def disconnect(self, origin: Origin, connection: int) -> None:
+        """Delete the exclusive queues of a connection that has ended."""
+        owner = self.owners.pop((self.proposer, connection), None)
+        for queue in [] if owner is None else list(owner.exclusive_queues.values()):
+            self.drop_queue(queue.number)
+
+    def drop_queue(self, number: int) -> None:
+        """Delete a queue, if it still exists."""
+        if (proxy := self.proxies.get(number)) is not None:
+            cast("ClusterHost", proxy.host).drop(proxy)
+            self.last_change = self.applied
+
+    def forwarded(self, origin: Origin, number: int, position: int, target: int) -> None:
+        """Record that a classic queue has a dead letter which a quorum queue holds."""
+        queue = self.queues.get(number)
+        if queue is not None and queue.held_letters is not None:
+            queue.held_letters.note_reached(position, target)
+
+    # -- the whole state --------------------------------------------------------------------------------------------
+
+    def restore(self, data: bytes) -> None:
+        """Replace the whole state by a snapshot."""
+        snapshots.restore(self, data)
+        self.work = 0
+        self.backlog = Backlog(self)
+
+    def forget_everything(self, owners: Iterable[tuple[int, int]]) -> None:
+        """Forget all members, definitions and queues, and begin with these owners of exclusive queues."""
+        self.incarnations, self.proxies, self.queues = {}, {}, {}
+        self.owners = {key: Owner(key) for key in owners}
+        self.broker.forget_definitions()
+
+    def digest(self) -> bytes:
+        """Return a hash of the whole state.  It is equal on all nodes at equal indexes."""
+        return snapshots.digest(self)

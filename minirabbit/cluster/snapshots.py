@@ -1,0 +1,241 @@
+"""The replicated state as bytes, and back.  A snapshot lets Raft forget its log, and refills a node that is far behind.
+
+    head    one msgpack map: the members, the definitions, each quorum queue without its messages, the consumers, the timers
+    rows    msgpack arrays of messages, in the order in which the head counts them
+
+Encoding a large backlog takes seconds, and meanwhile the queues go on.  So `capture` copies only pointers and small numbers,
+at once.  A message never changes, so it can be encoded later, slice by slice.
+
+A restored node must behave like one that has applied every entry.  So the snapshot also says whose turn it is among the
+consumers, and in which order timers are due.  This file reads and writes the private attributes of a queue for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+from io import BytesIO
+from itertools import chain, islice
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, cast
+
+import msgpack
+
+from minirabbit.cluster.commands import batches, pack
+from minirabbit.cluster.queue_server import ConsumerStandIn
+from minirabbit.definitions import stored
+from minirabbit.message import Message
+from minirabbit.queues.entry import Entry
+from minirabbit.queues.held_letters import HeldLetters
+from minirabbit.queues.queue import Queue
+from minirabbit.queues.waiting import Line
+from minirabbit.resources.counters import OF_A_QUEUE
+from minirabbit.routing.exchanges import PREDECLARED, Exchange
+from minirabbit.store.definitions import DEPTH_MAX
+from minirabbit.wire.types import decode_table, encode_table
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.replica import Incarnation, Replica
+    from minirabbit.virtual_host import VirtualHost
+
+OF_THE_REPLICA = ("applied", "last_change", "cluster_id", "last_queue")
+OF_THE_QUEUE = (
+    *("used_at", "ready", "ready_bytes", "unacked", "unacked_bytes", "dead_lettered", *OF_A_QUEUE),
+    *("_last_position", "_may_expire", "_expiry_at"),
+)
+OF_A_PROXY = ("name", "number", "home", "durable", "auto_delete")
+OF_A_CONSUMER = ("no_ack", "exclusive", "priority", "prefetch", "credit", "paused", "unacked", "stalled")
+OF_AN_ENTRY = ("message", "expires_at_ms", "deliveries", "place")
+"""The attributes that are stored of each kind of object, in this order."""
+TIMERS = (Queue.drop_expired, Queue._catch_up, Queue.expire, HeldLetters.forward_soon)
+"""What a timer may call.  A snapshot has the position in this list."""
+
+Rows = Iterator[tuple[Any, ...]]
+
+
+# -- taking a snapshot ----------------------------------------------------------------------------------------------------
+
+
+def capture(replica: Replica) -> Iterator[bytes]:
+    """Capture the state of this moment, and return an iterator that encodes it in slices."""
+    entries: list[Entry] = []
+    consumers = {
+        consumer: (node, consumer.number)
+        for node, incarnation in replica.incarnations.items()
+        for channel in incarnation.channels.values()
+        for consumer in channel.consumers.values()
+    }
+    head = {
+        "replica": attrgetter(*OF_THE_REPLICA)(replica),
+        "now_ms": replica.services.now_ms,
+        "records": list(replica.broker.records.items()),
+        "owners": list(replica.owners),
+        "hosts": [_host_state(host) for host in replica.broker.virtual_hosts.values()],
+        "members": [(node, *_member_state(each, entries)) for node, each in replica.incarnations.items()],
+        "queues": [_queue_state(queue, consumers, entries) for _, queue in sorted(replica.queues.items())],
+        "timers": [(at, queue.number, isinstance(queue, HeldLetters), TIMERS.index(callback))
+                   for at, queue, callback in replica.services.timers.pending()],
+    }  # fmt: skip
+    columns = [list(map(attrgetter(name), entries)) for name in OF_AN_ENTRY]
+    rows = ((each.address, each.header, each.body, *numbers) for each, *numbers in zip(*columns, strict=True))
+    return chain([pack(head)], batches(rows))
+
+
+def digest(replica: Replica) -> bytes:
+    """Return a hash of a snapshot of this moment."""
+    return blake2b(b"".join(capture(replica)), digest_size=16).digest()
+
+
+def _host_state(host: VirtualHost) -> tuple[Any, ...]:
+    """Return the exchanges, queues and bindings of a virtual host.  A snapshot has the transient ones too."""
+    exchanges = [
+        (each.name, each.kind, each.durable, each.auto_delete, each.internal, _table(each.arguments))
+        for each in host.routing.exchanges.values()
+        if each.name not in PREDECLARED
+    ]
+    queues = [
+        (*attrgetter(*OF_A_PROXY)(each), each.owner and each.owner.key, _table(each.arguments))
+        for each in cast("Iterable[Any]", host.queues.values())
+    ]
+    bindings = [
+        (each.source.name, each.to_queue, each.destination.name, each.key, _table(each.arguments))
+        for each in host.routing.bindings()
+        if each.source.name
+    ]
+    return host.name, exchanges, queues, bindings
+
+
+def _table(arguments: Any) -> bytes:
+    return encode_table(dict(arguments)) if arguments else b""
+
+
+def _member_state(incarnation: Incarnation, entries: list[Entry]) -> tuple[Any, ...]:
+    """Return an incarnation with its channels, and add their unacknowledged deliveries to `entries`."""
+    channels = []
+    for number, channel in incarnation.channels.items():
+        consumers = [
+            (each.number, each.tag, cast(Queue, each.queue).number, attrgetter(*OF_A_CONSUMER)(each))
+            for each in channel.consumers.values()
+        ]
+        unacked = {delivery: entry for delivery, entry in channel.unacked.items() if not entry.queue.deleted}
+        entries += unacked.values()
+        deliveries = [(delivery, entry.queue.number, _number_of(entry.consumer)) for delivery, entry in unacked.items()]
+        channels.append((number, channel.last_delivery, consumers, deliveries))
+    return incarnation.id, vars(incarnation.settings), incarnation.last_number, incarnation.is_up, channels
+
+
+def _number_of(consumer: Any) -> int:
+    """Return the number of a consumer, or 0 if there is none or it was cancelled."""
+    return 0 if consumer is None or consumer.queue is None else int(consumer.number)
+
+
+def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: list[Entry]) -> tuple[Any, ...]:
+    """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
+    line, subscribers = cast(Line, queue._waiting), queue._subscribers
+    entries += sorted(line.returned)
+    entries += line.near
+    turns = (subscribers.consumers, chain(*subscribers._lines), [subscribers.active] if subscribers.active else [])
+    order = [[consumers[consumer] for consumer in group] for group in turns]
+    held = None
+    if (letters := queue.held_letters) is not None:
+        reached = [(position, sorted(targets)) for position, targets in sorted(letters._reached.items())]
+        held = letters._pause_ms, reached, _queue_state(letters, consumers, entries)
+    return queue.number, attrgetter(*OF_THE_QUEUE)(queue), len(line.returned), order, held
+
+
+# -- restoring it ---------------------------------------------------------------------------------------------------------
+
+
+def restore(replica: Replica, data: bytes) -> None:
+    """Replace the whole state of `replica` by a snapshot."""
+    stream = msgpack.Unpacker(BytesIO(data), use_list=False, unicode_errors="surrogateescape", max_buffer_size=0)
+    head, rows, broker = next(stream), chain.from_iterable(stream), replica.broker
+    # Begin with nothing but the numbers.
+    _set(replica, OF_THE_REPLICA, head["replica"])
+    replica.services.now_ms = head["now_ms"]
+    replica.forget_everything(head["owners"])
+    # The definitions come first.  They create the queues, which are empty.
+    broker.records = dict(head["records"])
+    stored.restore(broker, ((key[0], key[1:], decode_table(value, DEPTH_MAX)) for key, value in head["records"]))
+    for name, *definitions in head["hosts"]:
+        _restore_host(replica, broker.virtual_hosts[name], *definitions)
+    # Fill them with consumers and messages.
+    consumers: dict[tuple[int, int], ConsumerStandIn] = {}
+    for node, *state in head["members"]:
+        _restore_member(replica, node, state, consumers, rows)
+    for state in head["queues"]:
+        _restore_queue(replica.queues[state[0]], state, consumers, rows)
+    # Replace the timers that the new queues have set.
+    timers = replica.services.timers
+    for _, queue, callback in timers.pending():
+        timers.cancel(queue, callback)
+    for at, number, is_held, position in head["timers"]:
+        queue = replica.queues[number]
+        timers.at(at, queue.held_letters if is_held else queue, cast(Any, TIMERS[position]))
+
+
+def _set(target: object, names: Iterable[str], values: Iterable[Any]) -> None:
+    for name, value in zip(names, values, strict=True):
+        setattr(target, name, value)
+
+
+def _arguments(table: bytes) -> dict[str, Any]:
+    return decode_table(table, DEPTH_MAX) if table else {}
+
+
+def _restore_host(replica: Replica, host: VirtualHost, exchanges: Any, queues: Any, bindings: Any) -> None:
+    routing = host.routing
+    for name, kind, durable, auto_delete, internal, table in exchanges:
+        routing.add_exchange(Exchange(name, kind, durable, auto_delete, internal, _arguments(table)))
+    host.apply_policies()
+    for name, number, home, durable, auto_delete, key, table in queues:
+        owner = key and replica.owners[key]
+        declared = {"durable": durable, "auto_delete": auto_delete, "arguments": _arguments(table), "owner": owner}
+        queue = host._new_queue(name, home=home, number=number, **declared)
+        host._add_queue(queue)
+        if owner:
+            owner.exclusive_queues[name] = queue
+    for source, to_queue, name, key, table in bindings:
+        routing.bind(source, host.queues[name] if to_queue else routing.exchanges[name], key, _arguments(table))
+
+
+def _restore_member(
+    replica: Replica, node: int, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows
+) -> None:
+    incarnation_id, settings, last_number, is_up, channels = state
+    incarnation = replica.add_incarnation(node, incarnation_id, settings)
+    incarnation.last_number, incarnation.is_up = last_number, is_up
+    for channel_number, last_delivery, its_consumers, deliveries in channels:
+        channel = incarnation.channel(channel_number)
+        channel.last_delivery = last_delivery
+        for number, tag, queue, values in its_consumers:
+            consumer = consumers[node, number] = channel.consumers[number] = ConsumerStandIn(channel, number, tag)
+            _set(consumer, OF_A_CONSUMER, values)
+            consumer.queue = replica.queues[queue]
+        for delivery, queue, number in deliveries:
+            entry = channel.unacked[delivery] = _entry(replica.queues[queue], next(rows))
+            entry.consumer = channel.consumers.get(number)
+
+
+def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows) -> None:
+    _, values, returned, (all_of_them, in_turn, active), held = state
+    _set(queue, OF_THE_QUEUE, values)
+    line, subscribers = cast(Line, queue._waiting), queue._subscribers
+    line.returned += [_entry(queue, row) for row in islice(rows, returned)]  # a sorted list is a heap
+    line.near += [_entry(queue, row) for row in islice(rows, queue.ready - returned)]
+    subscribers.consumers += [consumers[key] for key in all_of_them]
+    for key in in_turn:
+        subscribers.join(consumers[key])
+    subscribers.active = consumers[active[0]] if active else None
+    if held is not None:
+        queue.held_letters = letters = HeldLetters(queue)
+        letters._pause_ms, reached, state = held
+        letters._reached = {position: set(targets) for position, targets in reached}
+        _restore_queue(letters, state, consumers, rows)
+
+
+def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:
+    address, header, body, expires_at_ms, deliveries, place = row
+    entry = Entry(Message(address, header, body, True), queue, expires_at_ms)
+    entry.deliveries, entry.redelivered, entry.place = deliveries, deliveries > 0, place
+    return entry
