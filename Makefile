@@ -7,7 +7,7 @@ REAL_KAFKA := .real-kafka
 CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up bytecode test test-quick check test-java test-redis-node test-page picture test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up bytecode test test-thorough test-quick lint check test-java test-redis-node test-page picture test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -47,7 +47,10 @@ bytecode: setup
 
 # Three workers keep two cores busy, because many tests wait for real processes.
 test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
-	$(BIN)/pytest -q -n 3 --dist loadfile
+	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder
+
+test-thorough:  ## the same with more random input, and with the seeds of planted bugs also run without them
+	THOROUGH=1 $(MAKE) test
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)
 SLOW := hypothesis|lab\.faults|subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis
@@ -73,7 +76,7 @@ tests/java/%/node_modules: tests/java/%/package.json
 # Not a part of `make test` either: a browser is large.
 test-page: setup  ## the pages for people, in a headless Chromium
 	@lab/install chromium
-	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[page]'
+	[ -x $(BIN)/playwright ] || $(BIN)/pip install --quiet --disable-pip-version-check --editable '.[page]'
 	$(BIN)/pytest -q -m page tests/page
 
 picture:        ## run test-page, and keep its picture of the lab's page as docs/page.png
@@ -87,9 +90,9 @@ ON_NEWEST := tests/testing/test_fixtures.py tests/serving tests/cli/test_learn.p
              $(patsubst %,tests/contracts/test_%.py,doors environment floods settings)
 test-newest-python: setup  ## every server and fixture on the newest Python that conda-forge has
 	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch the newest Python" >&2; exit 1; }
-	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python pip
+	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python
 	$(NEWEST)/bin/python --version
-	CFLAGS=-O0 LUPA_NO_LUAJIT=true $(NEWEST)/bin/python -m pip install --quiet --disable-pip-version-check --editable . \
+	CFLAGS=-O0 LUPA_NO_LUAJIT=true $(BIN)/uv pip install --quiet --native-tls --python $(NEWEST)/bin/python --editable . \
 	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib
 	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 
@@ -97,10 +100,12 @@ tests/java/%/jars: tests/java/%/pom.xml
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(abspath $@)
 	@touch $@
 
-check: setup    ## lint, format, types, the arrows between packages, prose and links
+lint: setup     ## lint, format and types
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
+
+check: lint     ## the same, and the tests of the arrows between packages, of prose and of links
 	$(BIN)/pytest -q tests/test_layers.py tests/test_prose.py tests/test_readmes.py -k 'not shown'
 
 format: setup   ## let ruff lay the code out

@@ -1,13 +1,50 @@
 """The setup that all tests share."""
 
 import gc
+import re
+from zlib import crc32
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-# On a busy machine, Hypothesis must not fail a test for being slow.
-settings.register_profile("untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+from tests.effort import THOROUGH
+
+# On a busy machine, Hypothesis must not fail a test for being slow.  Only a thorough run draws new examples each time.
+settings.register_profile(
+    "untimed",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    max_examples=100 if THOROUGH else 40,
+    derandomize=not THOROUGH,
+)
 settings.load_profile("untimed")
+
+LONG_FILE = re.compile(r"tests/(contracts/|lab/faults/|lab/up/|oracles/|test_installed|test_tours)")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Turn the garbage collector off while the tests are imported.  Nearly all of those objects stay."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config, items):
+    """Shuffle the files of a parallel run, always in the same way, so that both cores stay busy until the end.
+
+    Files that compute then run beside files that wait for processes.  No long file is among the last ones.
+    """
+
+    def place(item):
+        file = item.nodeid.partition("::")[0]
+        return crc32(file.encode()) * (0.6 if LONG_FILE.match(file) else 1)
+
+    if hasattr(config, "workerinput"):
+        items.sort(key=place)
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tomllib
 import zipfile
 from pathlib import Path
 
@@ -44,11 +45,15 @@ def wheel(source):
     return built
 
 
-def environment_with(folder, *packages):
+def uv_pip(environment, *words):
+    succeed(sys.executable, "-m", "uv", "pip", *words, "--native-tls", "--python", environment / "bin/python")
+
+
+def environment_with(folder, mini, *others):
+    """Make a virtual environment.  pip installs mini, and uv installs everything else because it is much faster."""
     succeed(sys.executable, "-m", "venv", "--without-pip", folder)
-    succeed(
-        sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", "--no-compile", *packages, cwd=folder
-    )
+    uv_pip(folder, "install", *tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"], *others)
+    succeed(sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", "--no-compile", mini, cwd=folder)
     return folder
 
 
@@ -127,12 +132,11 @@ def test_a_project_that_is_installed_as_editable_is_found_before_ours(environmen
     (tmp_path / "flat/simulation").mkdir(parents=True)
     (tmp_path / "flat/simulation/__init__.py").write_text("whose = 'the project'")
     (tmp_path / "flat/pyproject.toml").write_text("[project]\nname = 'flat'\nversion = '1'\n")
-    pip = [sys.executable, "-m", "pip", "--python", environment / "bin/python"]
-    succeed(*pip, "install", "--editable", tmp_path / "flat")
+    uv_pip(environment, "install", "--editable", tmp_path / "flat")
     try:
         ran = run(environment, tmp_path, "import simulation; print(simulation.whose)")
     finally:
-        succeed(*pip, "uninstall", "--yes", "flat")
+        uv_pip(environment, "uninstall", "flat")
     assert ran.stdout == "the project\n", ran.stderr
 
 

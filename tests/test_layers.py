@@ -7,9 +7,9 @@ simulation touch the real disk.  These tests find both mistakes.
 """
 
 import ast
-from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -111,28 +111,37 @@ def sources(*packages: str) -> list[Path]:
     return [path for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
 
 
-@cache
-def parsed(path: Path) -> ast.Module:
-    return ast.parse(path.read_text())
+class Source(NamedTuple):
+    """What the rules need to know of a file.  To keep all syntax trees would slow the garbage collector down."""
+
+    has_docstring: bool
+    imports: list[tuple[str, bool]]  # the module, and whether only type checkers import it
+    plain_imports: set[str]  # the modules behind `import`, without `from`
+    calls: list[str]  # as they are written, if they have the form `name` or `name.name`
 
 
 @cache
-def imports(path: Path) -> list[tuple[str, bool]]:
-    """List each import in a file: the module, and whether only type checkers import it."""
-    tree = parsed(path)
-    for_types = {
-        id(inner)
-        for node in ast.walk(tree)
-        if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
-        for inner in ast.walk(node)
-    }
-    found = []
+def read(path: Path) -> Source:
+    tree, for_types = ast.parse(path.read_text()), set()
+    source = Source(ast.get_docstring(tree) is not None, [], set(), [])
     for node in ast.walk(tree):
-        if isinstance(node, ast.ImportFrom) and node.module and not node.level:
-            found.append((node.module, id(node) in for_types))
-        elif isinstance(node, ast.Import):
-            found += [(alias.name, id(node) in for_types) for alias in node.names]
-    return found
+        match node:
+            case ast.Call(func=ast.Name(id=name)):
+                source.calls.append(name)
+            case ast.Call(func=ast.Attribute(value=ast.Name(id=owner), attr=name)):
+                source.calls.append(f"{owner}.{name}")
+            case ast.If(test=ast.Name(id="TYPE_CHECKING")):
+                for_types.update(ast.walk(node))
+            case ast.ImportFrom(module=module, level=0):
+                source.imports.append((module, node in for_types))
+            case ast.Import(names=names):
+                source.imports.extend((alias.name, node in for_types) for alias in names)
+                source.plain_imports.update(alias.name for alias in names)
+    return source
+
+
+def imports(path: Path) -> list[tuple[str, bool]]:
+    return read(path).imports
 
 
 def name_of(path: Path) -> str:
@@ -257,13 +266,6 @@ def test_the_stores_codecs_and_algorithms_know_no_socket_and_no_clock(path):
     assert not {module for module, _ in imports(path)} & {"asyncio", "socket", "selectors", "threading", "time"}
 
 
-def calls(path: Path) -> Iterator[str]:
-    """Dotted names of what a file calls, as they are written."""
-    for node in ast.walk(parsed(path)):
-        if isinstance(node, ast.Call):
-            yield ast.unparse(node.func)
-
-
 @pytest.mark.parametrize(
     "path",
     sources(
@@ -275,10 +277,9 @@ def test_server_code_can_be_simulated(path):
     """Only the modules in MEETS_THE_MACHINE use a clock, random generator, file or thread that was not handed in."""
     if name_of(path) in MEETS_THE_MACHINE:
         return
-    tree = parsed(path)
-    named = {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}
+    named = read(path).plain_imports
     known = {"open", *(call for call in FORBIDDEN_CALLS if call.partition(".")[0] in named | {"datetime", "Path"})}
-    assert [call for call in calls(path) if call in known] == []
+    assert [call for call in read(path).calls if call in known] == []
     hidden = {module for module, _ in imports(path)} & {"threading", "subprocess", "multiprocessing", "uvloop"}
     assert not hidden
 
@@ -288,7 +289,5 @@ def test_the_rooms_that_may_touch_the_machine_exist():
 
 
 def test_every_module_says_what_it_is():
-    silent = [
-        name_of(path) for path in sources(*PACKAGES) if path.stat().st_size and ast.get_docstring(parsed(path)) is None
-    ]
+    silent = [name_of(path) for path in sources(*PACKAGES) if path.stat().st_size and not read(path).has_docstring]
     assert silent == []

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.effort import THOROUGH
 from tests.oracles.comparer import compare, judge, known_differences
 from tests.oracles.real_redis import RawClient
 from tests.oracles.recordings import RECORDED, replay
@@ -31,7 +32,8 @@ def real(chapter) -> Iterator[RawClient]:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_ours_answers_as_the_real_server_does(chapter, real, protocol):
-    for seed in (protocol - 2, protocol):  # the protocols differ only in their replies, so each gets other requests
+    # The protocols differ only in their replies, so each gets other requests.
+    for seed in (protocol - 2, protocol) if THOROUGH else (protocol,):
         compare(chapter, seed, REQUESTS, real, protocol)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from ratelimit import CostTooHigh, Decision, Limit
 from ratelimit.algorithms import ALGORITHMS, algorithm
+from tests.effort import THOROUGH
 from tests.ratelimit.oracle import ORACLES
 from tests.ratelimit.traces import START_MS, random_limit, random_trace
 
@@ -26,8 +27,8 @@ def drive(limit, trace):
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
-def test_decisions_are_the_oracles_on_a_thousand_random_traces(name):
-    for seed in range(1000):
+def test_decisions_are_the_oracles_on_random_traces(name):
+    for seed in range(1000 if THOROUGH else 150):
         dice = Random(seed)
         limit = random_limit(name, dice)
         trace = list(random_trace(limit, dice))

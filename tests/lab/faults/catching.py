@@ -6,10 +6,14 @@ import pytest
 
 from lab.faults.planted import error_of, search_from
 from simulation.runner import run_seed
+from tests.effort import THOROUGH
 
 
 def catching(bugs, until, control=True):
-    """Return the test that each of `bugs` is caught.  With `control`, the seed must also pass without the bug."""
+    """Return the test that each of `bugs` is caught.
+
+    With `control`, a thorough run also checks that the seed passes without the bug.
+    """
 
     @pytest.mark.parametrize("bug", bugs, ids=lambda bug: bug.name)
     def test(bug):
@@ -17,7 +21,8 @@ def catching(bugs, until, control=True):
         for seed in chain(*search_from(bug.seed)):
             failure = run_seed(bug.judge, seed, until=until, trace_lines=0).failure
             if bug.caught_in(failure):
-                assert not control or run_seed(bug.needs, seed, until=until).failure is None
+                if control and THOROUGH:
+                    assert run_seed(bug.needs, seed, until=until).failure is None
                 return
             other_errors += [error_of(failure)] if failure else []
         pytest.fail(f"no seed from {bug.seed} on failed with {bug.verdict!r}; other errors: {other_errors[:3]}")

@@ -7,6 +7,8 @@ of its own, beside the module that was wrong.  The seeds stay here because they 
 FAILED = [
     # seed, appendfsync
     (96, "always"),  # a connection was reset during its handshake, and the client was never told
-    (33, "everysec"),  # the MISCONF reply for a full disk held more than the operating system's error text
     (250, "everysec"),  # the rewrite that repairs a log after a failed fsync was put off for minutes
+]
+FAILED_AND_LONG = [
+    (33, "everysec"),  # the MISCONF reply for a full disk held more than the operating system's error text
 ]

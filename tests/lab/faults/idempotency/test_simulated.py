@@ -15,7 +15,7 @@ def test_each_key_is_executed_as_often_as_is_promised():
         SEEDS,
         replay_command=lambda seed: f"mini simulate idempotency --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(SEEDS), []), output.getvalue()

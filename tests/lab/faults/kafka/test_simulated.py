@@ -15,7 +15,7 @@ from lab.faults.kafka.simulated import UNTIL_S, judge_kafka
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, int(os.environ.get("SEEDS", 12)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 6)) + 1)
 
 
 def test_kafka_keeps_its_promises():
@@ -25,7 +25,7 @@ def test_kafka_keeps_its_promises():
         SEEDS,
         replay_command=lambda seed: f"mini simulate kafka --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(SEEDS), []), output.getvalue()

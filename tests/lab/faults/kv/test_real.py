@@ -44,7 +44,8 @@ async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path
     assert (tmp_path / "kv-1.left-1" / "node.state").exists()
 
 
-def test_the_benchmark_prints_all_its_rows():
+def test_the_benchmark_prints_all_its_rows(monkeypatch):
+    monkeypatch.setattr("lab.bench.kv.load.KEYS", 1000)
     result = CliRunner().invoke(
         main, ["bench", "kv", "--rounds=1", "--seconds=0.1", "--keys=1"], catch_exceptions=False
     )

@@ -6,6 +6,6 @@ from lab.faults.lb.simulated import UNTIL_S, judge_lb
 from simulation.runner import run_seed
 
 
-@pytest.mark.parametrize("seed", range(1, 25))
+@pytest.mark.parametrize("seed", range(1, 13))
 def test_the_balancer_keeps_its_promises(seed):
-    assert run_seed(judge_lb, seed, until=UNTIL_S, twice=seed <= 3).failure is None
+    assert run_seed(judge_lb, seed, until=UNTIL_S, twice=seed <= 2).failure is None

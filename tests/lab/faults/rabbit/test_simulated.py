@@ -18,7 +18,7 @@ def test_minirabbit_keeps_its_promises():
         SEEDS,
         replay_command=lambda seed: f"mini simulate rabbit --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(SEEDS), []), output.getvalue()

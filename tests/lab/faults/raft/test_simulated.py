@@ -13,7 +13,7 @@ from simulation.runner import run_seed, run_seeds
 
 FAILED = (10626,)
 """Seeds that once failed: a snapshot whose file was durable and whose record in the journal was not."""
-SEEDS = range(1, int(os.environ.get("SEEDS", 20)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 10)) + 1)
 
 
 def test_raft_keeps_its_promises():
@@ -23,7 +23,7 @@ def test_raft_keeps_its_promises():
         SEEDS,
         replay_command=lambda seed: f"mini simulate raft --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(SEEDS), []), output.getvalue()

@@ -19,7 +19,7 @@ def test_limiters_never_let_more_through_than_allowed(appendfsync, seeds):
         seeds,
         replay_command=lambda seed: f"mini simulate ratelimit --appendfsync {appendfsync} --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(seeds), []), output.getvalue()

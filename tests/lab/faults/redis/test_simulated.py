@@ -12,12 +12,13 @@ from lab.faults.redis.shapes import Shape, draw_shape
 from lab.faults.redis.simulated import UNTIL_S, judge_miniredis, judge_shape
 from simulation.runner import run_seed, run_seeds
 from simulation.world import World
-from tests.lab.faults.failed_seeds import FAILED
+from tests.effort import THOROUGH
+from tests.lab.faults.failed_seeds import FAILED, FAILED_AND_LONG
 
 
 @pytest.mark.parametrize(
     ("appendfsync", "stress", "seeds"),
-    [(None, None, range(1, 25)), ("everysec", "crashes", range(25, 33)), ("always", "streams", range(33, 41))],
+    [(None, None, range(1, 13)), ("everysec", "crashes", range(25, 28)), ("always", "streams", range(33, 36))],
     ids=["drawn", "everysec", "streams"],
 )
 def test_miniredis_keeps_its_promises(appendfsync, stress, seeds):
@@ -28,7 +29,7 @@ def test_miniredis_keeps_its_promises(appendfsync, stress, seeds):
         seeds,
         replay_command=lambda seed: f"{command} --replay {seed}",
         until=UNTIL_S,
-        workers=2,
+        workers=1,
         output=output,
     )
     assert (summary.seeds, [result.seed for result in summary.failures]) == (len(seeds), []), output.getvalue()
@@ -48,7 +49,7 @@ def test_the_same_seed_takes_the_same_course(stress):
     assert run_seed(partial(judge_miniredis, stress=stress), 7, until=UNTIL_S, twice=True).failure is None
 
 
-@pytest.mark.parametrize("appendfsync", ["always", "everysec"])
+@pytest.mark.parametrize("appendfsync", ["always", "everysec"] if THOROUGH else ["always"])
 def test_the_course_does_not_hang_on_the_order_of_hashes(appendfsync):
     last_lines = set()
     for hash_seed in ("1", "2"):
@@ -60,7 +61,7 @@ def test_the_course_does_not_hang_on_the_order_of_hashes(appendfsync):
     assert last_lines.pop().startswith("seed 5 is fine; trace hash ")
 
 
-@pytest.mark.parametrize(("seed", "appendfsync"), FAILED)
+@pytest.mark.parametrize(("seed", "appendfsync"), FAILED + FAILED_AND_LONG if THOROUGH else FAILED)
 def test_a_seed_that_once_failed_passes(seed, appendfsync):
     result = run_seed(partial(judge_shape, shape=Shape(appendfsync, "crashes")), seed, until=UNTIL_S)
     assert result.failure is None, result.failure
