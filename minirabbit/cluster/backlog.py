@@ -21,7 +21,7 @@ class Backlog:
     """A measure of the backlog.  It is not a part of the replicated state.
 
     Queues count bodies, but a header can be large too.  Adding up all headers takes long.  So their average is used, and
-    it is found anew when many large headers have come, or when it decides whether the limit is reached.
+    it is found again when many large headers have come, or when it decides whether the limit is reached.
 
     size_bytes   the result of the last `measure`
     added_bytes  what was published since then

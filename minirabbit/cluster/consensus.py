@@ -145,7 +145,7 @@ class Consensus:
     # -- the links --------------------------------------------------------------------------------------------------
 
     def on_linked(self, node: int) -> None:
-        """Check a member's log anew.  It may have started again, with an empty or an older folder."""
+        """Check a member's log again.  It may have restarted, with an empty or an older folder."""
         if self.driver is not None:
             self.driver.forget_progress(node)
 

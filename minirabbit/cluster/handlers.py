@@ -91,7 +91,7 @@ def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
             queue = node.queue(channel, name)
             try:
                 ready, consumers = yield from ask(queue, "count", queue.number)
-            except QueueGone:  # its home has deleted it, and the log will soon know: then it can be declared anew
+            except QueueGone:  # its home has deleted it, and the log will soon know: then it can be declared again
                 if asked.passive:
                     raise
                 continue

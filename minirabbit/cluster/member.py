@@ -181,7 +181,7 @@ class Member:
             self.pause(f"it has not reached a majority for {self.settings.cluster_pause_after} ms")
 
     def pause(self, why: str) -> None:
-        """End this incarnation: close all clients, give up all open commands, and join anew."""
+        """End this incarnation: close all clients, give up all open commands, and join again."""
         error = ConnectionForced(f"node '{self.name}' is paused: {why}")
         if self.serving:
             logger.warning("%s closes its clients and pauses: %s", self.name, why, extra={"event": "paused"})
@@ -376,6 +376,9 @@ class Member:
             self._proposals.on_applied(self.replica.incarnations[self.id].last_number, now_ms)
             if outboxes[LOG].commands and self._proposals.has_room:
                 self._proposals.propose(batches(outboxes[LOG].take()), now_ms)
+        # Classic queues must not dead-letter faster than the others take it, as publishers must not.
+        is_busy = any(outbox.wait_for_room() for outbox in outboxes.values()) or BACKLOG in self.broker.alarms
+        self.broker.timers.letters_must_wait = is_busy or not self.has_joined
         # Send the commands and events of classic queues.
         for node in self.peers:
             if outboxes[node].commands:

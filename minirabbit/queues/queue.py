@@ -44,7 +44,7 @@ ENTRY_OCTETS = 400
 DROP_WORK, DEAD_LETTER_WORK = 4096, 32768
 """The work of dropping a message, and of dead-lettering one, beside the bytes of its body.  See TURN_WORK in timers.py."""
 FULL_DISK_MS = 250
-"""How long a queue puts off dead-lettering if the disk refuses writes."""
+"""How long a queue puts off dead-lettering if the disk refuses writes, or the cluster is busy."""
 
 
 class Queue:
@@ -442,7 +442,7 @@ class Queue:
         if not self.ready:
             return
         timers, far_bytes = self._timers, self.far_bytes
-        if self._store.refusing is not None and self.rules.dead_letter_exchange is not None:
+        if (self._store.refusing or timers.letters_must_wait) and self.rules.dead_letter_exchange is not None:
             timers.at(self.host.now_ms + FULL_DISK_MS, self, Queue._catch_up)  # dead letters would pile up in memory
         elif timers.work_left <= WORK_FOR_CLIENTS:
             timers.at(self.host.now_ms, self, Queue._catch_up)

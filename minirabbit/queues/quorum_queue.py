@@ -1,6 +1,6 @@
 """A quorum queue: a queue that counts how often a message came back, and gives up on it at a limit.
 
-In RabbitMQ such a queue is a Raft group of several nodes.  Here it is one node, with the same rules for its clients:
+This class knows nothing of replication: in a cluster, each node runs it on the same commands (cluster/).  Its rules are:
 
     x-delivery-limit=2   delivered, back (1), delivered, back (2), delivered, back (3): a dead letter, or gone
 

@@ -28,7 +28,8 @@ class Timers:
     A callback is a plain function that is called with its owner, such as `Queue.drop_expired`, so that no closure is
     needed.  A cancelled or moved timer stays in the heap until it reaches the top, or until most entries are stale.
 
-    work_left   what is left of TURN_WORK in this turn.  The broker sets it, and the queues reduce it
+    work_left          what is left of TURN_WORK in this turn.  The broker sets it, and the queues reduce it
+    letters_must_wait  timers put off dead-lettering, because the rest of a cluster cannot take the letters now
     """
 
     def __init__(self) -> None:
@@ -36,6 +37,7 @@ class Timers:
         self._tickets: dict[Key, tuple[int, int]] = {}  # the valid time of each timer, and its sequence number
         self._last_ticket = 0
         self.work_left = sys.maxsize
+        self.letters_must_wait = False
 
     def __len__(self) -> int:
         return len(self._tickets)
