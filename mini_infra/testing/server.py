@@ -202,16 +202,16 @@ class Server(ABC):
 
         A socket that is bound and does not listen reserves the port.  The server can still listen on it, but Linux hands
         it to no other test, even while the server is dead.  Other systems would refuse the server too, so there the
-        port is not held.
+        port is only held back for a minute.
         """
+        if purpose not in self._reserved and sys.platform != "linux":
+            self._reserved[purpose] = our_module("lab.processes.child").free_port(0, self.host)
         if purpose not in self._reserved:
             reserved = socket.socket()
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             reserved.bind((self.host, 0))
             self._reserved[purpose] = reserved.getsockname()[1]
             self._holding.append(reserved)
-            if sys.platform != "linux":
-                reserved.close()
         return self._reserved[purpose]
 
     def _release_ports(self) -> None:
