@@ -20,7 +20,7 @@ import click
 from cli.addresses import address_option, json_option
 from cli.status import PATIENCE_S, limit_option, more, report
 from lab.status import rabbit
-from lab.terminal import table
+from lab.terminal import printable, table
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 DEADLINE_S = 30
@@ -95,19 +95,52 @@ def features(thing: dict[str, Any]) -> str:
 @limit_option(8)
 @json_option
 def status(api: str, limit: int, as_json: bool) -> None:
-    """Show the fullest queues of minirabbit, its bindings, and the totals."""
+    """Show the fullest queues of minirabbit, its bindings, the totals, and the nodes of a cluster."""
 
     def paragraphs(found: dict[str, Any]) -> Iterator[str]:
-        totals, counts = found["totals"], ("ready", "unacked", "consumers", "dead_lettered")
-        if rows := [(each["vhost"], each["name"], *(each[count] for count in counts)) for each in found["queues"]]:
-            head = ("vhost", "queue", "ready", "unacked", "consumers", "dead-lettered")
-            yield table(head, rows) + more(len(rows), totals["queues"], "queues")
+        totals, cluster = found["totals"], found.get("cluster")
+        if cluster:
+            yield from about_cluster(cluster)
+            if not cluster["serving"]:
+                return
+        if found["queues"]:
+            yield table_of_queues(found["queues"], bool(cluster)) + more(
+                len(found["queues"]), totals["queues"], "queues"
+            )
         if shown := found["bindings"][: limit // 2 or 1]:
             yield table_of_bindings(shown) + more(len(shown), totals["bindings"], "bindings")
         alarms = f"\nAlarm: low on {' and '.join(found['alarms'])}; publishers wait" if found["alarms"] else ""
         yield TOTALS.format(**totals) + alarms
 
     report(lambda: rabbit.read([api], PATIENCE_S, limit), paragraphs, as_json)
+
+
+def about_cluster(cluster: dict[str, Any]) -> Iterator[str]:
+    """Yield the nodes as the asked node sees them, and why it is paused if it is."""
+
+    def state_of(name: str, online: bool) -> str:
+        if not cluster["serving"]:
+            return "paused" if name == cluster["node"] else "reachable" if online else "unreachable"
+        return "down" if not online else "online, leader" if name == cluster["leader"] else "online"
+
+    if rows := [(node["name"], state_of(node["name"], node["online"])) for node in cluster["nodes"]]:
+        yield table(("node", f"as {cluster['node']} sees it"), rows)
+    if not cluster["serving"]:
+        yield printable(cluster["reason"])
+
+
+def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool) -> str:
+    """Return the queues of a summary.  In a cluster, a classic queue is on one node, and a quorum queue on all members."""
+
+    def row(queue: dict[str, Any]) -> Iterator[object]:
+        is_down = queue.get("state") == "down"
+        yield from (queue["vhost"], queue["name"])
+        if is_cluster:
+            yield "all members" if queue["type"] == "quorum" else queue["node"] + " (down)" * is_down
+        yield from ("-" if is_down else queue[name] for name in ("ready", "unacked", "consumers", "dead_lettered"))
+
+    head = ("vhost", "queue", *["on"] * is_cluster, "ready", "unacked", "consumers", "dead-lettered")
+    return table(head, [tuple(row(queue)) for queue in queues])
 
 
 @click.command()
@@ -117,7 +150,8 @@ def queues(api: str, vhost: str | None, as_json: bool) -> None:
     """List queues, with their ready and unacknowledged messages."""
 
     def row(queue: dict[str, Any]) -> tuple[object, ...]:
-        counts = (queue.get(name, 0) for name in ("messages_ready", "messages_unacknowledged", "consumers"))
+        unknown = "down" if queue.get("state") == "down" else 0
+        counts = (queue.get(name, unknown) for name in ("messages_ready", "messages_unacknowledged", "consumers"))
         return queue["vhost"], queue["name"], queue.get("type", "classic"), *counts, features(queue)
 
     head = ("vhost", "queue", "type", "ready", "unacked", "consumers", "declared")

@@ -65,6 +65,8 @@ class Forwarder:
     def queue(self, channel: Channel, name: str) -> QueueProxy:
         """Return the queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another connection."""
         owner = self.member.replica.owners.get((self.member.id, self._connections.get(channel.session, 0)))
+        if owner is not None:
+            owner.name = cast("Session", channel.session).name
         return cast(QueueProxy, channel.vhost.queue(owner, name))
 
     def define(self, channel: Channel, method: Any) -> Answer:

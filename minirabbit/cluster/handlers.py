@@ -173,10 +173,16 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
     number = 0 if asked.no_ack else queue.outbox.number_of(channel)
     got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
     if got is None:
+        queue.get_empty += 1
         return m.BasicGetEmpty()
     ready, delivery, redelivered, *fields = got
     entry = Delivery(Message(*fields), queue, number, delivery)
     entry.redelivered = redelivered
+    if asked.no_ack:
+        queue.got_no_ack += 1
+    else:
+        queue.got += 1
+        queue.redelivered += redelivered
     basic.send_got(channel, entry, asked.no_ack, ready)
     return None
 

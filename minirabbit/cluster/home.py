@@ -92,7 +92,6 @@ class Home(QueueServer):
         queue = self.queues.pop(number)
         if queue.durable:
             self._definitions.drop("queue", (queue.host.name, queue.name))
-        self.services.counts.keep_of(queue)
         return queue.delete()
 
     def remove(self, proxy: QueueProxy) -> int:

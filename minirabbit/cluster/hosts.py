@@ -80,7 +80,6 @@ class ClusterHost(VirtualHost):
             return 0
         if proxy.home != LOG:
             return member.home.drop(proxy.number)
-        self.broker.counts.keep_of(local)
         return member.replica.queues.pop(proxy.number).delete()
 
     def drop(self, proxy: QueueProxy) -> None:

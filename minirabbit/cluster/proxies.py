@@ -1,7 +1,8 @@
 """What a channel works with in a cluster: a proxy for each queue, and consumers and confirms that wait for events.
 
 A proxy has the name, the arguments and the rules of its queue, so routing and declaring work as on a single node.  But it has
-no messages.  It turns each call into a command, and puts that into the outbox of the queue's server.
+no messages.  It turns each call into a command, and puts that into the outbox of the queue's server.  Its counters
+are about this node's clients, so that the counters of all nodes can be added up.
 """
 
 from __future__ import annotations
@@ -64,6 +65,7 @@ class QueueProxy(Queue):
         return True
 
     def acknowledge(self, entry: Entry) -> None:
+        self.acked += 1
         self.outbox.settle(cast(Delivery, entry).channel, "ack", entry.number)
 
     def reject(self, entry: Entry) -> None:
@@ -113,9 +115,13 @@ class RemoteSubscription(Subscription):
 
     def receive(self, delivery: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> None:
         """Write a delivery to the client.  `delivery` is 0 if it needs no ack."""
-        message, entry = Message(address, header, body), None
+        message, entry, queue = Message(address, header, body), None, cast(Queue, self.queue)
         if delivery:
-            entry = Delivery(message, cast(Queue, self.queue), self.channel_number, delivery)
+            entry = Delivery(message, queue, self.channel_number, delivery)
+            queue.delivered += 1
+            queue.redelivered += redelivered
+        else:
+            queue.delivered_no_ack += 1
         self.deliver(message, redelivered, entry)
         self._used_credit += len(header) + len(body) + DELIVERY_BYTES
         self.renew_credit()

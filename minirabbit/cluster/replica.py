@@ -72,6 +72,7 @@ class Owner:
 
     def __init__(self, key: tuple[int, int]) -> None:
         self.key = key
+        self.name = ""  # for the management API; only its own node knows it
         self.exclusive_queues: dict[str, Queue] = {}
 
 

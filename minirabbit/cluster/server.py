@@ -21,6 +21,7 @@ from minirabbit.cluster.links import Links
 from minirabbit.cluster.member import Member
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
+from minirabbit.management.reports import Reporter
 from minirabbit.server import Server
 from minirabbit.starting import CannotStart, open_folder, unusable
 from minirabbit.store.damage import DamagedLog
@@ -75,6 +76,7 @@ class ClusterServer(Server):
             self._folder.pair(self.broker.random)
             member.network = self._links = Links(settings, self.broker.random, self, lambda: self._file.cluster_id)
             member.log = self._consensus = Consensus(member, self._file, self.disk, self.begin_turn, self._fail)
+            member.on_question = Reporter(self, member).answer
             self._member = member
             member.document = read_definitions(self.disk, settings)
             member.join()

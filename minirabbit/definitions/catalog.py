@@ -47,8 +47,9 @@ class Catalog(Services):
 
     @property
     def cluster_name(self) -> str:
-        """What clients and the management API are told: the name that was given to the cluster, or the node's."""
-        return str(self.global_parameters.get("cluster_name") or self.settings.cluster_name or self.settings.node_name)
+        """What clients and the management API are told: the name that was given to the cluster, or its first node's."""
+        given = self.global_parameters.get("cluster_name") or self.settings.cluster_name
+        return str(given or min(self.settings.cluster, default=self.settings.node_name))
 
     def all_queues(self) -> Iterator[Queue]:
         """The queues of all virtual hosts."""

@@ -16,23 +16,29 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
+from minirabbit.cluster.changes import CHANGES, encode_change
 from minirabbit.definitions import document
 from minirabbit.definitions.parameters import COMPONENTS
 from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.errors import AccessRefused
-from minirabbit.management.direct_session import DirectSession, Reply
+from minirabbit.management.direct_session import DirectSession
+from minirabbit.management.reports import key_of, result_of, tell
+from minirabbit.management.views import DOWN, Tally, local_of
 from minirabbit.settings.options import OPTIONS
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
+    from minirabbit.cluster.answers import Answer
     from minirabbit.definitions.access import User
     from minirabbit.management.rates import Rates
+    from minirabbit.queues.queue import Queue
     from minirabbit.server import Server
     from minirabbit.virtual_host import VirtualHost
     from minirabbit.wire.declaring import Method
@@ -77,6 +83,11 @@ def bad_request(reason: object) -> Refused:
     return Refused(400, "bad_request", reason)
 
 
+def unavailable(reason: str) -> Refused:
+    """Return the error for a request that may succeed later, or on another node."""
+    return Refused(503, "service_unavailable", reason)
+
+
 def not_authorised(reason: str) -> Refused:
     """Return the error for a request that this user may not make."""
     return Refused(401, "not_authorised", reason)
@@ -104,6 +115,7 @@ class Call:
     """A request whose user is known.
 
     body     the JSON object that came with it; empty if none came
+    reports  what the other nodes of a cluster have reported (reports.py): for each subject, the views by their keys
     """
 
     def __init__(self, server: Server, rates: Rates, user: User, request: web.Request, body: dict[str, Any]) -> None:
@@ -115,6 +127,10 @@ class Call:
         self.request = request
         self.query: Mapping[str, str] = request.query
         self.body = body
+        self.reports: dict[str, dict[str, Any]] = defaultdict(dict)
+        self._session: DirectSession | None = None
+        self._proposed: list[tuple[Answer, Callable[[Any], object]]] = []
+        self._to_tell: dict[str, tuple[str, ...]] = {}
 
     def __getitem__(self, part: str) -> str:
         """A part of the path, such as `name` in /api/queues/{vhost}/{name}."""
@@ -128,9 +144,17 @@ class Call:
         if is_disabled and component == OPERATOR_POLICY:
             raise Refused(405, "method_not_allowed", "Broker settings disallow editing of operator policies.")
 
-    def may_watch(self, user: User | None) -> bool:
-        """Return whether this request may see the connections, consumers and limits of `user`."""
-        return user is self.user or has_access(self.user, Needs.MONITORING)
+    def may_watch(self, user: str) -> bool:
+        """Return whether this request may see the connections, consumers and limits of the user of this name."""
+        return user == self.user.name or has_access(self.user, Needs.MONITORING)
+
+    def counts_of(self, queue: Queue) -> Queue | Tally:
+        """Return what holds the counts of a queue: the queue itself, or the tally that its node has reported."""
+        local = local_of(self.broker, queue)
+        if local is not None:
+            return local
+        reported = self.reports["tallies"].get(key_of(queue.host.name, queue.name))
+        return DOWN if reported is None else Tally(*reported)
 
     # -- virtual hosts --------------------------------------------------------------------------------------------
 
@@ -166,21 +190,54 @@ class Call:
         """Return whether this request may use the queues, exchanges and policies of a virtual host."""
         return self.level == Needs.ADMINISTRATOR or host.name in self.user.permissions
 
-    def session(self) -> DirectSession:
-        """Return a session of this user in the virtual host of the path.  An administrator needs permissions too."""
-        if self.host.name not in self.user.permissions:
-            raise not_authorised("Access refused.")
-        return DirectSession(self.broker, self.user, self.host)
-
-    def carry_out(self, method: Method) -> list[Reply]:
-        """Carry out one AMQP method as this user, and return the replies.  Raises AmqpError."""
-        with self.session() as session:
-            return session.call(method)
-
     def check(self, right: str, host: VirtualHost, name: str) -> None:
         """Raise AccessRefused if the user's permissions do not give this right on a queue or exchange."""
         if not self.user.may(right, host.name, name):
             raise AccessRefused(f"access to '{name}' in vhost '{host.name}' refused for user '{self.user.name}'")
+
+    # -- changes --------------------------------------------------------------------------------------------------
+
+    def session(self) -> DirectSession:
+        """Return this request's session in the virtual host of the path.  An administrator needs permissions too."""
+        if self._session is None:
+            if self.host.name not in self.user.permissions:
+                raise not_authorised("Access refused.")
+            self._session = DirectSession(self.server, self.user, self.host)
+        return self._session
+
+    def carry_out(self, method: Method) -> None:
+        """Carry out one AMQP method as this user.  Raises AmqpError; in a cluster, `finish` may raise it instead."""
+        self.session().start(method)
+
+    def change(self, name: str, *arguments: Any, then: Callable[[Any], object] = lambda result: None) -> None:
+        """Make a change of cluster/changes.py, and call `then` with its result.  In a cluster, `finish` waits for that."""
+        if self.broker.cluster is None:
+            then(CHANGES[name](self.broker, *arguments))
+        else:
+            self._proposed.append((self.broker.cluster.change(encode_change(name, *arguments)), then))
+
+    def tell(self, node: str, *question: str) -> None:
+        """Let `finish` send a question of reports.py to another node of the cluster."""
+        self._to_tell[node] = question
+
+    async def finish(self) -> None:
+        """Wait until the cluster has applied what this request began.  Raises what a single node raises at once."""
+        if self._session is not None:
+            await self._session.replies()
+        for answer, then in self._proposed:
+            try:
+                then(await result_of(answer))
+            except KeyError:  # another request has deleted the user or the virtual host meanwhile
+                raise not_found() from None
+        if (member := self.broker.cluster) is not None and (silent := await tell(member, self._to_tell)):
+            raise unavailable(f"These nodes have not answered: {', '.join(silent)}")
+
+    def close(self) -> None:
+        """End the session, if the request has opened one."""
+        if self._session is not None:
+            self.server.begin_turn()
+            self._session.lost()
+            self._session = None
 
     # -- the body -------------------------------------------------------------------------------------------------
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from minirabbit.errors import ConnectionForced
 from minirabbit.management.call import Call, Needs, has_access, not_authorised, not_found
 from minirabbit.management.lists import View
-from minirabbit.management.objects import DONE
-from minirabbit.management.views import channel_name, channel_view, connection_view
+from minirabbit.management.objects import DONE, missing
+from minirabbit.management.reports import close_sessions
+from minirabbit.management.views import channel_name, channel_view, connection_view, online_of
 
 if TYPE_CHECKING:
     from minirabbit.client_socket import Client
@@ -26,8 +26,24 @@ def visible(call: Call) -> Iterator[tuple[Session, Client]]:
     for session, client in list(call.server.clients.items()):
         if vhost is not None and session.vhost is not vhost:
             continue
-        if call.may_watch(session.user):
+        if call.may_watch(session.user.name if session.user else ""):
             yield session, client
+
+
+def visible_elsewhere(call: Call, subject: str) -> Iterator[View]:
+    """The connections or the channels on other nodes that the user may see, by the rule of `visible`."""
+    vhost = call.request.match_info.get("vhost")
+    for view in call.reports[subject].values():
+        if vhost in (None, view["vhost"]) and call.may_watch(view["user"]):
+            yield view
+
+
+def named_elsewhere(call: Call, subject: str) -> View | None:
+    """Return the connection or the channel that the path names, if it is on another node."""
+    view: View | None = call.reports[subject].get(call["name"])
+    if view is not None:
+        check_owner(call, view["user"])
+    return view
 
 
 def connection_of(call: Call) -> tuple[Session, Client]:
@@ -53,17 +69,17 @@ def connections(call: Call) -> Iterator[View]:
     """GET /api/connections."""
     for session, client in visible(call):
         yield connection_view(call.broker, session, client, call.rates)
+    yield from visible_elsewhere(call, "connections")
 
 
 def connection(call: Call) -> View:
     """GET one connection."""
-    return connection_view(call.broker, *connection_of(call), call.rates)
+    return named_elsewhere(call, "connections") or connection_view(call.broker, *connection_of(call), call.rates)
 
 
 def close_connection(call: Call) -> int:
     """Close a connection; its client is told why, by the header X-Reason if there is one."""
-    session, _ = connection_of(call)
-    return close(call, [session])
+    return close(call, [connection(call)["node"]], "name", call["name"])
 
 
 def connections_of_user(call: Call) -> list[View]:
@@ -75,14 +91,17 @@ def connections_of_user(call: Call) -> list[View]:
 def close_connections_of_user(call: Call) -> int:
     """Close all connections of a user."""
     check_owner(call, call["user"])
-    return close(call, [each for each in call.server.clients if each.user and each.user.name == call["user"]])
+    return close(call, [node for node, is_online in online_of(call.broker).items() if is_online], "user", call["user"])
 
 
-def close(call: Call, sessions: list[Session]) -> int:
-    """Close sessions with the reason of the request, cut to the length that Connection.Close can hold."""
-    error = ConnectionForced(call.request.headers.get(REASON_HEADER, REASON))
-    for session in sessions:
-        session.close(error.code, error.text)
+def close(call: Call, nodes: list[str], field: str, value: str) -> int:
+    """Close the connections of these nodes whose `field` ("name" or "user") has this value."""
+    reason = call.request.headers.get(REASON_HEADER, REASON)
+    for node in nodes:
+        if node == call.broker.settings.node_name:
+            close_sessions(call.server, field, value, reason)
+        else:
+            call.tell(node, "close", field, value, reason)
     return DONE
 
 
@@ -91,10 +110,15 @@ def channels(call: Call) -> Iterator[View]:
     for session, client in visible(call):
         for channel in list(session.channels.values()):
             yield channel_view(call.broker, channel, client)
+    yield from visible_elsewhere(call, "channels")
 
 
 def channels_of_connection(call: Call) -> list[View]:
     """GET the channels of one connection."""
+    if named_elsewhere(call, "connections"):
+        return [
+            view for view in call.reports["channels"].values() if view["connection_details"]["name"] == call["name"]
+        ]
     session, client = connection_of(call)
     return [channel_view(call.broker, channel, client) for channel in session.channels.values()]
 
@@ -106,4 +130,4 @@ def channel(call: Call) -> View:
             if channel_name(found) == call["name"]:
                 check_owner(call, session.user.name if session.user else None)
                 return channel_view(call.broker, found, client)
-    raise not_found()
+    return named_elsewhere(call, "channels") or missing()

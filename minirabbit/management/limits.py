@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from minirabbit.definitions.access import check_limits
-from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, VHOST_LIMITS, BadParameter
+from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, BadParameter, check_vhost_limits
 from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
@@ -44,7 +44,7 @@ def store(call: Call, component: str, name: str, value: Any) -> int:
     call.check_may_change(component)
     COMPONENTS[component](vhost, name, value)
     was_there = (component, vhost, name) in call.broker.parameters
-    call.broker.put_parameter(component, vhost, name, value)
+    call.change("put_parameter", component, vhost, name, value)
     return answer_created(was_there)
 
 
@@ -53,7 +53,7 @@ def remove(call: Call, component: str, name: str) -> int:
     call.check_may_change(component)
     if (component, call.host.name, name) not in call.broker.parameters:
         raise not_found()
-    call.broker.delete_parameter(component, call.host.name, name)
+    call.change("delete_parameter", component, call.host.name, name)
     return DONE
 
 
@@ -71,13 +71,13 @@ def put_global_parameter(call: Call) -> int:
     if call["name"] == DIGEST:
         raise bad_request("only the server sets this parameter")
     was_there = call["name"] in call.broker.global_parameters
-    call.broker.put_global_parameter(call["name"], value)
+    call.change("put_global_parameter", call["name"], value)
     return answer_created(was_there)
 
 
 def delete_global_parameter(call: Call) -> int:
     """Remove a global parameter."""
-    call.broker.delete_global_parameter(global_parameter(call)["name"])
+    call.change("delete_global_parameter", global_parameter(call)["name"])
     return DONE
 
 
@@ -114,39 +114,35 @@ def delete_operator_policy(call: Call) -> int:
 def put_vhost_limit(call: Call) -> int:
     """Set `max-queues` or `max-connections` of a virtual host."""
     (value,) = call.need(("value",))
-    store(call, VHOST_LIMITS, LIMITS_NAME, {**call.host.limits, call["name"]: value})
+    check_vhost_limits(call.host.name, LIMITS_NAME, {call["name"]: value})
+    call.change("set_vhost_limit", call.host.name, call["name"], value)
     return DONE
 
 
 def delete_vhost_limit(call: Call) -> int:
     """Remove one limit of a virtual host."""
-    others = {name: value for name, value in call.host.limits.items() if name != call["name"]}
-    store(call, VHOST_LIMITS, LIMITS_NAME, others)
+    call.change("set_vhost_limit", call.host.name, call["name"], None)
     return DONE
 
 
 def user_limits(call: Call) -> list[View]:
     """GET /api/user-limits.  Without the tag monitoring, a user sees only its own."""
     users = [user_of(call)] if "user" in call.request.match_info else call.broker.users.by_name.values()
-    return [{"user": user.name, "value": dict(user.limits)} for user in users if user.limits and call.may_watch(user)]
+    return [
+        {"user": user.name, "value": dict(user.limits)} for user in users if user.limits and call.may_watch(user.name)
+    ]
 
 
 def put_user_limit(call: Call) -> int:
     """Set `max-connections` or `max-channels` of a user."""
     (value,) = call.need(("value",))
-    return change_user_limits(call, {**user_of(call).limits, call["name"]: value})
+    user = user_of(call)
+    check_limits({call["name"]: value})
+    call.change("set_user_limit", user.name, call["name"], value)
+    return DONE
 
 
 def delete_user_limit(call: Call) -> int:
     """Remove one limit of a user."""
-    return change_user_limits(
-        call, {name: value for name, value in user_of(call).limits.items() if name != call["name"]}
-    )
-
-
-def change_user_limits(call: Call, limits: dict[str, Any]) -> int:
-    """Replace the limits of the user that the path names, and keep everything else."""
-    user = user_of(call)
-    check_limits(limits)
-    call.broker.put_user(user.name, None, user.tags, user.password_hash, user.hashing, limits)
+    call.change("set_user_limit", user_of(call).name, call["name"], None)
     return DONE

@@ -12,37 +12,21 @@ Source: https://www.rabbitmq.com/docs/management, "Pagination" and "Sorting"; th
 from __future__ import annotations
 
 import asyncio
-import json
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping
-from decimal import Decimal
 from typing import Any
 
 from aiohttp import web
 
 from minirabbit.management.call import Refused, bad_request
+from minirabbit.management.views import View as View
+from minirabbit.management.views import as_json as as_json
+from minirabbit.management.views import plain as plain
 
 SLICE_SECONDS = 0.002
 """How long a response is worked on before the event loop goes on."""
 PAGE_SIZE, PAGE_SIZE_MAX = 100, 500
 PIECE_BYTES = 64 * 1024
-
-View = dict[str, Any]
-
-
-def as_json(value: object) -> str:
-    """JSON as RabbitMQ writes it, without blanks.  Bytes that are not UTF-8 are shown by a replacement character."""
-    text = json.dumps(value, separators=(",", ":"), default=plain, ensure_ascii=False)
-    return text.encode("utf-8", "replace").decode() if not text.isascii() else text
-
-
-def plain(value: object) -> object:
-    """Convert a value for which JSON has no type: a decimal of a field table, or bytes."""
-    if isinstance(value, Decimal):
-        return float(value)
-    if isinstance(value, bytes | bytearray):
-        return value.decode("utf-8", "replace")
-    return str(value)
 
 
 async def paced(views: Iterable[View]) -> AsyncIterator[View]:

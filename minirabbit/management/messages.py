@@ -10,12 +10,21 @@ from base64 import b64decode, b64encode
 from contextlib import suppress
 from typing import Any
 
-from minirabbit.errors import AmqpError
-from minirabbit.management.call import Call, Refused, bad_request
+from minirabbit.errors import AmqpError, ConnectionForced
+from minirabbit.management.call import Call, Refused, bad_request, unavailable
 from minirabbit.management.lists import View
 from minirabbit.management.objects import exchange_name, queue_of
 from minirabbit.message import Message, address_of
-from minirabbit.wire.methods import BasicAck, BasicGet, BasicGetOk, BasicNack, BasicPublish, BasicReturn, ConfirmSelect
+from minirabbit.wire.methods import (
+    BasicAck,
+    BasicGet,
+    BasicGetOk,
+    BasicNack,
+    BasicPublish,
+    BasicReturn,
+    ConfirmSelect,
+    QueueDeclare,
+)
 from minirabbit.wire.properties import PROPERTIES, make_header, properties_of
 
 ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
@@ -24,7 +33,7 @@ last makes dead letters of them.  The names are RabbitMQ's."""
 AS_TEXT, AS_BASE64 = "auto", "base64"
 
 
-def publish(call: Call) -> View:
+async def publish(call: Call) -> View:
     """POST a message to an exchange; the response says whether it reached a queue."""
     if exchange_name(call) not in call.host.routing.exchanges:
         raise Refused(404, "not_found", "exchange_not_found")
@@ -32,14 +41,16 @@ def publish(call: Call) -> View:
     body = octets_of(payload, encoding)
     header = header_of(properties, len(body))
     method = BasicPublish(exchange=exchange_name(call), routing_key=str(key), mandatory=True)
-    with call.session() as session:
-        try:
-            session.call(ConfirmSelect())
-            replies = {type(reply.method) for reply in session.call(method, header, body)}
-        except AmqpError as error:
-            raise bad_request(f"{error.code} {error.text}") from None
-        if session.blocked:
-            raise Refused(503, "service_unavailable", f"Not published: low on {' & '.join(call.broker.alarms)}")
+    session = call.session()
+    try:
+        await session.call(ConfirmSelect())
+        replies = {type(reply.method) for reply in await session.call(method, header, body)}
+    except ConnectionForced:  # the node has paused, and the request is not at fault
+        raise
+    except AmqpError as error:
+        raise bad_request(f"{error.code} {error.text}") from None
+    if session.blocked:
+        raise unavailable(f"Not published: low on {' & '.join(call.broker.alarms)}")
     if BasicNack in replies:
         raise bad_request("rejected Unable to publish message. Check queue limits.")
     return {"routed": BasicReturn not in replies}  # site.py sends this when the message is durable
@@ -70,7 +81,7 @@ def header_of(properties: object, body_size: int) -> bytes:
         raise bad_request(f"a property has a wrong value: {error}") from None
 
 
-def get(call: Call) -> list[View]:
+async def get(call: Call) -> list[View]:
     """POST: show up to `count` messages of a queue, oldest first."""
     take = BasicGet(queue=queue_of(call).name)
     ack_mode, encoding = call.need(("ackmode", "encoding"))
@@ -79,18 +90,22 @@ def get(call: Call) -> list[View]:
     if ack_mode not in ACK_MODES:
         raise bad_request(f"ackmode should be one of {', '.join(ACK_MODES)}")
     shown: list[View] = []
-    with call.session() as session:
-        while len(shown) < count:
-            ((got, header, body),) = session.call(take)
-            if not isinstance(got, BasicGetOk) or header is None:
-                break
-            message = Message(address_of(got.exchange, got.routing_key), header, body)
-            shown.append(message_view(message, got.redelivered, got.message_count, encoding, truncate))
-        # The delivery tag 0 with `multiple` means all deliveries of the channel.
-        if ack_mode == "ack_requeue_false":
-            session.call(BasicAck(delivery_tag=0, multiple=True))
-        else:
-            session.call(BasicNack(delivery_tag=0, multiple=True, requeue=ack_mode != "reject_requeue_false"))
+    session = call.session()
+    while len(shown) < count:
+        ((got, header, body),) = await session.call(take)
+        if not isinstance(got, BasicGetOk) or header is None:
+            break
+        message = Message(address_of(got.exchange, got.routing_key), header, body)
+        shown.append(message_view(message, got.redelivered, got.message_count, encoding, truncate))
+    # The delivery tag 0 with `multiple` means all deliveries of the channel.
+    if ack_mode == "ack_requeue_false":
+        session.start(BasicAck(delivery_tag=0, multiple=True))
+    else:
+        session.start(BasicNack(delivery_tag=0, multiple=True, requeue=ack_mode != "reject_requeue_false"))
+    if call.broker.cluster is not None:
+        with suppress(AmqpError):  # an ack has no reply, but a later method to the same queue is answered after it
+            await session.call(QueueDeclare(queue=take.queue, passive=True))
+        call.close()  # the messages must be shown even if the node has paused meanwhile
     return shown
 
 

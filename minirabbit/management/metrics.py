@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -25,7 +24,7 @@ from prometheus_client.metrics_core import Metric as Family
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.management.call import Needs, Refused
 from minirabbit.management.site import authorised_user
-from minirabbit.management.views import depth_of
+from minirabbit.management.views import depth_of, online_of
 from minirabbit.resources.machine import open_files_max, resident_octets
 from serving.admin import Figure, Labels, Metric
 from serving.site import Guard, Site
@@ -86,8 +85,8 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
     broker = server.broker
     node = str(broker.settings.node_name)
     identity = (node, broker.cluster_name, broker.cluster_name)
-    queues = list(broker.all_queues())
-    sums = broker.counts.totals(queues)
+    queues = own_queues(broker)
+    sums = broker.counts.totals(broker.all_queues())
 
     def channels() -> int:
         return sum(len(session.channels) for session in broker.sessions)
@@ -114,6 +113,11 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
         Metric("global_publishers", "gauge", "Channels that publish.", lambda: {PROTOCOL: publishers(broker)}, LABEL),
         Metric("global_consumers", "gauge", "Consumers.", lambda: {PROTOCOL: consumers()}, LABEL),
     ]
+    if broker.cluster is not None:
+        unreachable = [name for name, is_online in online_of(broker).items() if not is_online and name != node]
+        table.append(
+            Metric("unreachable_cluster_peers_count", "gauge", "Other nodes that are down.", unreachable.__len__)
+        )
     # Counters since the start.
     table += [Metric(name, "counter", doc, partial(sums.__getitem__, name)) for name, doc in CHURN.items()]
     for name, (ours, doc) in GLOBAL.items():
@@ -143,9 +147,14 @@ def sum_of(queues: Iterable[Queue], read: Callable[[Queue], int]) -> int:
 
 def by_queue(broker: Broker, read: Callable[[Queue], int]) -> Mapping[Labels, Figure]:
     """The figure of each queue."""
-    return {
-        (host.name, queue.name): read(queue) for host in broker.virtual_hosts.values() for queue in host.queues.values()
-    }
+    return {(queue.host.name, queue.name): read(queue) for queue in own_queues(broker)}
+
+
+def own_queues(broker: Broker) -> list[Queue]:
+    """Return the queues that this node reports.  Dashboards add up all nodes, so only the leader reports quorum queues."""
+    member = broker.cluster
+    leads = member is None or (member.serving and member.leader == member.id)
+    return [queue for queue in broker.real_queues() if leads or queue.kind != "quorum"]
 
 
 def publishers(broker: Broker) -> int:
@@ -191,9 +200,12 @@ def login_check(server: Server) -> Middleware:
 
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-        with suppress(Refused):
+        try:
             if authorised_user(server, request, Needs.MONITORING) is not None:
                 return await handler(request)
+        except Refused as error:
+            if error.status != 401:
+                return web.Response(status=error.status, text=str(error.reason))
         return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="RabbitMQ Prometheus"'})
 
     return check

@@ -3,78 +3,41 @@
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from minirabbit import PRODUCT, RABBIT_VERSION
-from minirabbit.definitions.document import BadDefinitions, items_of
-from minirabbit.definitions.transfer import export_definitions, global_parameter_entries, import_definitions
-from minirabbit.management.call import Call, Needs, Refused, bad_request, has_access
+from minirabbit.cluster.changes import entries_of
+from minirabbit.definitions.document import items_of
+from minirabbit.definitions.transfer import export_definitions, global_parameter_entries
+from minirabbit.management.call import Call, Needs, Refused, has_access
 from minirabbit.management.lists import View
-from minirabbit.management.objects import DONE
-from minirabbit.management.rates import Counters
-from minirabbit.management.views import DEPTHS, QUEUE_STATS, depth_of, message_stats, queue_counters, with_rates
-from minirabbit.routing.routes import KINDS
+from minirabbit.management.node_views import CHURN as CHURN
+from minirabbit.management.node_views import EXCHANGE_DESCRIPTIONS as EXCHANGE_DESCRIPTIONS
+from minirabbit.management.node_views import TOTALS as TOTALS
+from minirabbit.management.node_views import broker_counters as broker_counters
+from minirabbit.management.node_views import contexts, listener_views, node_view
+from minirabbit.management.node_views import exchange_types as exchange_types
+from minirabbit.management.objects import DONE, missing
+from minirabbit.management.reports import totals_of
+from minirabbit.management.views import DEPTHS, QUEUE_STATS, Tally, message_stats, online_of, queue_counters, with_rates
 
 if TYPE_CHECKING:
-    from minirabbit.broker import Broker
     from minirabbit.queues.queue import Queue
 
 logger = logging.getLogger("minirabbit")
 
-EXCHANGE_DESCRIPTIONS = {
-    "direct": "a queue gets what has its binding's routing key",
-    "fanout": "every bound queue gets everything",
-    "headers": "a queue gets what has its binding's headers",
-    "topic": "a queue gets what matches its binding's pattern",
-    "x-consistent-hash": "each message goes to one of the bound queues, the same one for the same key",
-}
-
-TOTALS = {
-    "publish": "received",
-    "confirm": "confirmed",
-    "drop_unroutable": "dropped",
-    "return_unroutable": "returned",
-    "deliver": "delivered",
-    "deliver_no_ack": "delivered_no_ack",
-    "redeliver": "redelivered",
-    "ack": "acked",
-    "get": "got",
-    "get_no_ack": "got_no_ack",
-    "get_empty": "get_empty",
-}
-"""The sums over the whole broker: RabbitMQ's name, and that of `Counts.totals`."""
-
-CHURN = {
-    "channel_closed": "channels_closed",
-    "channel_created": "channels_opened",
-    "connection_closed": "connections_closed",
-    "connection_created": "connections_opened",
-    "queue_created": "queues_created",
-    "queue_declared": "queues_declared",
-    "queue_deleted": "queues_deleted",
-}
-
-
-SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Prometheus", "/prometheus")}
-"""For each HTTP site: RabbitMQ's description of it, and what follows `http` or `https` in the name of its protocol."""
-
-
-def broker_counters(broker: Broker) -> Counters:
-    """What `Rates` samples for the broker: TOTALS, CHURN and DEPTHS, in this order."""
-    queues = list(broker.all_queues())
-    sums = broker.counts.totals(queues)
-    ready, unacked = sum(queue.ready for queue in queues), sum(queue.unacked for queue in queues)
-    return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), sum(map(depth_of, queues)), ready, unacked)
+REPLICATED = {"queue_created", "queue_declared", "queue_deleted"}
+"""Every node of a cluster counts these for the whole cluster.  The other counters are about a node's own clients."""
 
 
 def overview(call: Call) -> View:
     """GET /api/overview: what the first page of every monitoring tool shows."""
     broker = call.broker
     hosts = call.watched_hosts()
-    queues = [queue for host in hosts for queue in host.queues.values()]
-    sessions = [session for session in broker.sessions if call.may_watch(session.user)]
+    queues = [call.counts_of(queue) for host in hosts for queue in host.queues.values()]
+    totals = [totals_of(call.server, call.rates), *call.reports["totals"].values()]
+    clients = [channels for each in totals for user, channels in each["clients"].items() if call.may_watch(user)]
     view = {
         "management_version": RABBIT_VERSION,
         "rabbitmq_version": RABBIT_VERSION,
@@ -89,103 +52,73 @@ def overview(call: Call) -> View:
         "is_op_policy_updating_enabled": not broker.settings.management_restrictions_operator_policy_changes_disabled,
         "exchange_types": exchange_types(),
         "object_totals": {
-            "channels": sum(len(session.channels) for session in sessions),
-            "connections": len(sessions),
+            "channels": sum(map(sum, clients)),
+            "connections": sum(map(len, clients)),
             "consumers": sum(len(queue.consumers) for queue in queues),
             "exchanges": sum(len(host.routing.exchanges) for host in hosts),
             "queues": len(queues),
         },
     }
-    return view | (figures_of_node(call) if has_access(call.user, Needs.MONITORING) else figures_of(call, queues))
+    is_monitor = has_access(call.user, Needs.MONITORING)
+    return view | (figures_of_node(call, totals, queues) if is_monitor else figures_of(call, queues))
 
 
-def figures_of_node(call: Call) -> View:
-    """Return the part of the overview that is about all virtual hosts and the node, for a monitoring user."""
-    counters = broker_counters(call.broker)
-    grown = call.rates.of(call.broker, len(counters))
+def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally]) -> View:
+    """Return the part of the overview that is about all virtual hosts and nodes, for a monitoring user.
+
+    totals   those of each node, this one first
+    """
+    names = (*TOTALS, *CHURN, *DEPTHS)
+
+    def summed(part: str) -> tuple[Any, ...]:
+        columns = zip(names, *(each[part] for each in totals), strict=True)
+        return tuple(figures[0] if name in REPLICATED else round(sum(figures), 1) for name, *figures in columns)
+
+    counters, grown = summed("counters"), summed("rates")
     messages, churn = len(TOTALS), len(TOTALS) + len(CHURN)
-    return {
+    view = {
         "node": call.broker.settings.node_name,
         "message_stats": message_stats(tuple(TOTALS), counters[:messages], grown[:messages]),
         "churn_rates": with_rates(tuple(CHURN), counters[messages:churn], grown[messages:churn]),
         "queue_totals": with_rates(DEPTHS, counters[churn:], grown[churn:]),
-        "listeners": listeners(call),
-        "contexts": contexts(call),
+        "listeners": [listener for each in totals for listener in each["listeners"]],
+        "contexts": contexts(call.server),
     }
+    if call.broker.cluster is not None:  # every node has the quorum queues, so messages are added up by queue
+        view["queue_totals"] = figures_of(call, queues)["queue_totals"]
+    return view
 
 
-def figures_of(call: Call, queues: list[Queue]) -> View:
+def figures_of(call: Call, queues: list[Queue | Tally]) -> View:
     """Return the counters and rates of the overview as sums over some queues, for a user who may see only those."""
     messages, size = len(QUEUE_STATS), len(QUEUE_STATS) + len(DEPTHS)
+    rates = (queue.rates if isinstance(queue, Tally) else call.rates.of(queue, size) for queue in queues)
     counters = tuple(map(sum, zip((0,) * size, *map(queue_counters, queues), strict=True)))
-    grown = tuple(map(sum, zip((0.0,) * size, *(call.rates.of(queue, size) for queue in queues), strict=True)))
+    grown = tuple(round(sum(column), 1) for column in zip((0.0,) * size, *rates, strict=True))
     return {
         "message_stats": message_stats(tuple(QUEUE_STATS), counters[:messages], grown[:messages]),
         "queue_totals": with_rates(DEPTHS, counters[messages:], grown[messages:]),
     }
 
 
-def exchange_types() -> list[View]:
-    """The types that can be declared."""
-    return [{"name": kind, "description": EXCHANGE_DESCRIPTIONS[kind], "enabled": True} for kind in KINDS]
-
-
 def listeners(call: Call) -> list[View]:
-    """The ports that are open, each with its protocol."""
-    secure = {address.port for address in call.broker.settings.listeners_ssl.values()}
-    of_amqp = [address for address in call.server.addresses() if isinstance(address, tuple)]
-    addresses = [("amqp/ssl" if address[1] in secure else "amqp", address) for address in of_amqp]
-    for site in call.server.sites:
-        addresses.append((("https" if site.place.tls else "http") + SITES[site.place.name][1], site.address))
-    node = call.broker.settings.node_name
-    return [{"node": node, "protocol": name, "ip_address": host, "port": port} for name, (host, port) in addresses]
-
-
-def contexts(call: Call) -> list[View]:
-    """The HTTP sites.  Tools look here for the port of the management API."""
-    node = call.broker.settings.node_name
-    return [
-        {"node": node, "description": SITES[site.place.name][0], "path": "/", "port": str(site.address[1])}
-        for site in call.server.sites
-    ]
+    """The ports that are open on this node, each with its protocol."""
+    return listener_views(call.server)
 
 
 def nodes(call: Call) -> list[View]:
-    """GET /api/nodes: this one."""
-    broker = call.broker
-    alarms, connections = broker.alarms, len(broker.sessions)
+    """GET /api/nodes.  A node that does not answer is listed as not running."""
+    this, member = node_view(call.server), call.broker.cluster
+    running = {this["name"]: this, **call.reports["node"]}
+    names = running if member is None else member.names.values()
     return [
-        {
-            "name": broker.settings.node_name,
-            "type": "disc",
-            "running": True,
-            "os_pid": str(os.getpid()),
-            "uptime": broker.now_ms - broker.started_ms,
-            "processors": os.cpu_count(),
-            "mem_used": broker.memory_bytes(),
-            "mem_limit": alarms.memory_limit,
-            "mem_alarm": "memory" in alarms,
-            "disk_free": call.server.disk_free(),
-            "disk_free_limit": alarms.disk_limit,
-            "disk_free_alarm": "disk" in alarms,
-            "sockets_used": connections,
-            "partitions": [],
-            "contexts": contexts(call),
-            "being_drained": False,
-            "exchange_types": exchange_types(),
-            "auth_mechanisms": [{"name": name, "description": "", "enabled": True} for name in ("PLAIN", "AMQPLAIN")],
-            "applications": [{"name": "rabbit", "description": PRODUCT, "version": RABBIT_VERSION}],
-            "enabled_plugins": ["rabbitmq_management", "rabbitmq_prometheus", "rabbitmq_consistent_hash_exchange"],
-        }
+        running.get(name) or {"name": name, "type": "disc", "running": False, "cluster_links": []} for name in names
     ]
 
 
 def node(call: Call) -> View:
     """GET one node, by its name."""
-    (this,) = nodes(call)
-    if this["name"] != call["name"]:
-        raise Refused(404, "Object Not Found", "Not Found")
-    return this
+    return next((view for view in nodes(call) if view["name"] == call["name"]), None) or missing()
 
 
 def cluster_name(call: Call) -> View:
@@ -196,7 +129,7 @@ def cluster_name(call: Call) -> View:
 def put_cluster_name(call: Call) -> int:
     """Give the cluster another name."""
     (name,) = call.need(("name",))
-    call.broker.put_global_parameter("cluster_name", str(name))
+    call.change("put_global_parameter", "cluster_name", str(name))
     return DONE
 
 
@@ -204,21 +137,48 @@ def put_cluster_name(call: Call) -> int:
 
 
 def health(call: Call) -> View:
-    """Respond to the checks that always pass here: virtual hosts, quorum, certificates, the old `healthchecks`."""
+    """Respond to the checks that pass on any node that serves: virtual hosts, certificates, the old `healthchecks`."""
     return {"status": "ok"}
 
 
 def health_of_node(call: Call) -> View:
-    """Respond to the old check of one node: 404 for every node but this one."""
-    node(call)
+    """Respond to the old check of one node, which the path names."""
+    if not node(call)["running"]:
+        raise Unhealthy("The node is not running")
     return health(call)
 
 
+def health_of_quorum(call: Call) -> View:
+    """503 if the cluster would lose its majority without this node.  All quorum queues would stop, so all are named."""
+    online = online_of(call.broker)
+    if call.broker.cluster is None or sum(online.values()) - 1 > len(online) // 2:
+        return health(call)
+    queues = [
+        {
+            "name": name,
+            "readable_name": f"queue '{name}' in vhost '{host.name}'",
+            "virtual_host": host.name,
+            "type": "quorum",
+        }
+        for host in call.watched_hosts()
+        for name, queue in host.queues.items()
+        if queue.kind == "quorum"
+    ]
+    raise Unhealthy("The cluster and its quorum queues would lose their majority without this node", queues=queues)
+
+
 def health_of_alarms(call: Call) -> View:
-    """503 while memory or disk is low."""
+    """503 while memory or disk is low on any node, or the quorum queues of a cluster are full."""
     if call.broker.alarms:
         raise Unhealthy("Resource alarm(s) in effect", alarms=list(call.broker.alarms))
-    return {"status": "ok"}
+    return health(call)
+
+
+def health_of_local_alarms(call: Call) -> View:
+    """503 while memory or disk is low on this node."""
+    if call.broker.alarms.local:
+        raise Unhealthy("Resource alarm(s) in effect", alarms=list(call.broker.alarms.local))
+    return health(call)
 
 
 def health_of_port(call: Call) -> View:
@@ -263,13 +223,14 @@ def definitions(call: Call) -> View:
 def put_definitions(call: Call) -> int:
     """POST definitions that another broker has exported.  Existing queues and exchanges stay as they are."""
     vhost = call.host.name if "vhost" in call.request.match_info else None
-    try:
-        for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
-            call.check_may_change(parameter.value["component"])
-        for line in import_definitions(call.broker, call.body, vhost):
+
+    def log(lines: list[str]) -> None:
+        for line in lines:
             logger.warning("Definitions from user '%s': %s", call.user.name, line)
-    except BadDefinitions as error:
-        raise bad_request(str(error)) from None
+
+    for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
+        call.check_may_change(parameter.value["component"])
+    call.change("import", entries_of(call.broker, items_of(call.body, vhost)), then=log)
     return DONE
 
 
@@ -300,6 +261,6 @@ def nothing(call: Call) -> list[View]:
 
 
 def nothing_to_do(call: Call) -> int:
-    """Respond to a request that is fulfilled on a single node already: to balance the queues, or to start a virtual host."""
+    """Respond to a request that needs no work here: to balance the queues, or to start a virtual host."""
     call.all_hosts()  # raises if the path names one that does not exist
     return DONE

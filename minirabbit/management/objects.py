@@ -6,22 +6,24 @@ Every route takes a `Call` and returns the response: a list of views (JSON objec
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, cast
+from itertools import chain
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from aiohttp import web
 
-from minirabbit.definitions.access import Permission, check_keys
-from minirabbit.definitions.policies import Policy
+from minirabbit.definitions.access import check_keys
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
 from minirabbit.management.call import Call, Refused, not_found
 from minirabbit.management.lists import View
+from minirabbit.management.reports import key_of
 from minirabbit.management.views import (
     binding_view,
     consumer_view,
     depth_of,
     exchange_view,
+    online_of,
     policy_view,
     properties_key,
     queue_view,
@@ -40,7 +42,6 @@ from minirabbit.wire.methods import (
 )
 
 if TYPE_CHECKING:
-    from minirabbit.connections.subscription import Subscription
     from minirabbit.queues.queue import Queue
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
@@ -69,12 +70,18 @@ def queue_of(call: Call) -> Queue:
     return queue
 
 
+def view_of_queue(call: Call, host: VirtualHost, queue: Queue) -> View:
+    """Return the view of a queue, or the view that its home node has reported."""
+    reported = call.reports["queues"].get(key_of(host.name, queue.name))
+    return reported or queue_view(call.broker, host, queue, call.rates)
+
+
 def queues(call: Call) -> Iterable[View]:
     """GET /api/queues: all queues that the user may see, by virtual host and name."""
     for host in sorted(call.hosts(), key=lambda host: host.name):
         for queue in sorted(host.queues.values(), key=lambda queue: queue.name):
             if not queue.deleted:  # it may have gone while the list was written
-                yield queue_view(call.broker, host, queue, call.rates)
+                yield view_of_queue(call, host, queue)
 
 
 def queues_for_flower(call: Call) -> list[View]:
@@ -88,9 +95,13 @@ def queues_for_flower(call: Call) -> list[View]:
 def queue(call: Call) -> View:
     """GET one queue, with its consumers."""
     found = queue_of(call)
-    view = queue_view(call.broker, call.host, found, call.rates)
-    view["consumer_details"] = [consumer_view(call.broker, call.host, found, each) for each in found.consumers]
-    return view
+    here = [consumer_view(call.broker, call.host, found, each) for each in found.consumers]
+    return view_of_queue(call, call.host, found) | {"consumer_details": here or reported_consumers(call)}
+
+
+def reported_consumers(call: Call) -> list[View]:
+    """Return the consumers of all nodes of a cluster, each with what the node of its queue knows about it."""
+    return [view | call.reports["waiting"].get(key, {}) for key, view in call.reports["consumers"].items()]
 
 
 def put_queue(call: Call) -> int:
@@ -121,11 +132,15 @@ def purge(call: Call) -> int:
 
 def consumers(call: Call) -> Iterator[View]:
     """GET /api/consumers: who consumes what.  Without the tag monitoring, a user sees only its own."""
-    for host in call.all_hosts():
-        for found in list(host.queues.values()):
-            for consumer in found.consumers:
-                if call.may_watch(cast("Subscription", consumer).channel.session.user):
-                    yield consumer_view(call.broker, host, found, consumer)
+    here = (
+        consumer_view(call.broker, host, found, consumer)
+        for host in call.all_hosts()
+        for found in list(host.queues.values())
+        for consumer in list(found.consumers)
+    )
+    for view in chain(here, reported_consumers(call)):
+        if call.may_watch(view["channel_details"]["user"]):
+            yield view
 
 
 # -- exchanges ------------------------------------------------------------------------------------------------------------
@@ -222,15 +237,16 @@ def bindings_between(call: Call) -> list[View]:
     return views_of(call, between(call))
 
 
-def bind(call: Call) -> web.Response:
+async def bind(call: Call) -> web.Response:
     """POST a binding; the response says where the new one is found."""
     destination = call["destination"]
     key, arguments = str(call.body.get("routing_key", "")), call.table("arguments")
     try:
-        call.carry_out(binding_method(call, QueueBind, ExchangeBind, key, arguments))
+        await call.session().call(binding_method(call, QueueBind, ExchangeBind, key, arguments))
     except NotFound as error:
         raise Refused(404, "not_found", error.explanation) from None
-    made = next(each for each in between(call) if each.key == key and dict(each.arguments) == arguments)
+    found = (each for each in between(call) if each.key == key and dict(each.arguments) == arguments)
+    made = next(found, None) or missing()  # in a cluster, it may be deleted already
     location = f"{quote(destination, safe='')}/{quote(properties_key(made), safe='')}"
     return web.Response(status=CREATED, headers={"Location": location})
 
@@ -299,13 +315,14 @@ def put_policy(call: Call) -> int:
     pattern, definition = call.need(("pattern", "definition"))
     was_there = any(each.name == name for each in call.broker.policies.of(host.name))
     priority, apply_to = call.body.get("priority", 0), call.body.get("apply-to", "all")
-    call.broker.put_policy(Policy(host.name, name, pattern, definition, priority, apply_to))
+    call.change("put_policy", host.name, name, pattern, definition, priority, apply_to)
     return answer_created(was_there)
 
 
 def delete_policy(call: Call) -> int:
     """Remove a policy."""
-    return DONE if call.broker.delete_policy(call.host.name, call["name"]) else missing()
+    call.change("delete_policy", call.host.name, policy(call)["name"])
+    return DONE
 
 
 # -- virtual hosts --------------------------------------------------------------------------------------------------------
@@ -313,7 +330,7 @@ def delete_policy(call: Call) -> int:
 
 def vhost_view(call: Call, host: VirtualHost) -> View:
     """A virtual host, with its metadata and the sums over its queues."""
-    found = list(host.queues.values())
+    found = [call.counts_of(queue) for queue in host.queues.values()]
     ready, unacked = sum(each.ready for each in found), sum(each.unacked for each in found)
     return {
         "name": host.name,
@@ -322,7 +339,9 @@ def vhost_view(call: Call, host: VirtualHost) -> View:
         "default_queue_type": host.metadata.get("default_queue_type") or "undefined",
         "metadata": host.metadata,
         "tracing": False,
-        "cluster_state": {call.broker.settings.node_name: "running"},
+        "cluster_state": {
+            name: "running" if is_online else "stopped" for name, is_online in online_of(call.broker).items()
+        },
         "messages": sum(map(depth_of, found)),
         "messages_ready": ready,
         "messages_unacknowledged": unacked,
@@ -353,9 +372,7 @@ def put_vhost(call: Call) -> int:
     metadata: dict[str, Any] = {key: call.body[key] for key in METADATA if key in call.body}
     if "tags" in metadata:
         metadata["tags"] = call.tags()
-    call.broker.add_virtual_host(name, metadata or None)
-    if not was_there:
-        call.broker.put_permission(call.user.name, name, Permission(".*", ".*", ".*"))
+    call.change("put_vhost", name, metadata or None, call.user.name)
     return answer_created(was_there)
 
 
@@ -363,5 +380,5 @@ def delete_vhost(call: Call) -> int:
     """Delete a virtual host with everything in it."""
     if call["vhost"] not in call.broker.virtual_hosts:
         raise not_found()
-    call.broker.delete_virtual_host(call["vhost"])
+    call.change("delete_vhost", call["vhost"])
     return DONE

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from minirabbit.definitions.access import Permission, TopicPermission, Users, check_limits
+from minirabbit.cluster.changes import hashed
+from minirabbit.definitions.access import check_limits
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.lists import View
 from minirabbit.management.objects import DONE, answer_created, missing
@@ -54,20 +55,16 @@ def put_user(call: Call) -> int:
     name = call["user"]
     was_there = name in call.broker.users.by_name
     password = call.body.get("password")
-    call.broker.put_user(
-        name,
-        password=None if password is None else str(password),
-        tags=call.tags(),
-        password_hash=str(call.body.get("password_hash", "")),
-        hashing=str(call.body.get("hashing_algorithm", "")),
-        limits=limits,
-    )
+    tags = call.tags()
+    given = (str(call.body.get(key, "")) for key in ("password_hash", "hashing_algorithm"))
+    login = hashed(call.broker, name, None if password is None else str(password), *given)
+    call.change("put_user", name, tags, login.password_hash, login.hashing, limits)
     return answer_created(was_there)
 
 
 def delete_user(call: Call) -> int:
     """Delete a user; the connections of the user are closed."""
-    call.broker.delete_user(user_of(call).name)
+    call.change("delete_users", [user_of(call).name])
     return DONE
 
 
@@ -76,16 +73,13 @@ def delete_users(call: Call) -> int:
     (names,) = call.need(("users",))
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise bad_request("users should be a list of strings")
-    for name in names:
-        if name in call.broker.users.by_name:
-            call.broker.delete_user(name)
+    call.change("delete_users", names)
     return DONE
 
 
 def hash_password(call: Call) -> View:
     """GET the `password_hash` of a password, for a file of definitions."""
-    hashing = call.broker.settings.password_hashing_module
-    return {"ok": Users(call.broker.random).put("", call["password"], hashing=hashing).password_hash}
+    return {"ok": hashed(call.broker, "", call["password"], "", "").password_hash}
 
 
 # -- permissions ----------------------------------------------------------------------------------------------------------
@@ -129,14 +123,14 @@ def put_permission(call: Call) -> int:
     if call["user"] not in call.broker.users.by_name or call["vhost"] not in call.broker.virtual_hosts:
         raise bad_request("vhost_or_user_not_found")
     was_there = call["vhost"] in user_of(call).permissions
-    call.broker.put_permission(call["user"], call["vhost"], Permission(configure, write, read))
+    call.change("put_permission", call["user"], call["vhost"], configure, write, read)
     return answer_created(was_there)
 
 
 def delete_permission(call: Call) -> int:
     """Take a virtual host away from a user."""
     permission(call)
-    call.broker.delete_permission(call["user"], call["vhost"])
+    call.change("delete_permission", call["user"], call["vhost"])
     return DONE
 
 
@@ -169,12 +163,12 @@ def put_topic_permission(call: Call) -> int:
     if call["user"] not in call.broker.users.by_name or call["vhost"] not in call.broker.virtual_hosts:
         raise bad_request("vhost_or_user_not_found")
     was_there = bool(topic_permissions(call))
-    call.broker.put_topic_permission(call["user"], call["vhost"], exchange, TopicPermission(write, read))
+    call.change("put_topic_permission", call["user"], call["vhost"], exchange, write, read)
     return answer_created(was_there)
 
 
 def delete_topic_permissions(call: Call) -> int:
     """Delete the topic permissions of a user in a virtual host, or only the one for the exchange that the path names."""
     topic_permissions_of_user(call)
-    call.broker.delete_topic_permissions(call["user"], call["vhost"], call.request.match_info.get("exchange"))
+    call.change("delete_topic_permissions", call["user"], call["vhost"], call.request.match_info.get("exchange"))
     return DONE

@@ -134,15 +134,37 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("DELETE", "/topic-permissions/{vhost}/{user}/{exchange}", ADMIN, people.delete_topic_permissions),
     # Health.
     ("GET", "/health/checks/alarms", ANY, node.health_of_alarms),
-    ("GET", "/health/checks/local-alarms", ANY, node.health_of_alarms),
+    ("GET", "/health/checks/local-alarms", ANY, node.health_of_local_alarms),
     ("GET", "/health/checks/port-listener/{port}", ANY, node.health_of_port),
     ("GET", "/health/checks/protocol-listener/{protocol}", ANY, node.health_of_protocol),
     ("GET", "/health/checks/certificate-expiration/{within}/{unit}", ANY, node.health),
     ("GET", "/health/checks/virtual-hosts", ANY, node.health),
-    ("GET", "/health/checks/node-is-quorum-critical", ANY, node.health),
+    ("GET", "/health/checks/node-is-quorum-critical", ANY, node.health_of_quorum),
     ("GET", "/health/checks/node-is-mirror-sync-critical", ANY, node.health),
     ("GET", "/healthchecks/node", ANY, node.health),
     ("GET", "/healthchecks/node/{name}", ANY, node.health_of_node),
     ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),
 )
 """Method, path after /api, required access level, and the function that responds."""
+
+REPORTS: dict[Answer, tuple[str, ...]] = {
+    node.overview: ("totals", "tallies"),
+    summary.summary: ("totals", "tallies"),
+    node.nodes: ("node",),
+    node.node: ("node",),
+    node.health_of_node: ("node",),
+    objects.vhosts: ("tallies",),
+    objects.vhost: ("tallies",),
+    objects.queues: ("queues",),
+    objects.queues_for_flower: ("queues",),
+    objects.queue: ("queues", "consumers", "waiting"),
+    objects.consumers: ("consumers", "waiting"),
+    clients.connections: ("connections",),
+    clients.connection: ("connections",),
+    clients.connections_of_user: ("connections",),
+    clients.close_connection: ("connections",),
+    clients.channels_of_connection: ("connections", "channels"),
+    clients.channels: ("channels",),
+    clients.channel: ("channels",),
+}
+"""What the nodes of a cluster are asked (reports.py) before these functions run."""

@@ -3,7 +3,8 @@
     request ── who asks? ── may they ask this? ── a function of this package ── the change is durable ── JSON
                   401             401                     404, 400, 503                  503
 
-routes.py has the table of all routes.  This file takes each request through the steps above.
+routes.py has the table of all routes.  This file takes each request through the steps above.  In a cluster, the other
+nodes are asked before the function runs (reports.py), and a change is answered when it holds on all nodes.
 
 What differs: statistics are those of this moment, and there are no fields about Erlang's processes.  And a page of another
 site cannot use the login that a browser remembers: a request that changes something is refused if its `Origin` is not this
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from importlib import resources
 from typing import TYPE_CHECKING, Any, cast
@@ -22,21 +23,25 @@ from typing import TYPE_CHECKING, Any, cast
 from aiohttp import web
 
 from minirabbit.definitions.access import BadUser, User, is_loopback
+from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.parameters import BadParameter
 from minirabbit.definitions.policies import BadPolicy
-from minirabbit.errors import AccessRefused, AmqpError, InternalError
-from minirabbit.management import clients, messages, node
-from minirabbit.management.call import Call, Needs, Refused, body_of, check_access, login_of
+from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, InternalError
+from minirabbit.management import clients, messages, node, summary
+from minirabbit.management.call import Call, Needs, Refused, body_of, check_access, has_access, login_of, unavailable
 from minirabbit.management.lists import answer_list, as_json
-from minirabbit.management.rates import Counters, Rates
+from minirabbit.management.node_views import counted as counted
+from minirabbit.management.rates import Rates
+from minirabbit.management.reports import PATIENCE_SECONDS, gather, key_of
 from minirabbit.management.routes import ADMIN as ADMIN
 from minirabbit.management.routes import ANY as ANY
 from minirabbit.management.routes import BETWEEN as BETWEEN
 from minirabbit.management.routes import MONITOR as MONITOR
 from minirabbit.management.routes import POLICY as POLICY
+from minirabbit.management.routes import REPORTS
 from minirabbit.management.routes import ROUTES as ROUTES
 from minirabbit.management.routes import Answer as Answer
-from minirabbit.management.views import client_counters, queue_counters
+from minirabbit.management.views import cluster_view
 from serving.site import Guard, Site, is_from_another_site
 
 if TYPE_CHECKING:
@@ -47,6 +52,7 @@ logger = logging.getLogger("minirabbit")
 CHANGING = {"PUT", "POST", "DELETE"}
 NOT_WRITTEN = {clients.close_connection, clients.close_connections_of_user, messages.get}
 """The changing routes that do not wait for the disk.  A failure after Get would hide messages that it has removed."""
+PAUSED = "Node '{}' serves no clients until it has reached a majority of the cluster and caught up with it"
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
 PROTECTIVE_HEADERS = {
     "Content-Security-Policy": "management_csp_policy",
@@ -90,16 +96,6 @@ def make_application(server: Server) -> web.Application:
     return application
 
 
-def counted(server: Server) -> Iterator[tuple[object, Callable[[], Counters]]]:
-    """Everything that has rates, each with a function that reads its counters."""
-    broker = server.broker
-    yield broker, lambda: node.broker_counters(broker)
-    for queue in broker.all_queues():
-        yield queue, lambda queue=queue: queue_counters(queue)  # type: ignore[misc]
-    for client in server.clients.values():
-        yield client, lambda client=client: client_counters(client)  # type: ignore[misc]
-
-
 def handler(
     server: Server, rates: Rates, needs: Needs, answer: Answer
 ) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
@@ -107,25 +103,13 @@ def handler(
 
     async def handle(request: web.Request) -> web.StreamResponse:
         try:
-            user = authorised_user(server, request, needs)
-            changes = request.method in CHANGING
-            body = {}
-            if user is not None and changes:
-                body = await body_of(request)
-                user = authorised_user(server, request, needs)  # it may have lost its rights while the body arrived
-            if user is None:
-                return login_wanted(request)
-            server.begin_turn()
-            try:
-                value = answer(Call(server, rates, user, request, body))
-            finally:  # a refusal waits too: the 404 for a repeated DELETE must not say that the first one is durable
-                if changes and answer not in NOT_WRITTEN:
-                    await make_durable(server)
-            return await answered(request, value)
+            return await respond(server, rates, needs, answer, request)
         except node.Unhealthy as error:
             return shown({"status": "failed", "reason": error.reason, **error.more}, error.status)
         except Refused as error:
             return refusal(error.status, error.error, error.reason)
+        except ConnectionForced as error:
+            return refusal(503, "service_unavailable", f"The request may still take effect: {error.explanation}")
         except AccessRefused as error:
             return refusal(401, "not_authorised", error.text if answer is messages.get else "Access refused.")
         except InternalError as error:
@@ -134,7 +118,7 @@ def handler(
             return refusal(400, "bad_request", error.explanation)
         except (BadPolicy, BadParameter) as error:
             return refusal(400, "bad_request", f"Validation failed\n\n{error}\n")
-        except BadUser as error:
+        except (BadUser, BadDefinitions) as error:
             return refusal(400, "bad_request", str(error))
         except UnicodeEncodeError:  # JSON can write half of a surrogate pair, and UTF-8 cannot
             return refusal(400, "bad_request", "a string is not valid Unicode")
@@ -142,10 +126,57 @@ def handler(
     return handle
 
 
+async def respond(
+    server: Server, rates: Rates, needs: Needs, answer: Answer, request: web.Request
+) -> web.StreamResponse:
+    """Take one request through its steps.  Raises what `handler` turns into a refusal."""
+    # Collect what the function needs: the body, and the reports of other nodes.
+    if authorised_user(server, request, needs) is None:
+        return login_wanted(request)
+    changes = request.method in CHANGING
+    body = await body_of(request) if changes else {}
+    reports = await reports_for(server, answer, request)
+    user = authorised_user(server, request, needs)  # it may have lost its rights meanwhile
+    if user is None:
+        return login_wanted(request)
+    # Run the function, and wait until its changes hold.
+    server.begin_turn()
+    call = Call(server, rates, user, request, body)
+    call.reports |= reports
+    try:
+        value = answer(call)
+        if isinstance(value, Awaitable):
+            value = await value
+        await call.finish()
+    finally:  # a refusal waits too: the 404 for a repeated DELETE must not say that the first one is durable
+        call.close()
+        if changes and answer not in NOT_WRITTEN and server.broker.cluster is None:
+            await make_durable(server)
+    return await answered(request, value)
+
+
+async def reports_for(server: Server, answer: Answer, request: web.Request) -> dict[str, dict[str, Any]]:
+    """Return what the nodes of a cluster report about the subjects of a route."""
+    if (member := server.broker.cluster) is None or answer not in REPORTS:
+        return {}
+    prefix = key_of(*(request.match_info[part] for part in ("vhost", "name") if part in request.match_info))
+    patience_s = PATIENCE_SECONDS / 2 if answer is summary.summary else PATIENCE_SECONDS  # it is asked every second
+    return await gather(member, REPORTS[answer], prefix, patience_s)
+
+
 def authorised_user(server: Server, request: web.Request, needs: Needs) -> User | None:
-    """Return the user of a request, or None if its login is missing or wrong.  Raises Refused if it lacks the level."""
+    """Return the user of a request, or None if its login is missing or wrong.  Raises Refused if it lacks the level.
+
+    A paused node may have outdated users, so it refuses every request.  A login only adds its view of the cluster.
+    """
     login = login_of(request)
     user = server.broker.users.log_in(*login, from_loopback=is_local(request)) if login is not None else None
+    if (member := server.broker.cluster) is not None:
+        server.begin_turn()  # this pauses the node if its lease has ended
+        if not member.serving:
+            is_monitor = user is not None and has_access(user, Needs.MONITORING)
+            cluster = cluster_view(member) if is_monitor else {**cluster_view(member), "nodes": []}
+            raise node.Unhealthy(PAUSED.format(member.name), error="service_unavailable", cluster=cluster)
     if user is not None:
         check_access(user, needs)
     return user
@@ -157,7 +188,7 @@ async def make_durable(server: Server) -> None:
         await server.make_durable()
     except OSError as error:
         reason = f"Changes cannot be written: {error.strerror}.  They hold in memory, but a restart would lose them"
-        raise Refused(503, "service_unavailable", reason) from None
+        raise unavailable(reason) from None
 
 
 async def answered(request: web.Request, value: Any) -> web.StreamResponse:

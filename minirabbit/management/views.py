@@ -11,19 +11,23 @@ A counter comes with its rate, as in
 
 from __future__ import annotations
 
+import json
 from base64 import urlsafe_b64encode
+from collections.abc import Sequence
 from datetime import UTC, datetime
+from decimal import Decimal
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from urllib.parse import quote_plus
 
-from minirabbit.management.lists import View, as_json
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.wire.properties import properties_of
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from minirabbit.client_socket import Client
+    from minirabbit.cluster.member import Member
+    from minirabbit.cluster.proxies import QueueProxy
     from minirabbit.connections.channel import Channel
     from minirabbit.connections.session import Session
     from minirabbit.definitions.access import User
@@ -33,6 +37,8 @@ if TYPE_CHECKING:
     from minirabbit.routing.bindings import Binding
     from minirabbit.routing.exchanges import Exchange
     from minirabbit.virtual_host import VirtualHost
+
+View = dict[str, Any]
 
 QUEUE_STATS = {
     "publish": "published",
@@ -55,12 +61,59 @@ OCTETS = ("recv_oct", "send_oct")
 """RabbitMQ's names for the bytes that a connection has received and sent."""
 
 
-def depth_of(queue: Queue) -> int:
+class Tally(NamedTuple):
+    """The counts of a classic queue on another node, under the names that `Queue` gives them.
+
+    consumers   their tags
+    rates       of its `queue_counters`
+    """
+
+    published: int = 0
+    delivered: int = 0
+    delivered_no_ack: int = 0
+    redelivered: int = 0
+    acked: int = 0
+    got: int = 0
+    got_no_ack: int = 0
+    get_empty: int = 0
+    ready: int = 0
+    unacked: int = 0
+    dead_lettered: int = 0
+    held_letters: None = None
+    consumers: Sequence[str] = ()
+    rates: Sequence[float] = (0.0,) * (len(QUEUE_STATS) + len(DEPTHS))
+
+
+DOWN = Tally()
+"""The tally of a queue whose node has not reported it."""
+
+
+def as_json(value: object) -> str:
+    """JSON as RabbitMQ writes it, without blanks.  Bytes that are not UTF-8 are shown by a replacement character."""
+    text = json.dumps(value, separators=(",", ":"), default=plain, ensure_ascii=False)
+    return text.encode("utf-8", "replace").decode() if not text.isascii() else text
+
+
+def plain(value: object) -> object:
+    """Convert a value for which JSON has no type: a decimal of a field table, or bytes."""
+    if isinstance(value, Decimal):
+        return float(value)
+    if isinstance(value, bytes | bytearray):
+        return value.decode("utf-8", "replace")
+    return str(value)
+
+
+def local_of(broker: Broker, queue: Queue) -> Queue | None:
+    """Return the queue that holds the messages, or None if that is on another node.  A cluster's `queue` is a proxy."""
+    return queue if broker.cluster is None else cast("QueueProxy", queue).local
+
+
+def depth_of(queue: Queue | Tally) -> int:
     """Return all messages of a queue: ready, unacknowledged, and dead letters that it still holds."""
     return queue.ready + queue.unacked + (queue.held_letters.ready if queue.held_letters is not None else 0)
 
 
-def queue_counters(queue: Queue) -> Counters:
+def queue_counters(queue: Queue | Tally) -> Counters:
     """What `Rates` samples: the counters of QUEUE_STATS, then those of DEPTHS."""
     counted = tuple(getattr(queue, ours) for ours in QUEUE_STATS.values())
     return (*counted, depth_of(queue), queue.ready, queue.unacked)
@@ -98,14 +151,11 @@ def iso(when_ms: int) -> str:
 
 
 def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) -> View:
-    """A queue, as lists show it."""
-    stats = tuple(QUEUE_STATS)
-    counters = queue_counters(queue)
-    grown = rates.of(queue, len(counters))
+    """A queue, as lists show it.  A classic queue of another node looks down: only its home can describe it."""
     policy = broker.policies.for_queue(host.name, queue.name, queue.kind)
     operator_policy = broker.operator_policies.for_queue(host.name, queue.name, queue.kind)
-    exclusive = next((consumer.tag for consumer in queue.consumers if consumer.exclusive), None)
-    moved_ms = rates.moved_ms(queue)
+    local = local_of(broker, queue)
+    contents = {} if local is None else contents_view(broker, local, rates)
     view: View = {
         "name": queue.name,
         "vhost": host.name,
@@ -114,11 +164,56 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
         "auto_delete": queue.auto_delete,
         "exclusive": queue.owner is not None,
         "arguments": queue.arguments,
-        "node": broker.settings.node_name,
-        "state": "running",
+        "node": node_of(broker, queue),
+        "state": "running" if contents else "down",
         "policy": policy.name if policy else None,
         "operator_policy": operator_policy.name if operator_policy else None,
         "effective_policy_definition": host.policy_definition(queue),
+        **contents,
+    }
+    if queue.owner is not None:
+        view["owner_pid_details"] = {"name": getattr(queue.owner, "name", "")}
+    if queue.kind == "quorum" and broker.cluster is not None:
+        nodes = online_of(broker)
+        view |= {"leader": view["node"], "members": list(nodes), "online": [name for name in nodes if nodes[name]]}
+    return view
+
+
+def online_of(broker: Broker) -> dict[str, bool]:
+    """Return for the name of each node whether it is online.  A paused node knows only which others it can reach."""
+    if (member := broker.cluster) is None:
+        return {broker.settings.node_name: True}
+    online = {each for each, peer in member.peers.items() if peer.is_linked}
+    if member.serving:
+        online = online & member.online | {member.id}
+    return {name: each in online for each, name in member.names.items()}
+
+
+def cluster_view(member: Member) -> View:
+    """The cluster as one member sees it, for the summary."""
+    return {
+        "node": member.name,
+        "serving": member.serving,
+        "leader": member.names.get(member.leader or 0) if member.serving else None,
+        "nodes": [{"name": name, "online": is_online} for name, is_online in online_of(member.broker).items()],
+    }
+
+
+def node_of(broker: Broker, queue: Queue) -> str | None:
+    """Return the home of a classic queue, or the leader of a quorum queue, which is None during an election."""
+    if (member := broker.cluster) is None:
+        return str(broker.settings.node_name)
+    return member.names.get(cast("QueueProxy", queue).home or member.leader or 0)
+
+
+def contents_view(broker: Broker, queue: Queue, rates: Rates) -> View:
+    """Return the fields about the messages and consumers of a queue.  Only a node that has the queue knows them."""
+    stats = tuple(QUEUE_STATS)
+    counters = queue_counters(queue)
+    grown = rates.of(queue, len(counters))
+    exclusive = next((consumer.tag for consumer in queue.consumers if consumer.exclusive), None)
+    moved_ms = rates.moved_ms(queue)
+    view: View = {
         "consumers": len(queue.consumers),
         "consumer_capacity": consumer_capacity(queue),
         "consumer_utilisation": consumer_capacity(queue),
@@ -138,8 +233,6 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
     if (held := queue.held_letters) is not None:
         view |= {"messages_dlx": held.ready, "message_bytes_dlx": held.ready_bytes}
         view["memory"] += held.memory_bytes
-    if queue.owner is not None:
-        view["owner_pid_details"] = {"name": getattr(queue.owner, "name", "")}
     if moved_ms is not None and moved_ms < broker.now_ms - 1000:
         view["idle_since"] = iso(moved_ms)
     if any(counters[: len(stats)]):

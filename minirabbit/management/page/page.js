@@ -125,9 +125,10 @@ async function showOverview() {
     { title: "ready", color: "var(--accent)", values: history.ready, show: number },
     { title: "unacknowledged", color: "var(--second)", values: history.unacked, show: number },
   ]);
+  const nodes = overview.node ? await ask("GET", "/api/nodes?columns=name,running") : []; // only a monitoring user gets `node`
   const listeners = (overview.listeners ?? []).map((each) => `${each.protocol} ${each.ip_address}:${each.port}`);
   const facts = { Cluster: overview.cluster_name, Node: overview.node, Speaks: `as ${overview.product_name} ${overview.rabbitmq_version}`,
-    Listens: listeners.join(", ") };
+    Listens: listeners.join(", "), Members: nodes.length > 1 && nodes.map((each) => each.name + (each.running ? "" : " (down)")).join(", ") };
   $("node").replaceChildren(...Object.entries(facts).filter(([, value]) => value).flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]));
 }
 
@@ -137,6 +138,7 @@ function marks(queue) {
   const found = [];
   if (queue.type !== "classic") found.push(queue.type);
   for (const name of ["durable", "exclusive", "auto_delete"]) if (queue[name]) found.push(name.replace("_", "-"));
+  if (queue.state === "down") found.push("down");
   if (queue.policy) found.push(`policy ${queue.policy}`);
   if (queue.arguments["x-dead-letter-exchange"] !== undefined) found.push("dead letters");
   if (queue.arguments["x-message-ttl"] !== undefined) found.push("TTL");
@@ -216,7 +218,8 @@ async function showQueue(anew) {
   }
   const consumers = queue.consumer_details.map((each) => `${each.consumer_tag} on ${each.channel_details.name}`);
   const ways = bindings.map((each) => `${each.source || "(default exchange)"}, key ${JSON.stringify(each.routing_key)}`);
-  const facts = { Type: queue.type, Arguments: JSON.stringify(queue.arguments), Consumers: consumers.join("; ") || "none",
+  const facts = { Type: queue.type, [queue.members ? "Leader" : "Node"]: queue.node ?? "none",
+    ...(queue.members && { Online: `${queue.online.join(", ")} (${queue.online.length} of ${queue.members.length})` }), Arguments: JSON.stringify(queue.arguments), Consumers: consumers.join("; ") || "none",
     "Bound to": ways.join("; "), "Bodies": `${number(queue.message_bytes)} octets` };
   $("queue-facts").replaceChildren(...Object.entries(facts).flatMap(([title, value]) => [make("dt", {}, title), make("dd", {}, value)]));
 }
@@ -286,6 +289,7 @@ async function showExchanges() {
 
 const CONNECTION_COLUMNS = [
   { title: "Client", cell: (each) => make("span", {}, each.client_properties.connection_name ?? each.name, make("span", { class: "mark" }, each.client_properties.product ?? "unknown client")) },
+  { title: "Node", cell: (each) => each.node },
   { title: "User", cell: (each) => each.user },
   { title: "Virtual host", cell: (each) => each.vhost },
   { title: "State", cell: (each) => each.state + (each.ssl ? ", TLS" : "") },
@@ -341,7 +345,9 @@ async function begin() {
       $("who").textContent = user.name;
       $("vhost").replaceChildren(...vhosts.map((host) => make("option", {}, host.name)));
     } catch (error) {
-      return logOut(error);
+      if (error.status !== 503) return logOut(error);
+      complain(error); // the node is paused, and cannot check the login yet
+      return setTimeout(begin, REFRESH_MS);
     }
   }
   await refresh();

@@ -9,6 +9,7 @@ import pytest
 from aiohttp import ClientSession
 
 from minirabbit.wire.methods import BasicConsume, BasicConsumeOk, ChannelClose, ConnectionClose, QueueDeclare
+from tests.minirabbit.brokers import publish
 from tests.minirabbit.live_server import live_server
 from tests.minirabbit.management import levels
 from tests.minirabbit.management.story import ALL, GET, MESSAGE, RECORDED, STEPS
@@ -275,3 +276,12 @@ async def test_the_settings_that_protect_the_site_take_effect():
             f"{base}/api/queues/%2F/q".replace("//", "//guest:guest@"), data=b"{}".ljust(200)
         ) as answer:
             assert answer.status in (400, 413)
+
+
+async def test_get_shows_more_messages_than_one_turn_may_take():
+    async with site() as (live, ask, _):
+        await ask("PUT", "/queues/%2F/jobs")
+        for _ in range(200):
+            publish(live.broker.virtual_hosts["/"], "jobs")
+        status, shown = await ask("POST", "/queues/%2F/jobs/get", {**GET, "count": 200})
+        assert (status, len(shown)) == (200, 200)

@@ -1,0 +1,123 @@
+"""What the API shows about one node: its counters, its ports, and its memory and disk."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from minirabbit import PRODUCT, RABBIT_VERSION
+from minirabbit.management.rates import Counters
+from minirabbit.management.views import View, client_counters, depth_of, queue_counters
+from minirabbit.routing.routes import KINDS
+
+if TYPE_CHECKING:
+    from minirabbit.broker import Broker
+    from minirabbit.server import Server
+
+EXCHANGE_DESCRIPTIONS = {
+    "direct": "a queue gets what has its binding's routing key",
+    "fanout": "every bound queue gets everything",
+    "headers": "a queue gets what has its binding's headers",
+    "topic": "a queue gets what matches its binding's pattern",
+    "x-consistent-hash": "each message goes to one of the bound queues, the same one for the same key",
+}
+
+TOTALS = {
+    "publish": "received",
+    "confirm": "confirmed",
+    "drop_unroutable": "dropped",
+    "return_unroutable": "returned",
+    "deliver": "delivered",
+    "deliver_no_ack": "delivered_no_ack",
+    "redeliver": "redelivered",
+    "ack": "acked",
+    "get": "got",
+    "get_no_ack": "got_no_ack",
+    "get_empty": "get_empty",
+}
+"""The sums over the whole broker: RabbitMQ's name, and that of `Counts.totals`."""
+
+CHURN = {
+    "channel_closed": "channels_closed",
+    "channel_created": "channels_opened",
+    "connection_closed": "connections_closed",
+    "connection_created": "connections_opened",
+    "queue_created": "queues_created",
+    "queue_declared": "queues_declared",
+    "queue_deleted": "queues_deleted",
+}
+
+
+SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Prometheus", "/prometheus")}
+"""For each HTTP site: RabbitMQ's description of it, and what follows `http` or `https` in the name of its protocol."""
+
+
+def broker_counters(broker: Broker) -> Counters:
+    """What `Rates` samples for the broker: TOTALS, CHURN and DEPTHS, in this order."""
+    queues = list(broker.all_queues())
+    sums = broker.counts.totals(queues)
+    ready, unacked = sum(queue.ready for queue in queues), sum(queue.unacked for queue in queues)
+    return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), sum(map(depth_of, queues)), ready, unacked)
+
+
+def counted(server: Server) -> Iterator[tuple[object, Callable[[], Counters]]]:
+    """Everything that has rates, each with a function that reads its counters."""
+    yield server.broker, partial(broker_counters, server.broker)
+    for queue in server.broker.real_queues():
+        yield queue, partial(queue_counters, queue)
+    for client in server.clients.values():
+        yield client, partial(client_counters, client)
+
+
+def exchange_types() -> list[View]:
+    """The types that can be declared."""
+    return [{"name": kind, "description": EXCHANGE_DESCRIPTIONS[kind], "enabled": True} for kind in KINDS]
+
+
+def listener_views(server: Server) -> list[View]:
+    """The ports that are open, each with its protocol."""
+    secure = {address.port for address in server.settings.listeners_ssl.values()}
+    of_amqp = [address for address in server.addresses() if isinstance(address, tuple)]
+    addresses = [("amqp/ssl" if address[1] in secure else "amqp", address) for address in of_amqp]
+    for site in server.sites:
+        addresses.append((("https" if site.place.tls else "http") + SITES[site.place.name][1], site.address))
+    node = server.settings.node_name
+    return [{"node": node, "protocol": name, "ip_address": host, "port": port} for name, (host, port) in addresses]
+
+
+def contexts(server: Server) -> list[View]:
+    """The HTTP sites.  Tools look here for the port of the management API."""
+    node = server.settings.node_name
+    return [
+        {"node": node, "description": SITES[site.place.name][0], "path": "/", "port": str(site.address[1])}
+        for site in server.sites
+    ]
+
+
+def node_view(server: Server) -> View:
+    """This node, as /api/nodes lists it."""
+    broker, alarms = server.broker, server.broker.alarms
+    return {
+        "name": broker.settings.node_name,
+        "type": "disc",
+        "running": True,
+        "os_pid": str(os.getpid()),
+        "uptime": broker.now_ms - broker.started_ms,
+        "processors": os.cpu_count(),
+        "mem_used": broker.memory_bytes(),
+        "mem_limit": alarms.memory_limit,
+        "mem_alarm": "memory" in alarms.local,
+        "disk_free": server.disk_free(),
+        "disk_free_limit": alarms.disk_limit,
+        "disk_free_alarm": "disk" in alarms.local,
+        "sockets_used": len(broker.sessions),
+        "partitions": [],
+        "contexts": contexts(server),
+        "being_drained": False,
+        "exchange_types": exchange_types(),
+        "auth_mechanisms": [{"name": name, "description": "", "enabled": True} for name in ("PLAIN", "AMQPLAIN")],
+        "applications": [{"name": "rabbit", "description": PRODUCT, "version": RABBIT_VERSION}],
+        "enabled_plugins": ["rabbitmq_management", "rabbitmq_prometheus", "rabbitmq_consistent_hash_exchange"],
+    }

@@ -1,0 +1,189 @@
+"""What the nodes of a cluster tell each other for the management API.
+
+Every node has the definitions and the quorum queues.  But only its own node knows a connection, or the messages of a
+classic queue.  So the node that got a request first asks the others for their reports, over the links of the cluster:
+
+    question   ["queues", prefix, after]        a subject, and which of its objects are wanted
+    answer     {key: view, key: view, ...}      at most PIECE of them, in the order of their keys
+
+A long report takes several questions, so that it does not block the node that answers.  A node that does not answer in
+time is left out.  A node may have no management port, so this file must not import aiohttp.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import cached_property, partial
+from heapq import nsmallest
+from typing import TYPE_CHECKING, Any
+
+from minirabbit.cluster.proxies import RemoteSubscription
+from minirabbit.errors import AmqpError, ConnectionForced
+from minirabbit.management import views
+from minirabbit.management.node_views import broker_counters, counted, listener_views, node_view
+from minirabbit.management.rates import Rates
+from minirabbit.management.views import Tally, View
+
+if TYPE_CHECKING:
+    from minirabbit.cluster.answers import Answer
+    from minirabbit.cluster.member import Member
+    from minirabbit.queues.queue import Queue
+    from minirabbit.server import Server
+
+PIECE = 200
+PATIENCE_SECONDS = 1.0
+"""How long a node may take to answer one question."""
+OF_CONSUMERS = {"consumers", "waiting"}
+"""The subjects for which a node also asks itself, because its proxies of queues know no consumers."""
+BY_QUEUE = {"queues", "tallies", *OF_CONSUMERS}
+"""The subjects whose keys begin with a virtual host and a queue."""
+
+Report = Iterator[tuple[str, Callable[[], Any]]]
+"""The objects of a subject, each with its key and a function that returns its view."""
+
+
+def key_of(*names: str) -> str:
+    """Return the key of an object in a report.  The key of a virtual host is a prefix of the keys of its queues."""
+    return "".join(f"{len(name)}:{name}" for name in names)
+
+
+# -- answering ------------------------------------------------------------------------------------------------------------
+
+
+class Reporter:
+    """Answers the questions of other nodes.  Each subject has a method of its name."""
+
+    def __init__(self, server: Server, member: Member) -> None:
+        self.server, self.broker, self.member = server, server.broker, member
+
+    @cached_property
+    def rates(self) -> Rates:
+        """The rates, which are sampled only after the first question."""
+        rates = Rates(partial(counted, self.server), lambda: self.broker.now_ms)
+        self.server.background.start(rates.run(), "rates for other nodes")
+        return rates
+
+    def answer(self, question: bytes) -> bytes:
+        """Return the next piece of a report, or close the connections that the question names."""
+        subject, *arguments = json.loads(question)
+        if subject == "close":
+            close_sessions(self.server, *arguments)
+            return b"{}"
+        prefix, after = arguments
+        wanted = {key: view for key, view in getattr(self, subject)() if key > after and key.startswith(prefix)}
+        return json.dumps({key: wanted[key]() for key in nsmallest(PIECE, wanted)}, default=views.plain).encode()
+
+    def node(self) -> Report:
+        yield self.member.name, partial(node_view, self.server)
+
+    def totals(self) -> Report:
+        yield self.member.name, partial(totals_of, self.server, self.rates)
+
+    def queues(self) -> Report:
+        for host in self.broker.virtual_hosts.values():
+            for queue in host.queues.values():
+                if queue.number in self.member.home.queues:
+                    yield key_of(host.name, queue.name), partial(views.queue_view, self.broker, host, queue, self.rates)
+
+    def tallies(self) -> Report:
+        for queue in self.member.home.queues.values():
+            yield key_of(queue.host.name, queue.name), partial(self._tally, queue)
+
+    def connections(self) -> Report:
+        for session, client in self.server.clients.items():
+            yield session.name, partial(views.connection_view, self.broker, session, client, self.rates)
+
+    def channels(self) -> Report:
+        for session, client in self.server.clients.items():
+            for channel in session.channels.values():
+                yield views.channel_name(channel), partial(views.channel_view, self.broker, channel, client)
+
+    def consumers(self) -> Report:
+        for channel in (channel for session in self.server.clients for channel in session.channels.values()):
+            for consumer in channel.subscriptions.values():
+                if isinstance(consumer, RemoteSubscription) and (queue := consumer.queue) is not None:
+                    key = key_of(queue.host.name, queue.name, str(self.member.id), str(consumer.number))
+                    yield key, partial(views.consumer_view, self.broker, channel.vhost, queue, consumer)
+
+    def waiting(self) -> Report:
+        """Yield the keys of consumers that wait behind a single active one.  Only the node of the queue knows them."""
+        for node, origin in (*self.member.replica.incarnations.items(), *self.member.home.origins.items()):
+            for consumer in (each for channel in origin.channels.values() for each in channel.consumers.values()):
+                if (queue := consumer.queue) is not None and queue.active not in (None, consumer):
+                    key = key_of(queue.host.name, queue.name, str(node), str(consumer.number))
+                    yield key, partial(dict, active=False, activity_status="waiting")
+
+    def _tally(self, queue: Queue) -> Tally:
+        tally = Tally._make(getattr(queue, name, ()) for name in Tally._fields)
+        rates = self.rates.of(queue, len(views.DOWN.rates))
+        return tally._replace(consumers=[consumer.tag for consumer in queue.consumers], rates=rates)
+
+
+def totals_of(server: Server, rates: Rates) -> View:
+    """Return a node's part of the overview.  `clients` has the number of channels of each connection, by user."""
+    counters, clients = broker_counters(server.broker), defaultdict(list)
+    for session in server.broker.sessions:
+        clients[session.user.name if session.user else ""].append(len(session.channels))
+    grown = rates.of(server.broker, len(counters))
+    return {"counters": counters, "rates": grown, "clients": clients, "listeners": listener_views(server)}
+
+
+def close_sessions(server: Server, field: str, value: str, reason: str) -> None:
+    """Close this node's connections whose `field` ("name" or "user") has this value."""
+    error = ConnectionForced(reason)  # it cuts the text to the length that Connection.Close can hold
+    server.begin_turn()
+    for session in list(server.clients):
+        if value == (session.name if field == "name" else session.user and session.user.name):
+            session.close(error.code, error.text)
+
+
+# -- asking ---------------------------------------------------------------------------------------------------------------
+
+
+async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_s: float) -> dict[str, dict[str, Any]]:
+    """Return the reports of the nodes that are online: for each subject, the views by their keys."""
+    reports: dict[str, dict[str, Any]] = {subject: {} for subject in subjects}
+
+    async def read(node: int, subject: str) -> None:
+        after = ""
+        with suppress(AmqpError, TimeoutError):
+            while True:
+                piece = await ask(member, node, (subject, prefix if subject in BY_QUEUE else "", after), patience_s)
+                reports[subject] |= piece
+                if len(piece) < PIECE:
+                    return
+                after = max(piece)
+
+    asked = [(node, subject) for node in sorted(member.online) for subject in reports]
+    await asyncio.gather(
+        *(read(node, subject) for node, subject in asked if node != member.id or subject in OF_CONSUMERS)
+    )
+    return reports
+
+
+async def tell(member: Member, questions: dict[str, tuple[str, ...]]) -> list[str]:
+    """Send each named node its question, and return the names of those that have not answered."""
+    asked = {name: ask(member, node, questions[name]) for node, name in member.names.items() if name in questions}
+    answers = await asyncio.gather(*asked.values(), return_exceptions=True)
+    return [name for name, answer in zip(asked, answers, strict=True) if isinstance(answer, Exception)]
+
+
+async def ask(
+    member: Member, node: int, question: tuple[str, ...], patience_s: float = PATIENCE_SECONDS
+) -> dict[str, Any]:
+    """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none."""
+    async with asyncio.timeout(patience_s):
+        return dict(json.loads(await result_of(member.ask(node, json.dumps(question).encode()))))
+
+
+async def result_of(answer: Answer) -> Any:
+    """Wait for an answer of the cluster, and return its result or raise its error."""
+    if not answer.done:
+        done = asyncio.Event()
+        answer.then(done.set)
+        await done.wait()
+    return answer.result()
