@@ -119,6 +119,18 @@ def rabbit(**options: Any) -> None:
     measure_brokers(benchmark, **options)
 
 
+@bench.command("rabbit-cluster")
+@rounds_option(3)
+@click.option("--seconds", default=1.5, type=SECONDS, help="How long a publisher is measured (1.5).")
+@click.option("--servers", default="", help=ONLY + "RabbitMQ,mini,floor.")
+def rabbit_cluster(rounds: int, seconds: float, servers: str) -> None:
+    """Measure three nodes of minirabbit and of RabbitMQ with a quorum queue; also idle queues and a full backlog."""
+    from lab.bench.rabbit import cluster as benchmark
+
+    names = named(servers, {name: name for name in benchmark.CONTESTANTS}, "--servers")
+    show(benchmark.run(benchmark.Size(rounds, seconds), names, note))
+
+
 def measure_brokers(
     benchmark: ModuleType, quick: bool, rounds: int, seconds: float, rows: str, servers: str, json_file: Path | None
 ) -> None:

@@ -72,6 +72,11 @@ def memory_mb(child: Process, kind: str) -> float:
     return sum(map(int, sizes)) / 1024
 
 
+def peak_mb(child: Process) -> float:
+    """Return the most resident memory that a process has ever had, in MB."""
+    return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{child.pid}/status").read_text())[0]) / 1024
+
+
 def resident_mb(child: Process) -> float:
     """Return the resident memory of a process, in MB."""
     return memory_mb(child, "Rss")

@@ -29,7 +29,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -108,14 +108,16 @@ def server_script() -> Path:
 
 
 @contextmanager
-def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit]:
+def rabbitmq_server(*settings: str, management: bool = False, joins: Rabbit | None = None) -> Iterator[Rabbit]:
     """Run Debian's RabbitMQ.  Each setting is `key=value`, as in rabbitmq.conf.  Raises ChildError, PeerMissing.
 
     The broker is stopped, and its folder removed, on leaving.
+
+    joins   a running broker with which this one forms a cluster
     """
     with tempfile.TemporaryDirectory(prefix="mini-rabbitmq-") as folder:
         for attempt in range(1, ATTEMPTS + 1):
-            rabbit = planned(settings, management, Path(folder) / str(attempt))
+            rabbit = planned(settings, management, Path(folder) / str(attempt), joins)
             try:
                 rabbit.start()
                 break
@@ -133,7 +135,19 @@ def rabbitmq_server(*settings: str, management: bool = False) -> Iterator[Rabbit
             rabbit.stop()
 
 
-def planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit:
+@contextmanager
+def rabbitmq_cluster(nodes: int = 3) -> Iterator[list[Rabbit]]:
+    """Run a cluster of Debian's RabbitMQ.  The nodes start one after the other.  Raises ChildError, PeerMissing."""
+    with ExitStack() as stack:
+        first = stack.enter_context(rabbitmq_server())
+        others = [stack.enter_context(rabbitmq_server(joins=first)) for _ in range(nodes - 1)]
+        # A node that cannot reach its peer starts alone, so the first node must have seen the others.
+        lines = [f"rabbit on node {other.environment['RABBITMQ_NODENAME']} up" for other in others]
+        first.child.wait_ready(lambda: all(line in first.child.log.read_text() for line in lines))
+        yield [first, *others]
+
+
+def planned(settings: tuple[str, ...], management: bool, folder: Path, joins: Rabbit | None = None) -> Rabbit:
     """Choose ports and write the files of a broker, without starting it."""
     folder.mkdir(parents=True)
     ports = [free_port() for _ in range(5)]
@@ -154,6 +168,9 @@ def planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit
             "prometheus.tcp.ip": "127.0.0.1",
             "prometheus.tcp.port": str(metrics_port),
         }
+    if joins:
+        lines["cluster_formation.peer_discovery_backend"] = "classic_config"
+        lines["cluster_formation.classic_config.nodes.1"] = joins.environment["RABBITMQ_NODENAME"]
     lines |= {key.strip(): value.strip() for key, _, value in (setting.partition("=") for setting in settings)}
     (folder / "rabbitmq.conf").write_text("".join(f"{key} = {value}\n" for key, value in lines.items()))
     (folder / "enabled_plugins").write_text(f"[{','.join(PLUGINS + (MANAGEMENT if management else ()))}].\n")
@@ -167,7 +184,7 @@ def planned(settings: tuple[str, ...], management: bool, folder: Path) -> Rabbit
         "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
         "LANG": "C.UTF-8",
         "HOME": str(folder),
-        "ERL_EPMD_PORT": str(epmd_port),
+        "ERL_EPMD_PORT": joins.environment["ERL_EPMD_PORT"] if joins else str(epmd_port),  # where it finds its peers
         "ERL_EPMD_ADDRESS": "127.0.0.1",
         "RABBITMQ_NODENAME": f"rabbit{port}@localhost",
         "RABBITMQ_DIST_PORT": str(distribution_port),

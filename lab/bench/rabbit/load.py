@@ -12,16 +12,19 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
 from lab.bench.compiler import compiled, output_of
-from lab.faults.rabbit.wire import METHODS, NAMES, Octets, frame, method
+from lab.faults.rabbit.wire import METHODS, NAMES, Octets, content, frame, method
 from lab.processes.child import ChildError
 
 SOURCE = Path(__file__).parent / "driver.c"
 DEADLINE_S = 700
+BATCH_BYTES = 50_000
+PROPERTIES = {"capabilities": {"connection.blocked": True}}
 
 
 @dataclass(frozen=True)
@@ -56,7 +59,9 @@ class Preparing:
         self.stream = self.socket.makefile("rb")
         self.socket.sendall(b"AMQP\0\0\x09\x01")
         self._expect("connection.start")
-        self._ask("connection.start-ok", {}, "PLAIN", "\0guest\0guest", "en_US", channel=0, reply="connection.tune")
+        self._ask(
+            "connection.start-ok", PROPERTIES, "PLAIN", "\0guest\0guest", "en_US", channel=0, reply="connection.tune"
+        )
         self.socket.sendall(frame(1, 0, method("connection.tune-ok", 2047, 131072, 0)))
         self._ask("connection.open", "/", "", False, channel=0, reply="connection.open-ok")
         self._ask("channel.open", "", reply="channel.open-ok")
@@ -68,10 +73,10 @@ class Preparing:
         self.stream.close()
         self.socket.close()
 
-    def queue(self, name: str, durable: bool = False, passive: bool = False) -> int:
+    def queue(self, name: str, durable: bool = False, passive: bool = False, arguments: object = None) -> int:
         """Declare a queue.  Returns how many messages are ready in it."""
         flags = (passive, durable, False, False, False)
-        return int(self._ask("queue.declare", 0, name, *flags, {}, reply="queue.declare-ok")[1])
+        return int(self._ask("queue.declare", 0, name, *flags, arguments or {}, reply="queue.declare-ok")[1])
 
     def delete_queue(self, name: str) -> None:
         self._ask("queue.delete", 0, name, False, False, False, reply="queue.delete-ok")
@@ -84,15 +89,33 @@ class Preparing:
     def bind(self, queue: str, exchange: str, key: str = "") -> None:
         self._ask("queue.bind", 0, queue, exchange, key, False, {}, reply="queue.bind-ok")
 
+    def publish_until_blocked(self, queue: str, body_bytes: int) -> tuple[int, float]:
+        """Publish batches, each when the last one is confirmed, until the broker blocks this connection.
+
+        Returns how many messages were confirmed, and the longest wait for a batch in seconds.
+        """
+        self._ask("confirm.select", False, reply="confirm.select-ok")
+        message = frame(1, 1, method("basic.publish", 0, "", queue, False, False)) + content(bytes(body_bytes), {})
+        count, confirmed, longest_s = max(1, BATCH_BYTES // len(message)), 0, 0.0
+        while True:
+            since, last = time.perf_counter(), confirmed + count
+            self.socket.sendall(message * count)
+            while confirmed < last:
+                first, *_ = self._expect("basic.ack", "connection.blocked")
+                if isinstance(first, str):  # the reason for the block, and not a tag
+                    return confirmed, longest_s
+                confirmed = first
+            longest_s = max(longest_s, time.perf_counter() - since)
+
     def _ask(self, name: str, *arguments: Any, reply: str, channel: int = 1) -> tuple[Any, ...]:
         self.socket.sendall(frame(1, channel, method(name, *arguments)))
         return self._expect(reply)
 
-    def _expect(self, name: str) -> tuple[Any, ...]:
+    def _expect(self, *names: str) -> tuple[Any, ...]:
         head = self.stream.read(7)
         payload = self.stream.read(int.from_bytes(head[3:], "big") + 1)[:-1]
         reader = Octets(payload)
         came = NAMES.get((reader.number("H"), reader.number("H")), "an unknown method") if payload else "the end"
-        if came != name:
-            raise ChildError(f"{name} was expected from the broker, and {came} came: {payload[4:]!r}")
-        return reader.values(METHODS[name][2])
+        if came not in names:
+            raise ChildError(f"{names[0]} was expected from the broker, and {came} came: {payload[4:]!r}")
+        return reader.values(METHODS[came][2])
