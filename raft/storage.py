@@ -201,7 +201,7 @@ class GroupStorage:
 
     def found_snapshot(self, path: str) -> None:
         """Load a snapshot file.  Files come in the order of their names, the newest last.  Raises CorruptJournal."""
-        content = self.store.disk.read(path)
+        content = cast(bytes, memoryview(self.store.disk.read(path)))  # a view, so that its record is not copied
         records = [record for _, record in whole_records(path, content, base=0)]
         if len(records) != 1:
             raise CorruptJournal(path, 0, f"a snapshot has one record, but this file has {len(records)}")
