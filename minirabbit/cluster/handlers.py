@@ -85,6 +85,7 @@ def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
             if outbox is not None and (yield outbox.ask("reply", channel.vhost.name, asked.queue)):
                 return m.QueueDeclareOk(asked.queue, 0, 1)
         return single_node.declare(channel, asked)
+    yield from wait_if_vanishing(node, channel, asked.queue)
     while True:
         name = asked.queue if asked.passive else (yield node.define(channel, asked)).queue
         if asked.passive or name in channel.vhost.queues:
@@ -99,6 +100,17 @@ def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
             return m.QueueDeclareOk(name, ready, consumers)
         if not asked.queue:  # a queue with a name of the server's choice has expired already
             raise NotFound(f"no queue '{name}' in vhost '{channel.vhost.name}'")
+
+
+def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:
+    """Wait while a transient queue has lost its home, but the log does not know it yet.  Its name will soon be free.
+
+    The clients of a dead node come back through another one at once, and declare their queues again.
+    """
+    member, queue = node.member, cast("QueueProxy | None", channel.vhost.queues.get(name))
+    over_ms = member.now_ms + member.settings.cluster_pause_after  # only the link to the home may be broken
+    while queue is not None and queue.is_down and not (queue.durable or queue.deleted) and member.now_ms < over_ms:
+        yield member.next_tick
 
 
 @handles(m.QueueDelete)

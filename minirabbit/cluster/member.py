@@ -85,6 +85,7 @@ class Member:
     leader       its id, or None if none is known
     has_joined   the present incarnation is in the log, and this node has applied the log up to there
     serving      it has joined, and its lease is valid: only then has it clients
+    next_tick    is done at the next call of `tick`
     on_question  answers the management API of another node
     """
 
@@ -100,6 +101,7 @@ class Member:
         self.leader: int | None = None
         self.has_joined = self.serving = self._is_stopping = False
         self.on_question: Callable[[bytes], bytes] = bytes
+        self.next_tick = Answer()
         self.document: Any = None  # the definitions that the first join loads
         self.forwarder = Forwarder(self)
         self.replica = Replica(self)
@@ -284,6 +286,8 @@ class Member:
                 self._declare_down_if_lost(node, peer, now_ms)
             if peer.is_linked and now_ms - peer.heard_ms > self.settings.cluster_pause_after:
                 self.network.drop(node)
+        this_tick, self.next_tick = self.next_tick, Answer()
+        this_tick.finish()
 
     def _declare_down_if_lost(self, node: int, peer: Peer, now_ms: int) -> None:
         incarnation = self.replica.incarnations[node]

@@ -1,7 +1,8 @@
-"""Our broker must answer as RabbitMQ did in every story of tests/golden/rabbit/stories, replayed in this process."""
+"""Our broker must answer as RabbitMQ did in every story of tests/golden/rabbit/stories, alone and in a cluster."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,9 +11,10 @@ import pytest
 from lab.processes.child import Child, free_port, our_program
 from lab.processes.peer import Peer, running
 from lab.processes.rabbit import rabbit_answers
+from tests.golden.rabbit.cluster import ClusterWorld, cluster_world
 from tests.golden.rabbit.play import STORIES, Story, read_stories
 from tests.golden.rabbit.real import RealWorld
-from tests.golden.rabbit.replay import NEED_A_PROCESS, known_differences, replay, unlike
+from tests.golden.rabbit.replay import NEED_A_PROCESS, Row, known_differences, replay, unlike
 
 TOLD = [(path.stem, story) for path in sorted(STORIES.glob("*.txt")) for story in read_stories(path) if story.title]
 SURVIVING = [story for theme, story in TOLD if theme in NEED_A_PROCESS]
@@ -23,6 +25,30 @@ SURVIVING = [story for theme, story in TOLD if theme in NEED_A_PROCESS]
 )
 def test_our_broker_answers_as_rabbitmq_did(story: Story) -> None:
     assert [str(step) for step in replay(story, known_differences())] == []
+
+
+IN_A_CLUSTER = [
+    Row(
+        r"exchange.declare\(exchange='lost', passive=1",
+        r"channel\.close.*",
+        "exchange.declare_ok()",
+        "All definitions are in the Raft log, so a transient exchange survives a restart of all nodes.",
+    )
+]
+"""The differences that a cluster adds to differences.tsv.  minirabbit/cluster/README.md states each."""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[ClusterWorld]:
+    with cluster_world() as world:
+        yield world
+
+
+@pytest.mark.parametrize("far_home", [False, True], ids=["home here", "home elsewhere"])
+@pytest.mark.parametrize("story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in TOLD])
+def test_a_follower_answers_as_rabbitmq_did(cluster: ClusterWorld, story: Story, far_home: bool) -> None:
+    cluster.far_home = far_home
+    assert [str(step) for step in unlike(story, cluster, known_differences() + IN_A_CLUSTER)] == []
 
 
 @dataclass

@@ -1,18 +1,44 @@
-"""One server for all clients of this folder, as a process of its own; each test keeps to queues of its own."""
+"""Each test of this folder runs against a single node, and through a follower of a cluster.
+
+All tests share these processes, so each test keeps to queues of its own.
+"""
 
 from itertools import count
 
 import pytest
 
 from lab.processes.rabbit import mini_rabbit
+from mini_infra.testing import RabbitCluster
 
 _numbers = count(1)
 
 
 @pytest.fixture(scope="session")
-def port():
+def single_node():
     with mini_rabbit() as peer:
-        yield peer.port
+        yield peer
+
+
+@pytest.fixture(scope="session")
+def cluster():
+    with RabbitCluster() as cluster:
+        yield cluster
+        assert "Traceback" not in cluster.log
+
+
+@pytest.fixture(scope="module", params=["single node", "follower"])
+def ports(request):
+    """The port for a test's client, and one for its partner.  In a cluster they belong to the two followers."""
+    if request.param == "single node":
+        return [request.getfixturevalue("single_node").port] * 2
+    cluster = request.getfixturevalue("cluster")
+    leader = cluster.leader_of()
+    return [node.port for node in cluster.nodes if node is not leader]
+
+
+@pytest.fixture
+def port(ports):
+    return ports[0]
 
 
 @pytest.fixture

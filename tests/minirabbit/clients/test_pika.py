@@ -70,12 +70,12 @@ def test_topics_headers_and_fanout(channel, name):
     assert counts == [1, 1, 2]
 
 
-def test_a_remote_procedure_call_over_direct_reply_to(port, channel, name):
+def test_a_remote_procedure_call_over_direct_reply_to(ports, channel, name):
     channel.queue_declare(name)
     answers = []
 
     def serve():
-        connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port))
+        connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", ports[1]))
         server = connection.channel()
         _method, properties, body = next(server.consume(name, auto_ack=True, inactivity_timeout=DEADLINE_S))
         server.basic_publish("", properties.reply_to, body * 2)

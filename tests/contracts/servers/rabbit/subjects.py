@@ -25,21 +25,22 @@ async def declare(client, name, arguments=None):
 class Rabbit(subject.Subject):
     """A server with small segments.  Items are published to the queue `items`, and may be dead-lettered to `dead`.
 
+    options         further arguments, in which {host} stands for the name of the host
     queues          the arguments of each queue that holds items
     journal_bytes   the size of a segment of the definitions
     settle_every_s  the pause after each acknowledgement
     """
 
-    options = ""
+    server_class, options = Server, ""
     queues = {"items": {}}  # noqa: RUF012
     segment_bytes, journal_bytes = 2000, 1024 * 1024
     look_every_s, settle_every_s = 0.5, 0.0
 
     def build(self, host, request_stop):
         words = f"--dir data --loopback_users none --management.tcp.port none --prometheus.tcp.port none {self.options}"
-        settings = OPTIONS.load(read_arguments(words.split()).given)
+        settings = OPTIONS.load(read_arguments(words.format(host=host.name).split()).given)
         paging_ratio = settings.vm_memory_high_watermark_paging_ratio
-        server = Server(
+        server = self.server_class(
             settings,
             clock=host.clock,
             random=host.random,
@@ -53,7 +54,7 @@ class Rabbit(subject.Subject):
         log = server.broker.store
         log.segment_bytes, log.look_every_s = self.segment_bytes, self.look_every_s
         log.reserve.size = self.segment_bytes // 16
-        definitions = server.broker.definitions
+        definitions = server._folder.definitions
         definitions._segment_bytes_min = definitions._journal.segment_bytes = self.journal_bytes
         return server
 

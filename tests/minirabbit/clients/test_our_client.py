@@ -1,20 +1,13 @@
-"""The client and a server of ours in a process of its own, over a real socket."""
+"""Our own client, over a real socket."""
 
 import asyncio
 
 import pytest
 
-from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import ConnectionLost, connect
 from minirabbit.client.channel import PublishFailed, QueueGone
 from minirabbit.errors import ChannelError, CommandInvalid, LoginRefused, NotAllowed, NotFound, PreconditionFailed
 from minirabbit.wire.methods import ExchangeDeclare, ExchangeDeclareOk, QueueDelete, QueueDeleteOk
-
-
-@pytest.fixture(scope="module")
-def url():
-    with mini_rabbit("--dir", "") as rabbit:
-        yield f"amqp://guest:guest@127.0.0.1:{rabbit.port}/"
 
 
 @pytest.fixture
