@@ -26,8 +26,7 @@ from minirabbit.resources.paging import holders, memory_of_messages, page_out
 from minirabbit.services import HOPS_A_TURN as HOPS_A_TURN
 
 if TYPE_CHECKING:
-    from minirabbit.cluster.forwarding import Forwarder
-    from minirabbit.cluster.member import Member
+    from minirabbit.cluster.answers import Answer
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
     from minirabbit.store.contract import Store
@@ -58,6 +57,15 @@ class OpenSession(Login, Protocol):
     def take_output(self) -> list[bytes]: ...
 
 
+class Forwarding(Protocol):
+    """What sessions call instead of their queues if the broker is a member of a cluster (cluster/forwarding.py)."""
+
+    def carry_out(self, channel: Any, method: Any) -> bool: ...
+    def publish(self, channel: Any, message: Any, properties: Any, queues: Any, mandatory: bool) -> None: ...
+    def end_channels(self, channels: Any) -> Answer: ...
+    def end_connection(self, session: Any) -> Answer: ...
+
+
 class Broker(Catalog):
     """A RabbitMQ node.  `Services` (services.py) describes the arguments.
 
@@ -65,12 +73,12 @@ class Broker(Catalog):
     to_flush          sessions with output that is not written yet.  The sessions fill it, and the server empties it
     busy              sessions with work that did not fit into their share of a turn, even if their clients have left
     waiting_for_disk  channels whose confirms wait until the log is durable
-    cluster           this node as a member of a cluster (cluster/), or None on a single node
-    forwarder         in a cluster, what sessions call instead of their queues
+    cluster           this node as a `Member` of a cluster (cluster/member.py), or None on a single node
+    forwarder         None on a single node too
     """
 
-    cluster: Member | None = None
-    forwarder: Forwarder | None = None
+    cluster: Any = None
+    forwarder: Forwarding | None = None
 
     def __init__(
         self,

@@ -30,6 +30,7 @@ from minirabbit.cluster.proposals import Proposals
 from minirabbit.cluster.proxies import LOG
 from minirabbit.cluster.replica import JOIN_SETTINGS, LEADER, SENDER, Replica
 from minirabbit.errors import ConnectionForced
+from minirabbit.settings.cluster_options import member_names
 
 if TYPE_CHECKING:
     from minirabbit.cluster.broker import ClusterBroker
@@ -95,7 +96,7 @@ class Member:
     def __init__(self, broker: ClusterBroker, definitions: Definitions) -> None:
         """`definitions` belongs to the message log of the classic queues."""
         self.broker, self.settings = broker, broker.settings
-        self.names: dict[int, str] = dict(enumerate(sorted(self.settings.cluster), 1))
+        self.names = member_names(self.settings)
         self.id = next(node for node, name in self.names.items() if name == self.settings.node_name)
         self.peers = {node: Peer(self.now_ms) for node in self.names if node != self.id}
         self.leader: int | None = None

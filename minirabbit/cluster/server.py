@@ -23,7 +23,7 @@ from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.management.reports import Reporter
 from minirabbit.server import Server
-from minirabbit.starting import CannotStart, open_folder, unusable
+from minirabbit.starting import CannotStart, open_folder, start_warnings, unusable
 from minirabbit.store.damage import DamagedLog
 from minirabbit.store.data_folder import DataFolder
 from raft.storage import Unreadable
@@ -54,6 +54,7 @@ class ClusterServer(Server):
     _member: Member | None = None  # None until the folder is read
     _quorum_timer: asyncio.TimerHandle | None = None
     _quorum_timer_ms = 0
+    _has_warned = False
 
     # -- life -------------------------------------------------------------------------------------------------------
 
@@ -193,6 +194,10 @@ class ClusterServer(Server):
     def _check_regularly(self) -> None:
         super()._check_regularly()
         self.broker.cluster.tick()
+        if self.broker.cluster.serving and not self._has_warned:  # only now does this node know the cluster's users
+            self._has_warned = True
+            for line in start_warnings(self.broker):
+                logger.warning("%s", line)
 
     def _free_bytes(self) -> int | None:
         """Return the free space of the disk, less the room that the next snapshot needs."""

@@ -201,7 +201,8 @@ def cluster_view(member: Member) -> View:
 
 def node_of(broker: Broker, queue: Queue) -> str | None:
     """Return the home of a classic queue, or the leader of a quorum queue, which is None during an election."""
-    if (member := broker.cluster) is None:
+    member: Member | None = broker.cluster
+    if member is None:
         return str(broker.settings.node_name)
     return member.names.get(cast("QueueProxy", queue).home or member.leader or 0)
 

@@ -11,7 +11,7 @@ import minirabbit
 ROOT = Path(minirabbit.__file__).parent
 
 LAYERS = (
-    ("__init__", "errors", "message", "wire"),
+    ("__init__", "errors", "message", "wire", "cluster.answers"),
     ("client",),
     ("store",),
     ("queues",),
@@ -27,7 +27,10 @@ LAYERS = (
     ("connections.session", "connections.handshake"),
     ("client_socket", "sites", "starting"),
     ("server",),
-    ("main", "management"),
+    ("cluster",),
+    ("management",),
+    ("cluster.server",),
+    ("main",),
 )
 """The lowest layer comes first.  A file belongs to the layer of its folder, unless it is named itself."""
 HEIGHT = {name: height for height, layer in enumerate(LAYERS) for name in layer}
