@@ -49,7 +49,7 @@ bytecode: setup
 test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
 	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder
 
-test-thorough:  ## the same with more random input, and with the seeds of planted bugs also run without them
+test-thorough:  ## the same with more random input, and with the slowest planted bugs
 	THOROUGH=1 $(MAKE) test
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)

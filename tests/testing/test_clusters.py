@@ -88,7 +88,7 @@ def test_the_next_cluster_has_the_size_that_is_asked_for_no_data_and_links_to_sl
     mini_kv_cluster.slow(other, delay_ms=50)
     since = time.monotonic()
     assert http(one.url, "GET", f"{KEY}?r=all")[0] == 404
-    assert time.monotonic() - since >= 0.1
+    assert time.monotonic() - since >= 0.098  # each of the two timers may be a millisecond early
 
 
 @pytest.mark.parametrize(

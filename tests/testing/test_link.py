@@ -31,7 +31,7 @@ def test_a_link_is_delayed_and_refuses_while_its_server_is_dead(request, name):
     server.restart()
     since = time.monotonic()
     assert USES[name](server.url) == 1
-    assert time.monotonic() - since >= 0.04
+    assert time.monotonic() - since >= 0.038  # each of the two timers may be a millisecond early
     server.link.cut()  # the next test must not notice
 
 

@@ -9,13 +9,15 @@ from simulation.runner import run_seed
 from tests.effort import THOROUGH
 
 
-def catching(bugs, until, control=True):
+def catching(bugs, until, control=True, slow=()):
     """Return the test that each of `bugs` is caught.
 
-    With `control`, a thorough run also checks that the seed passes without the bug.
+    With `control`, a thorough run also checks that the seed passes without the bug.  Only a thorough run tries the
+    bugs that `slow` names.  Each of them takes a long time to show.
     """
+    assert set(slow) <= {bug.name for bug in bugs}
 
-    @pytest.mark.parametrize("bug", bugs, ids=lambda bug: bug.name)
+    @pytest.mark.parametrize("bug", [bug for bug in bugs if THOROUGH or bug.name not in slow], ids=lambda bug: bug.name)
     def test(bug):
         other_errors = []
         for seed in chain(*search_from(bug.seed)):

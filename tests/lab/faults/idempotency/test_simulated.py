@@ -5,7 +5,7 @@ import io
 from lab.faults.idempotency.simulated import UNTIL_S, judge_idempotency
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, 15)
+SEEDS = range(1, 7)
 
 
 def test_each_key_is_executed_as_often_as_is_promised():

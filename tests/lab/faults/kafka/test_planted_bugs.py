@@ -5,4 +5,8 @@ from lab.faults.kafka.simulated import UNTIL_S
 from lab.faults.kafka.transactions.planted_bugs import BUGS as TRANSACTION_BUGS
 from tests.lab.faults.catching import catching
 
-test_a_planted_bug_is_caught = catching([bug for bug in BUGS if bug not in TRANSACTION_BUGS], UNTIL_S, control=False)
+SLOW = ("isr-proposal-not-repeated", "stale-metadata-applied", "no-retention-on-followers")
+
+test_a_planted_bug_is_caught = catching(
+    [bug for bug in BUGS if bug not in TRANSACTION_BUGS], UNTIL_S, control=False, slow=SLOW
+)

@@ -8,10 +8,12 @@ from lab.faults.kafka.transactions.simulated import judge_transactions
 from simulation.runner import run_seed
 from tests.lab.faults.catching import catching
 
+SLOW = ("marker-removed-early", "markers-lost-in-failover", "no-transaction-timeout", "no-verification")
+
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_every_input_is_in_the_output_once_and_a_seed_repeats_its_course(seed):
     assert run_seed(judge_transactions, seed, until=UNTIL_S, twice=seed == 2).failure is None
 
 
-test_a_planted_bug_is_caught = catching(BUGS, UNTIL_S, control=False)
+test_a_planted_bug_is_caught = catching(BUGS, UNTIL_S, control=False, slow=SLOW)

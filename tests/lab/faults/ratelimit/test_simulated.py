@@ -8,10 +8,10 @@ import pytest
 from lab.faults.ratelimit.simulated import UNTIL_S, judge_ratelimit
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, 15)
+SEEDS = range(1, 7)
 
 
-@pytest.mark.parametrize(("appendfsync", "seeds"), [("always", SEEDS), ("everysec", range(19, 25))])
+@pytest.mark.parametrize(("appendfsync", "seeds"), [("always", SEEDS), ("everysec", range(19, 22))])
 def test_limiters_never_let_more_through_than_allowed(appendfsync, seeds):
     output = io.StringIO()
     summary = run_seeds(

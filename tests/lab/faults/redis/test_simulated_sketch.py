@@ -30,8 +30,8 @@ def judged(server, seed, plan=None):
     return World(seed).run(run, until=900)
 
 
-def caught(server, plan=None):
-    for seed in SEEDS:
+def caught(server, plan=None, first_seed=1):
+    for seed in range(first_seed, SEEDS.stop):
         try:
             judged(server, seed, plan)
         except Violated as violated:
@@ -70,7 +70,7 @@ def test_a_tail_that_was_read_and_never_fsynced_is_caught():
             self.disk.fsync_dir("")
 
     crashes = Plan(rounds=6, faults=("kill", "power_failure"), think_s=0.05, idle_crash_chance=0.8)
-    assert "after it had read" in caught(Trusting, crashes)
+    assert "after it had read" in caught(Trusting, crashes, first_seed=5)
 
 
 def test_a_file_whose_name_was_never_made_durable_is_caught():

@@ -229,8 +229,8 @@ async def test_a_message_that_another_client_holds_is_not_lost(lab, tmp_path):
 
 async def test_an_order_that_is_sent_again_to_a_frozen_server_is_doubled(lab, tmp_path):
     async with sending(lab, tmp_path, ["redis"], Pace(rate=200, patience_s=0.2, retry_s=0.01)) as (traffic, _):
-        failed = traffic.status()["servers"]["redis"]["failed"]
         await lab.act("pause", "redis")
+        failed = traffic.status()["servers"]["redis"]["failed"]
         await eventually(lambda: traffic.status()["servers"]["redis"]["failed"] > failed + 1)
         await lab.act("resume", "redis")
         await eventually(lambda: traffic.status()["servers"]["redis"]["doubled"])
