@@ -134,6 +134,7 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
 	$(BIN)/mini simulate kafka --transactions --seeds $(SEEDS) --resume .transactions.seeds
 	$(BIN)/mini simulate rabbit --seeds $(SEEDS) --resume .rabbit.seeds
+	$(BIN)/mini simulate rabbit-cluster --seeds $(SEEDS) --resume .rabbit-cluster.seeds
 	$(BIN)/mini simulate kv --seeds $(SEEDS) --resume .kv.seeds
 	$(BIN)/mini simulate lb --seeds $(SEEDS) --resume .lb.seeds
 	$(BIN)/mini simulate ratelimit --seeds $(SEEDS) --resume .ratelimit.seeds

@@ -52,7 +52,11 @@ def list_drills() -> None:
     type=click.IntRange(min=1),
     help="The number of faults (redis, rabbit, kv, lb).  Each drill has its own default.",
 )
-@click.option("--seconds", type=click.FloatRange(min=1), help="How long to cause faults (kafka).  [default: 120]")
+@click.option(
+    "--seconds",
+    type=click.FloatRange(min=1),
+    help="How long to cause faults (kafka, a rabbit cluster).  [default: 120]",
+)
 @click.option("--outage", type=float, help="The seconds that a partition may be unavailable (kafka).  [default: 5]")
 @click.option("--seed", default=1, show_default=True, help="Decides the workload and the targets of faults.")
 @click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")

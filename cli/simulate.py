@@ -17,6 +17,7 @@ from lab.faults.kv import simulated as simulated_kv
 from lab.faults.lb import simulated as simulated_lb
 from lab.faults.planted import bugs_of
 from lab.faults.rabbit import simulated as simulated_rabbit
+from lab.faults.rabbit_cluster import simulated as simulated_rabbit_cluster
 from lab.faults.raft import simulated as simulated_raft
 from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
@@ -153,6 +154,9 @@ rabbit = command(
     "rabbit", simulated_rabbit.judge_rabbit, simulated_rabbit.UNTIL_S,
     help="Crashes, power failures, clean stops, pauses, cuts, failing disks, alarms and operators; every queue read "
     "to its end.")
+rabbit_cluster = command(
+    "rabbit-cluster", simulated_rabbit_cluster.judge_rabbit_cluster, simulated_rabbit_cluster.UNTIL_S,
+    help="Three or five nodes crash, lose power or their folder, freeze and are cut apart, while clients use all of them.")
 kv = command(
     "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S,
     help="One to six nodes that crash, lose disks, are cut apart, join and leave, while clients fight over keys.")

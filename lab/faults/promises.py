@@ -31,6 +31,13 @@ PROMISES = {
         "A message that came again was marked as redelivered.",
         "Order, priorities, expiry and length limits were kept.",
     ),
+    "rabbit-cluster": (
+        "No confirmed message was lost, doubled, or delivered out of order.",
+        "Replicas were equal at equal indexes, also after a snapshot.",
+        "Clients of a majority kept their deliveries, and noticed only a pause.",
+        "A minority confirmed nothing, and closed its clients in time.",
+        "An answered binding held on every node that served.",
+    ),
     "kv": (
         "No acknowledged write was lost, and no deleted value came back.",
         "A read with PR=quorum saw every write with PW=quorum.",

@@ -8,8 +8,10 @@ import pytest
 from cli import chaos
 from lab.faults import real
 
+NEWER = {"redis-failover", "redis-split-brain", "rabbit-kill-leader", "rabbit-partition"}
 
-@pytest.mark.parametrize("name", sorted(chaos.ALL_DRILLS.keys() - {"redis-failover", "redis-split-brain"}))
+
+@pytest.mark.parametrize("name", sorted(chaos.ALL_DRILLS.keys() - NEWER))
 def test_a_former_drill_is_run_as_the_present_one(name, monkeypatch):
     monkeypatch.setattr(real, "run", lambda drill, **options: (drill, options))
     module, former = chaos.DRILLS[name]

@@ -9,7 +9,7 @@ from cli.simulate import simulate
 from simulation.world import World
 
 
-@pytest.mark.parametrize("server", sorted(simulate.commands.keys() - {"redis-ha"}))
+@pytest.mark.parametrize("server", sorted(simulate.commands.keys() - {"redis-ha", "rabbit-cluster"}))
 def test_a_former_module_has_its_command(server):
     assert getattr(import_module(f"testbeds.simulate_{server}"), server) is simulate.commands[server]
 

@@ -60,8 +60,7 @@ class Workload:
             await self._until(partial(self._drained, queue), f"{queue.name!r} to be read to its end")
 
     async def _ended(self, clients: list[asyncio.Task[None]], what: str) -> None:
-        _, waiting = await asyncio.wait(clients, timeout=self.calm_s)
-        if waiting:
+        if clients and (await asyncio.wait(clients, timeout=self.calm_s))[1]:
             raise Violated(f"timed out after {self.calm_s:g} s of waiting for {what}")
 
     async def _until(self, reached: Callable[[], Awaitable[bool]], what: str) -> None:

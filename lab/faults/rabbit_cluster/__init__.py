@@ -1,0 +1,1 @@
+"""A cluster of minirabbit under faults.  Begin with scenario.py."""

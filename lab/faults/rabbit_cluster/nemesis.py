@@ -1,0 +1,149 @@
+"""The faults of simulated nodes: what an outage needs, and the storm, in which many faults overlap."""
+
+import asyncio
+import signal
+from collections.abc import Sequence
+from contextlib import suppress
+from random import Random
+
+from lab.faults.frame import Violated, wait_until
+from lab.faults.rabbit.host import PORT
+from lab.faults.rabbit_cluster import scenario
+from lab.faults.simulated import STRIKE_WITHIN_S, Nodes
+from simulation.disk import SimulatedDisk
+from simulation.world import World
+
+FAULTS = (*scenario.FAULTS, "one_link", "slow_link", "slow_disk", "reset", "blackout", "empty")
+STRIKES = ((0, ""), (8, ""), (3, "snapshot"))
+"""A crash of the storm comes at once, or within so many disk changes to paths that contain the text."""
+STOP_S = 15.0
+SLOWNESS = 20.0
+
+
+class Cluster(Nodes):
+    """Implements `scenario.Stage`, except for `leader`."""
+
+    port = PORT
+
+    def __init__(self, world: World, nodes: int) -> None:
+        super().__init__(world)
+        self.nodes: Sequence[int] = range(1, nodes + 1)
+
+    async def leader(self) -> int | None:
+        raise NotImplementedError
+
+    async def strike(self, fault: str, nodes: Sequence[int]) -> None:
+        if fault == "split":
+            self.world.network.partition(
+                map(self.host_name, nodes), (self.host_name(each) for each in self.nodes if each not in nodes)
+            )
+        elif fault == "stop":
+            for node in nodes:
+                self.world.signal(self.host_name(node), signal.SIGTERM)
+            await wait_until("a node to stop after SIGTERM", lambda: not any(map(self.running, nodes)), STOP_S)
+        else:
+            for node in nodes:
+                self.apply(fault, node)
+
+    async def mend(self, fault: str, nodes: Sequence[int]) -> None:
+        if fault == "split":
+            self.heal()
+        else:
+            for node in nodes:
+                self.resume(node) if fault == "pause" else self.start(node)
+
+    async def crash_soon(self, fault: str, node: int, random: Random) -> None:
+        """Crash a node now, or soon between two system calls."""
+        changes, where = random.choice(STRIKES)
+        if changes:
+            self._strike(node, random.randint(1, changes), getattr(self, fault), where)
+            with suppress(Violated):
+                await wait_until("a crash", lambda: not self.running(node), 3 * STRIKE_WITHIN_S)
+            self.host(node).disk.strike_no_more()
+        if self.running(node):
+            self.apply(fault, node)
+
+
+class Storm:
+    """Causes faults that overlap.  `met` names those that have happened."""
+
+    def __init__(self, cluster: Cluster, run: scenario.Run, random: Random) -> None:
+        self.cluster, self.run, self.random = cluster, run, random
+        self.met: list[str] = []
+        self._struck: set[int] = set()  # the nodes whose process has a fault
+        self._refilling = False  # whether a node with an emptied folder has not caught up yet
+
+    async def rage(self, faults: Sequence[str], count: int, seconds: float) -> None:
+        """Cause `count` of these faults, each of up to twice `seconds`, and return when all have ended."""
+        random, tasks = self.random, []
+        for _ in range(count):
+            await asyncio.sleep(random.uniform(0, seconds))
+            tasks.append(asyncio.create_task(self._fault(random.choice(faults), random.uniform(0, 2 * seconds))))
+        await asyncio.gather(*tasks)
+
+    async def _fault(self, fault: str, seconds: float) -> None:
+        cluster, random, nodes = self.cluster, self.random, self.cluster.nodes
+        victim = random.choice([await cluster.leader(), None]) or random.choice(nodes)
+        other = random.choice([node for node in nodes if node != victim])
+        if fault == "reset":
+            cluster.world.network.reset(cluster.host_name(victim), cluster.host_name(other))
+        elif fault == "one_link":
+            cluster.cut(victim, other)
+            await asyncio.sleep(seconds)
+            cluster.heal()
+        elif fault == "slow_link":
+            cluster.world.network.slow(cluster.host_name(victim), cluster.host_name(other), round(seconds, 3))
+            await asyncio.sleep(seconds)
+            cluster.world.network.slow(cluster.host_name(victim), cluster.host_name(other), 0)
+        elif fault == "slow_disk":
+            cluster.slow_disk(victim, SLOWNESS)
+            await asyncio.sleep(seconds)
+            cluster.slow_disk(victim, 1.0)
+        elif fault == "split":
+            await cluster.strike(fault, [victim, other][: random.randint(1, len(nodes) // 2)])
+            await asyncio.sleep(seconds)
+            cluster.heal()
+        elif fault == "blackout":
+            await asyncio.gather(
+                *(self._fail("power_loss", node, random.uniform(0, seconds), soon=False) for node in nodes)
+            )
+        elif victim in self._struck or (fault == "empty" and self._refilling):
+            return
+        elif fault == "empty":
+            await self._empty(victim, seconds)
+        else:
+            await self._fail(fault, victim, seconds, soon=fault in ("kill", "power_loss"))
+        self.met.append(fault)
+
+    async def _fail(self, fault: str, node: int, seconds: float, soon: bool) -> None:
+        """Let the process of a node have a fault for so long, unless it has another."""
+        if node not in self._struck:
+            self._struck.add(node)
+            await (self.cluster.crash_soon(fault, node, self.random) if soon else self.cluster.strike(fault, [node]))
+            await asyncio.sleep(seconds)
+            await self.cluster.mend(fault, [node])
+            await asyncio.sleep(0.01)  # a new process installs its signal handlers
+            self._struck.remove(node)
+
+    async def _empty(self, node: int, seconds: float) -> None:
+        """Start a node with an empty disk, and wait until it has caught up.
+
+        The worst case is arranged: at first, the node reaches only a minority that lacks entries which the node once had.
+        """
+        cluster, host, self._refilling = self.cluster, self.cluster.host(node), True
+        self._struck.add(node)
+        behind = self.random.sample([each for each in cluster.nodes if each != node], len(cluster.nodes) // 2)
+        await cluster.strike("split", behind)
+        await asyncio.sleep(seconds / 2)
+        cluster.kill(node)
+        self.run.note(f"operator: the folder of {host.name} is emptied")
+        host.disk = SimulatedDisk(cluster.world.random(f"new disk {host.name} {host.lives}"), host.disk.options)
+        self.run.history.emptied_at[node] = self.run.now()
+        cluster.heal()
+        await cluster.strike("split", [node, *behind])
+        cluster.start(node)
+        await asyncio.sleep(0.01 + 2 * seconds)
+        cluster.heal()
+        self._struck.remove(node)
+        await self.run.until_it_serves(node)
+        self._refilling = False

@@ -1,0 +1,94 @@
+"""The bugs that `mini simulate rabbit-cluster --bug NAME` plants.  lab/faults/planted.py explains the columns."""
+
+from dataclasses import replace
+from typing import Any
+
+from lab.faults.planted import Bug, Change
+from lab.faults.rabbit.clients import Pace
+from lab.faults.rabbit_cluster.scenario import Plan
+from lab.faults.rabbit_cluster.simulated import SMALL_BACKLOG, Shape, judge_shape
+from minirabbit.cluster import handlers, snapshots
+from minirabbit.cluster.consensus import Consensus
+from minirabbit.cluster.home import Home
+from minirabbit.cluster.hosts import QuorumHost
+from minirabbit.cluster.member import Member
+from minirabbit.cluster.outbox import Outbox
+from minirabbit.cluster.proposals import Proposals
+from minirabbit.cluster.replica import Replica
+from simulation.world import Scenario, World
+
+PACE = Pace(think_s=0.3, at_once=3, persistent=1.0, transactions=0.0, largest=20, prefetches=(2, 5))
+
+
+def under(
+    route: str, *storm: str, outage: tuple[str, str] | None = None, snapshot_after: int = 0, **fields: Any
+) -> Scenario[object]:
+    """Return the scenario with this route, a storm of these faults, an outage, and these `fields` in its plan."""
+    plan = Plan((outage,) if outage else (), routes=(route,), publishers=1, consumers=1, pace=PACE, patience_s=12)
+    shape = Shape(replace(plan, **fields), 3, snapshot_after, storm, 3 if storm else 0, storm_s=1.0)
+
+    async def judge(world: World) -> object:
+        return await judge_shape(world, shape)
+
+    return judge
+
+
+KILLED_LEADER, CUT_OFF_FOLLOWER = ("kill", "leader"), ("split", "follower")
+
+# fmt: off
+BUGS = [
+    # The log
+    Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
+        Change(Replica._apply_batch, "number == known.last_number + 1", "number <= known.last_number + 1"),
+        verdict="delivered before", needs=under("news", "reset"), seed=1),
+    Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
+        Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
+        verdict="a majority to confirm", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
+    Bug("confirm-before-commit", "A node confirms a publish as soon as it has put it into its outbox.",
+        Change(Outbox.publish, "self._tickets[ticket := next(self.numbers)] = on_answer", "on_answer(True)"),
+        verdict="without a majority", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=2),
+    Bug("own-clock-in-apply", "A replica uses its node's clock instead of the time in the entry.",
+        Change(Replica.apply, "*TIME.unpack_from(data)", "self.broker.now_ms"),
+        verdict="different states", needs=under("delay"), seed=1),
+    Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
+        Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
+        verdict="different states|is lost|logged an error|unhandled", needs=under("news", "empty"), seed=4),
+    # Snapshots
+    Bug("snapshot-forgets-numbers", "A snapshot does not restore how many deliveries a channel has had.",
+        Change(snapshots._restore_member, "channel.last_delivery = last_delivery", "pass"),
+        verdict="different states", needs=under("news", "kill", snapshot_after=1000), seed=1),
+    # Members come and go
+    Bug("deliveries-stay-down", "The deliveries of a node that is down are not requeued.",
+        Change(Replica._take_down, "self.close(incarnation, incarnation.channels)", "pass"),
+        verdict="do not come again", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
+    Bug("down-requeues-all", "If one node is down, the deliveries of all nodes are requeued.",
+        Change(Replica._take_down, "self.close(incarnation, incarnation.channels)",
+               "for each in self.incarnations.values():\n    self.close(each, each.channels)"),
+        verdict="it came back", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
+    Bug("election-closes-clients", "Every node closes its clients when a new leader is elected.",
+        Change(Member.on_leader, "self._renew_lease()", 'self.pause("of an election")'),
+        verdict="was in the majority|must serve has failed", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
+    Bug("minority-serves-on", "A node goes on serving when its lease has ended.",
+        Change(Member.check_lease, "self.serving and self.now_ms >= self._lease_ends_ms", "False"),
+        verdict="a minority to close", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),
+    Bug("binding-answered-early", "A binding is answered as soon as the client's own node has applied it.",
+        Change(Member._is_everywhere, "self.peers[node].applied >= index", "True"),
+        verdict="binding of .* was answered", needs=under("nowhere", "split"), seed=3),
+    Bug("backlog-unlimited", "A full backlog raises no alarm.",
+        Change(Member.update_alarms, "low.add(BACKLOG)", "pass"),
+        verdict="confirmed during an alarm", needs=under("nowhere", backlog_limit=SMALL_BACKLOG), seed=1),
+    # Queues
+    Bug("prefetch-not-sent", "The prefetch of a consumer does not reach its quorum queue.",
+        Change(handlers.consume, "prefetch = prefetch or QUORUM_PREFETCH", "prefetch = QUORUM_PREFETCH"),
+        verdict="more than its prefetch", needs=under("solo"), seed=2),
+    Bug("count-from-replica", "A passive declare is answered by the client's own node, and so overtakes the acks before it.",
+        Change(handlers.declare, 'yield from ask(queue, "count", queue.number)', "(queue.local or queue).ready, 0"),
+        verdict="it came back", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),
+    Bug("classic-confirm-early", "A home node confirms a message before its message log is durable.",
+        Change(Home._published, "accepted and message.persistent and message.number", "False"),
+        verdict="is lost", needs=under("chores", "blackout"), seed=6),
+    Bug("letter-not-held", "A quorum queue lets go of a dead letter before the classic target has it.",
+        Change(QuorumHost._offer_letter, "return UNDER_WAY", 'return ""'),
+        verdict="is lost", needs=under("pledges", "blackout"), seed=2),
+]
+# fmt: on

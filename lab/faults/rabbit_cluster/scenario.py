@@ -1,0 +1,313 @@
+"""Publishers and consumers use random nodes of a cluster, while nodes fail.
+
+    1  outages   one fault at a time, with a witness on each node.  The clients of a majority notice only a pause, and
+                 get the deliveries that the others held.  A minority confirms nothing, and closes its clients in time
+    2  a flood   a backlog above the limit blocks publishers on every node, until a consumer has taken it
+    3  a storm   faults of all nodes, which overlap; no progress is demanded (nemesis.py)
+    4  the calm  every node must serve again, and every queue is read to its end (checker.py)
+
+The same scenario runs on real processes (real.py), where it has only outages, and in the simulator (simulated.py).
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import cycle
+from random import Random
+from typing import Protocol
+
+from lab.faults.frame import Action, Note, Streams, Violated, cancel, counted, fork, wait_until
+from lab.faults.rabbit import scenario
+from lab.faults.rabbit.clients import LOST, Desk, Pace
+from lab.faults.rabbit.progress import check_blocked
+from lab.faults.rabbit.queues import NEWS, Queue
+from lab.faults.rabbit.wire import Client, Fault, Refused
+from lab.faults.rabbit.workload import Workload
+from lab.faults.rabbit_cluster.checker import History
+from lab.faults.rabbit_cluster.clients import Prober, Witness
+from lab.faults.rabbit_cluster.queues import PULSE, QUEUES, QUORUM, declare
+
+FAULTS = {
+    "kill": "killed",
+    "stop": "stopped",
+    "power_loss": "left without power",
+    "pause": "frozen",
+    "split": "cut off",
+}
+VICTIMS = ("leader", "follower", "minority", "majority")
+"""Whom an outage strikes.  The minority is the largest possible one, and includes the leader."""
+CONNECTION_FORCED = 320
+LATE_S = 1.0  # a minority may close its clients this much later than its setting says
+FLOOD = Queue("flood", arguments=QUORUM)
+
+
+class Stage(Protocol):
+    """The nodes, which have the numbers 1, 2, 3 and so on.  A fault is a key of FAULTS."""
+
+    nodes: Sequence[int]
+
+    async def connect(self, node: int) -> Streams: ...
+    async def leader(self) -> int | None: ...
+    async def strike(self, fault: str, nodes: Sequence[int]) -> None: ...
+    async def mend(self, fault: str, nodes: Sequence[int]) -> None: ...
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The load and the faults of one run.  Times are in seconds.
+
+    outages         a key of FAULTS and one of VICTIMS for each; they are repeated until `seconds` have passed
+    pauses_max_s    for a fault, the longest pause of confirms that the clients of a majority may see
+    pause_after_s   the nodes' setting `cluster_pause_after`
+    backlog_limit   the nodes' setting `cluster_backlog_limit`, if there is a flood; otherwise 0
+    patience_s      how long anything may take that must happen
+    """
+
+    outages: tuple[tuple[str, str], ...] = ()
+    seconds: float = 0.0
+    pauses_max_s: dict[str, float] = field(default_factory=dict)
+    pause_after_s: float = 5.0
+    backlog_limit: int = 0
+    patience_s: float = 40.0
+    routes: tuple[str, ...] = (NEWS,)
+    publishers: int = 2
+    consumers: int = 2
+    pace: Pace = field(default_factory=Pace)
+
+
+@dataclass
+class Report(scenario.Report):
+    """The numbers of one server's report, and for each outage how long confirms have paused."""
+
+    pauses_s: dict[str, list[float]] = field(default_factory=dict)
+
+    def rows(self) -> dict[str, object]:
+        rows = super().rows() | {"faults": counted(self.faults)}
+        del rows["longest unavailability"]
+        rows["confirms paused"] = "for so many seconds in each outage"
+        return rows | {f"  {name}": " ".join(f"{each:.2f}" for each in times) for name, times in self.pauses_s.items()}
+
+
+class Run(Workload):
+    """One run on a stage whose nodes have been started."""
+
+    history: History
+
+    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
+        super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.patience_s)
+        self.stage, self.plan, self.note, self.routes = stage, plan, note, plan.routes
+        self.report, self.prober = Report(), Prober(self, fork(random))
+
+    async def join(self) -> tuple[Client, int]:
+        """Return a new connection to a random node, and the number of that node."""
+        node = self._random.choice(self.stage.nodes)
+        return await Client.connected(partial(self.stage.connect, node)), node
+
+    async def run(self, storm: Action | None = None) -> Report:
+        """Play the plan and then the `storm`, and return the report."""
+        publishers, consumers = self._clients(self.plan.publishers, self.plan.consumers)
+        tasks: list[asyncio.Task[None]] = []
+        try:
+            await self.settle()
+            await self._until(self._declared, "the queues to be declared")
+            publishing = [asyncio.create_task(each.run()) for each in publishers]
+            publishing.append(asyncio.create_task(self.prober.run()))
+            consuming = [asyncio.create_task(each.run()) for each in consumers]
+            tasks += [*publishing, *consuming, asyncio.create_task(self._play(storm, publishing, consuming))]
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+            for task in done:
+                task.result()
+        except (Violated, Fault) as broken:
+            self.report.violations.append(str(broken))
+        finally:
+            await cancel(tasks)
+        self.report.tally(self.history)
+        return self.report
+
+    async def _declared(self) -> bool:
+        """Declare each classic queue through its home, and the quorum queues through the first node."""
+        for node in self.stage.nodes:
+            async with self._client_of(node) as client:
+                await declare(client, [queue for queue in self.queues if (queue.home or 1) == node])
+        return True
+
+    async def _play(
+        self, storm: Action | None, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]
+    ) -> None:
+        plan, began = self.plan, self.now()
+        for number, (fault, whom) in enumerate(cycle(plan.outages)):
+            if self.now() > began + plan.seconds and (plan.seconds or number == len(plan.outages)):
+                break
+            await self._outage(fault, whom)
+        if plan.backlog_limit:
+            await self._flood()
+        if storm is not None:
+            await storm()
+        self.note("all faults have ended")
+        await self.settle()
+        await asyncio.sleep(scenario.ALARM_AFTER_S)
+        self.history.calm_at = self.now()
+        await asyncio.sleep(4 * plan.pace.think_s)
+        await self._read_everything(publishers, consumers)
+        self.history.verify()
+
+    # Outages
+
+    async def _outage(self, fault: str, whom: str) -> None:
+        """Cause one fault and end it, and check what the witnesses saw.  Raises Violated."""
+        nodes, name = self.stage.nodes, f"{whom} {FAULTS[fault]}"
+        async with self._witnesses() as witnesses:
+            victims = self._choose(whom, await self.settle())
+            self.note(f"fault: the {whom} is {FAULTS[fault]}, which is node {' and '.join(map(str, victims))}")
+            self.report.faults[name] = self.report.faults.get(name, 0) + 1
+            await self.stage.strike(fault, victims)
+            began = self.now()
+            # Of the nodes that still run, those of a majority must go on, and the others must give up.
+            struck, spared = ([each for each in witnesses if (each.node in victims) is it] for it in (True, False))
+            survivors: list[Witness] = []
+            for side in (struck, spared) if fault == "split" else (spared,):
+                if 2 * len(side) > len(nodes):
+                    survivors = side
+                else:
+                    await self._check_minority(side, began)
+            if survivors:
+                await self._check_majority(survivors, [each for each in witnesses if each not in survivors], began)
+            await self.stage.mend(fault, victims)
+            await self.settle()
+            # Neither the fault nor its end may have disturbed the survivors.
+            for witness in survivors:
+                await self._check_survivor(witness)
+            if survivors:
+                pause_s = max(each.longest_pause_s() for each in survivors)
+                self.report.pauses_s.setdefault(name, []).append(pause_s)
+                self.note(f"  confirms paused for {pause_s:.2f} s, and all nodes serve again")
+                if pause_s > self.plan.pauses_max_s.get(fault, pause_s):
+                    self.report.violations.append(f"{name}: confirms paused for {pause_s:.2f} s")
+
+    def _choose(self, whom: str, leader: int) -> list[int]:
+        """Return the nodes that one of VICTIMS stands for."""
+        nodes, random = self.stage.nodes, self._random
+        followers = random.sample([node for node in nodes if node != leader], len(nodes) // 2)
+        majority = random.sample(nodes, len(nodes) // 2 + 1)
+        return {
+            "leader": [leader],
+            "follower": followers[:1],
+            "minority": [leader, *followers[1:]],
+            "majority": majority,
+        }[whom]
+
+    @asynccontextmanager
+    async def _witnesses(self) -> AsyncIterator[list[Witness]]:
+        """Yield a witness for each node.  They all publish, and each holds a delivery."""
+        async with AsyncExitStack() as stack:
+            witnesses, tasks = [], list[asyncio.Task[None]]()
+            for node in self.stage.nodes:
+                first, second = [await stack.enter_async_context(self._client_of(node, None)) for _ in range(2)]
+                name = f"w{node}.{sum(self.report.faults.values()) + 1}"
+                witnesses.append(Witness(name, self, fork(self._random), node, (first, second)))
+            try:
+                tasks += [asyncio.create_task(each.run()) for each in witnesses]
+                for witness in witnesses:
+                    await witness.desk.open()
+                    if not await witness.desk.take(self.calm_s):
+                        raise Violated(f"no progress before an outage: node {witness.node} delivers nothing")
+                yield witnesses
+            except LOST as error:
+                raise Violated(f"a client of a node that must serve has failed: {error!r}") from None
+            finally:
+                errors = await cancel(tasks)
+            if errors:
+                raise errors[0]
+
+    async def _check_minority(self, witnesses: list[Witness], began: float) -> None:
+        """Raise Violated unless these nodes confirm nothing, close their clients in time, and admit none."""
+        what, limit_s = "a minority to close its clients", self.plan.pause_after_s + LATE_S
+        await asyncio.gather(*(each.acknowledge() for each in witnesses), return_exceptions=True)  # no reply may come
+        await wait_until(what, lambda: all(each.error for each in witnesses), began + limit_s - self.now())
+        for witness in witnesses:
+            if witness.confirmed_since(began):
+                raise Violated(f"node {witness.node} has confirmed a message without a majority")
+            if not isinstance(witness.error, Refused) or witness.error.code != CONNECTION_FORCED:
+                raise Violated(f"node {witness.node} has no majority, and ends its client with {witness.error!r}")
+            if await self.serves(witness.node):
+                raise Violated(f"node {witness.node} admits a client without a majority")
+
+    async def _check_majority(self, survivors: list[Witness], others: list[Witness], began: float) -> None:
+        """Raise Violated unless the survivors get confirms, and what the other witnesses held is delivered again."""
+        await wait_until(
+            "a majority to confirm",
+            lambda: all(each.error or each.confirmed_since(began) for each in survivors),
+            self.calm_s,
+        )
+        held = [delivery for each in others for delivery in each.desk.reader.deliveries]
+        async with self._client_of(survivors[0].node, None) as client:
+            desk = Desk(self, client, survivors[0].node, QUEUES[PULSE], prefetch=50)
+            await desk.open()
+            while any(self.history.stays[each.message.name, PULSE][-1] is each for each in held):
+                if self.now() > began + self.calm_s:
+                    raise Violated("the deliveries of a node that is down do not come again")
+                if await desk.take(1.0):
+                    desk.settle(max(desk.held), "ack")
+
+    async def _check_survivor(self, witness: Witness) -> None:
+        """Raise Violated if a client of the majority was closed or nacked.  Then let it acknowledge what it has held."""
+        if witness.error or any(each.answer == "nack" for each in witness.messages):
+            raise Violated(f"node {witness.node} was in the majority, and its client got {witness.error or 'a nack'!r}")
+        await witness.acknowledge()
+
+    async def _flood(self) -> None:
+        """Exceed the limit of the backlog, and restart a node.  Raises Violated unless all nodes block publishers."""
+        nodes, random = self.stage.nodes, self._random
+        self.note("fault: the backlog exceeds its limit")
+        async with self._client_of(random.choice(nodes)) as client:
+            await declare(client, [FLOOD])
+            await client.call("confirm.select", False)
+            client.publish("", FLOOD.name, bytes(self.plan.backlog_limit + 1), False, {})
+            await client.receive()
+        restarted = [random.choice(nodes)]
+        await self.stage.strike("kill", restarted)
+        await self.stage.mend("kill", restarted)
+        await self.settle()
+        await asyncio.sleep(scenario.ALARM_AFTER_S)
+        for node in nodes:
+            async with self._client_of(node) as client:
+                await check_blocked(client)
+        async with self._client_of(random.choice(nodes)) as client:
+            client.send("basic.ack", (await client.call("basic.get", 0, FLOOD.name, False)).arguments[0], False)
+            await client.call("basic.get", 0, FLOOD.name, False)
+
+    # Waiting for the nodes
+
+    async def settle(self) -> int:
+        """Wait until every node admits clients, and return the leader.  Raises Violated if that takes too long."""
+        deadline = self.now() + self.calm_s
+        for node in self.stage.nodes:
+            await self.until_it_serves(node)
+        while (leader := await self.stage.leader()) is None:
+            if self.now() > deadline:
+                raise Violated("all nodes admit clients, but they agree on no leader")
+            await asyncio.sleep(0.2)
+        return leader
+
+    async def until_it_serves(self, node: int) -> None:
+        await self._until(partial(self.serves, node), f"node {node} to admit clients")
+
+    async def serves(self, node: int) -> bool:
+        """Return whether a node admits a client now."""
+        try:
+            async with self._client_of(node):
+                return True
+        except LOST:
+            return False
+
+    @asynccontextmanager
+    async def _client_of(self, node: int, seconds: float | None = 10.0) -> AsyncIterator[Client]:
+        """Yield a connection to this node, for at most `seconds`.  Raises one of LOST."""
+        async with asyncio.timeout(seconds):
+            client = await Client.connected(partial(self.stage.connect, node))
+            try:
+                yield client
+            finally:
+                await client.hang_up()

@@ -1,0 +1,153 @@
+"""`mini simulate rabbit-cluster`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
+
+The seed draws the number of nodes, their settings, the queues, the clients' habits, an outage, and the storm's faults.
+"""
+
+import asyncio
+import signal
+from dataclasses import dataclass, replace
+
+from lab.faults.rabbit.clients import Pace
+from lab.faults.rabbit.host import FOLDER, MEMORY_BYTES, PORT
+from lab.faults.rabbit.queues import NEWS
+from lab.faults.rabbit.simulated import PREFETCHES, PROMISES
+from lab.faults.rabbit_cluster import invariants, nemesis, scenario
+from lab.faults.rabbit_cluster.clients import KINDS
+from lab.faults.rabbit_cluster.queues import DIRECT
+from lab.faults.rabbit_cluster.scenario import Plan, Report, Run
+from lab.faults.simulated import meet_all, stop_request
+from minirabbit.cluster.member import Member
+from minirabbit.cluster.server import ClusterServer
+from minirabbit.resources.alarms import Alarms
+from minirabbit.settings.options import OPTIONS
+from serving.listener import Tcp
+from serving.readers import read_arguments
+from simulation.world import Host, World
+
+UNTIL_S = 900.0
+CLUSTER_PORT = 25672
+ROUTES = (NEWS, "nowhere", *DIRECT)
+SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
+
+
+@dataclass(frozen=True)
+class Shape:
+    """What one seed runs.  The storm has `storm_faults` faults, which are drawn from `storm`."""
+
+    plan: Plan
+    nodes: int = 3
+    snapshot_after: int = 0  # 0 stands for the default
+    storm: tuple[str, ...] = ()
+    storm_faults: int = 0
+    storm_s: float = 1.5
+
+
+def draw_shape(world: World) -> Shape:
+    """Return the shape of one seed.  A seed has either an outage and a short storm, or a long storm."""
+    random = world.random("plan")
+    transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
+    pace = Pace(
+        think_s=random.choice((0.3, 0.5)),
+        at_once=random.choice((1, 4)),
+        persistent=1.0,
+        transactions=transactions,
+        unconfirmed=unconfirmed,
+        returns=random.choice((0.1, 0.4)),
+        rejects=random.choice((0.1, 0.4)),
+        largest=300,
+        prefetches=PREFETCHES[world.draw("prefetch", [*PREFETCHES])],
+    )
+    plan = Plan(routes=tuple(random.sample(ROUTES, random.randint(1, 3))), consumers=random.randint(1, 2), pace=pace)
+    shape = Shape(
+        plan, world.draw("nodes", (3, 3, 3, 5)), 0, tuple(random.sample(nemesis.FAULTS, 3)), random.randint(3, 6)
+    )
+    if world.draw("settings", ("defaults", "drawn", "drawn", "drawn")) == "drawn":
+        shape = replace(shape, snapshot_after=world.draw("snapshot after", (1000, 10_000)))
+        plan = replace(plan, pause_after_s=world.draw("pause after s", (2.0, 5.0)))
+        plan = replace(plan, backlog_limit=SMALL_BACKLOG if world.draw("flood", (False,) * 5 + (True,)) else 0)
+    # With a short `cluster_pause_after`, an election may take so long that even a majority closes its clients.
+    if plan.pause_after_s == Plan.pause_after_s:
+        outage = world.draw("outage", [*scenario.FAULTS]), world.draw("victim", scenario.VICTIMS)
+        plan, shape = replace(plan, outages=(outage,)), replace(shape, storm_faults=2)
+    return replace(shape, plan=plan)
+
+
+class SimulatedStage(nemesis.Cluster):
+    """Runs a whole ClusterServer on each host."""
+
+    def __init__(self, world: World, shape: Shape) -> None:
+        super().__init__(world, shape.nodes)
+        self.violations: list[str] = []
+        self.replicas = invariants.Replicas(self.violations)
+        self.members: dict[int, Member] = {}
+        members = ",".join(f"{name}={name}:{CLUSTER_PORT}" for name in map(self.host_name, self.nodes))
+        self._options = f"--dir {FOLDER} --loopback_users none --management.tcp.port none --prometheus.tcp.port none"
+        self._options += f" --cluster {members} --cluster-secret known-to-all-simulated-nodes"
+        self._options += f" --cluster-pause-after {shape.plan.pause_after_s * 1000:.0f}"
+        for name, value in (("snapshot-after", shape.snapshot_after), ("backlog-limit", shape.plan.backlog_limit)):
+            self._options += f" --cluster-{name} {value}" if value else ""
+
+    async def software(self, node: int, host: Host) -> None:
+        """Run one node until it gets SIGTERM."""
+        settings = OPTIONS.load(read_arguments([*self._options.split(), "--node-name", host.name]).given)
+        server = ClusterServer(
+            settings,
+            clock=host.clock,
+            random=host.random,
+            disk=host.disk,
+            endpoints=[Tcp("*", PORT)],
+            alarms=Alarms(MEMORY_BYTES, settings.vm_memory_high_watermark_paging_ratio, 0),
+        )
+        server.request_stop, stopping = stop_request()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
+        await server.start()
+        self.members[node] = server.broker.cluster
+        self.replicas.watch(host.name, server.broker.cluster.replica)
+        if exit_code := await stopping:
+            self.violations.append(f"{host.name} has ended by itself, with exit code {exit_code}")
+        await server.stop()
+
+    async def leader(self) -> int | None:
+        opinions = [member.leader for node, member in self.members.items() if self.running(node)]
+        return next((node for node in self.nodes if 2 * opinions.count(node) > len(self.nodes)), None)
+
+
+async def judge_shape(world: World, shape: Shape) -> Report:
+    """Run one seed in this shape.  Raises Violated."""
+    world.note(f"shape {shape}")
+    stage = SimulatedStage(world, shape)
+    run = Run(stage, shape.plan, world.random("scenario"), world.note)
+    storm = nemesis.Storm(stage, run, world.random("storm"))
+    # Lost segments and stalling disks could cause an election at any time, so they begin with the storm.
+    network, disks = world.network, [stage.host(node).disk.options for node in stage.nodes]
+    weather, stalls = replace(network.options, split=min(network.options.split, 0.05)), [each.stall for each in disks]
+    network.options = replace(weather, loss=0.0, window_bytes=256 * 1024)
+    for disk in disks:
+        disk.stall = 0.0
+
+    async def rage() -> None:
+        calm, network.options = network.options, weather
+        for disk, stall in zip(disks, stalls, strict=True):
+            disk.stall = stall
+        await storm.rage(shape.storm, shape.storm_faults, shape.storm_s)
+        network.options = calm
+        for disk in disks:
+            disk.stall = 0.0
+
+    with invariants.errors_logged_to(stage.violations):
+        for node in stage.nodes:
+            stage.start(node)
+        report = await run.run(rage)
+    meet_all(world, "route", shape.plan.routes, ROUTES)
+    meet_all(world, "fault", storm.met, nemesis.FAULTS)
+    meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
+    report.violations = [*dict.fromkeys(stage.violations)][:3] + report.violations
+    return report.verify()
+
+
+async def judge_rabbit_cluster(world: World) -> Report:
+    """Run the shape that the seed of `world` draws."""
+    return await judge_shape(world, draw_shape(world))
+
+
+JUDGE = judge_rabbit_cluster
