@@ -31,6 +31,7 @@ from minirabbit.client_socket import end_of as end_of
 from minirabbit.connections.heartbeats import LOOK_SECONDS, Due, look
 from minirabbit.connections.session import Session
 from minirabbit.errors import ConnectionForced
+from minirabbit.queues.arguments import QUORUM
 from minirabbit.resources.alarms import Alarms
 from minirabbit.settings.listening import endpoints_of
 from minirabbit.sites import Site, open_sites, places_of
@@ -113,7 +114,7 @@ class Server:
         self._timer_ms = 0  # the time at which the timer fires
         self._checks = 0
         self._blocked = 0  # this count and the next are those that the log has told
-        self._dead_letters: Counter[tuple[str, str]] = Counter()  # by virtual host and queue
+        self._dead_letters: Counter[tuple[str, str, str]] = Counter()  # by virtual host, queue and kind
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
         # The engine and its files.
@@ -347,10 +348,15 @@ class Server:
         self._blocked = blocked
         if self._checks % DEAD_LETTER_CHECKS == 0:
             queues = (queue for queue in self.broker.real_queues() if queue.dead_lettered)
-            counts = Counter({(queue.host.name, queue.name): queue.dead_lettered for queue in queues})
+            counts = Counter({(queue.host.name, queue.name, queue.kind): queue.dead_lettered for queue in queues})
             news, self._dead_letters = counts - self._dead_letters, counts
+            if (member := self.broker.cluster) and member.leader != member.id:  # or each node would tell the same
+                news = Counter({key: count for key, count in news.items() if key[2] != QUORUM})
             if news:
-                text, (_, name) = "Messages dead-lettered: %d, most of them by the queue %r", news.most_common(1)[0][0]
+                text, (_, name, _) = (
+                    "Messages dead-lettered: %d, most of them by the queue %r",
+                    news.most_common(1)[0][0],
+                )
                 logger.info(text, news.total(), name, extra={"event": "dead-lettered"})
 
     def _free_bytes(self) -> int | None:

@@ -157,6 +157,9 @@ class Member:
             self.peers[node].serves_until_ms = self.now_ms + lease_ms
             if self.has_joined:
                 self._end_classic_traffic(node)
+            if self.has_joined and self.leader == self.id:
+                text = "%s declares %s down: its deliveries go to other consumers"
+                logger.warning(text, self.name, self.names[node], extra={"event": "node down"})
         elif incarnation == self._proposals.incarnation:
             self.pause("the leader has declared it down")
 
@@ -296,8 +299,6 @@ class Member:
         lease_ms = max(peer.heard_ms, self._leads_since_ms) + incarnation.settings.cluster_pause_after - now_ms
         if lease_ms <= 0 or (not peer.is_linked and now_ms - peer.heard_ms > UNLINKED_MS):
             self.log.propose(SENDER.pack(LEADER, 0, 0) + pack([(node, incarnation.id, max(lease_ms, 0))]))
-            text = "%s declares %s down: its deliveries go to other consumers"
-            logger.warning(text, self.name, self.names[node], extra={"event": "node down"})
 
     def let_time_pass(self) -> None:
         """On the leader, propose an empty entry, because a timer of a quorum queue is due."""
