@@ -19,6 +19,9 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 Nodes = Literal["one", "living", "all"]
 """Which nodes of the lab a command wants.  "all" includes the dead and paused ones."""
 
+CLUSTERS = {"rabbit": "rabbit-cluster"}
+"""The commands of a server also find this cluster: if the lab lacks the server itself, or if a node is named."""
+
 ADDRESS_HELP = "[HOST:]PORT, or a node of the lab.  [default: the lab in this folder or above it]"
 
 
@@ -50,7 +53,7 @@ def address_option(
         address, source = context.meta["address"], context.get_parameter_source(str(option.name))
         if address and source is ParameterSource.COMMANDLINE:
             raise click.UsageError(f"either --address or {flags[0]}")
-        if address and not re.fullmatch(rf"{server}(-\d+)?", address):
+        if address and not re.fullmatch(rf"{server}(-\d+)?", address) and address != CLUSTERS.get(server):
             text = f"127.0.0.1:{address}" if address.isdecimal() else address
             text = text if "://" in text else scheme + text
         elif (address or source is ParameterSource.DEFAULT) and (found := in_the_lab(server, port, nodes, address)):
@@ -82,6 +85,10 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
         return []
     try:
         rows = finding.nodes_of(data, server)
+        if server in CLUSTERS and name != server:
+            members = finding.nodes_of(data, CLUSTERS[server])
+            if name or (members and not rows):
+                server, rows = CLUSTERS[server], members
     except control.NotRunning as error:
         raise click.ClickException(str(error)) from None
     if not rows:

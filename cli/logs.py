@@ -62,7 +62,7 @@ def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
 def processes_of(names: Sequence[str]) -> set[str]:
     """Return the names, and those of all nodes that the named clusters may have."""
     clusters = [server for server in ALL_SERVERS if server.name in names]
-    numbered = (f"{server.name}-{number}" for server in clusters for number in range(1, 33))
+    numbered = (f"{server.kind}-{number}" for server in clusters if server.nodes > 1 for number in range(1, 33))
     return {*names, *numbered, *(node for server in clusters for node in server.names())}
 
 

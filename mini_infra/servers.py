@@ -123,6 +123,18 @@ TABLE = (
         by_default=False,
         modules=("cli.redis", "uvloop", "miniredis.main", "miniredis.sentinel.main"),
     ),
+    Row(
+        "rabbit-cluster",
+        "queues on three nodes; if the leader dies, a follower takes over",
+        None,
+        port=5681,
+        connect="mini rabbit status --address {management}   any node takes clients: amqp://127.0.0.1:{port}",
+        further=(("management", 15681), ("prometheus", 15781), ("cluster", 25681)),
+        nodes=3,
+        linked=True,
+        by_default=False,
+        modules=("cli.rabbit", "uvloop", "minirabbit.main", "minirabbit.cluster.server"),
+    ),
 )
 
 FIXTURES = {row.name: row.fixture for row in TABLE if row.fixture}

@@ -24,7 +24,7 @@ NODES_MAX = 9
 SET_BY_THE_LAB = {
     *("port", "listen", "listeners", "http", "resp", "peer", "admin-port", "management-port", "prometheus.tcp.port"),
     *("management.tcp.port", "listeners.tcp.default", "dir", "log.dirs", "log.dir", "name", "node.id", "join", "dial"),
-    *("process.roles", "controller.quorum.voters"),
+    *("process.roles", "controller.quorum.voters", "cluster"),
 }
 """The settings without which the lab would not find a node, or its nodes each other."""
 
@@ -80,23 +80,23 @@ def read_project(path: Path) -> Project:
 
 def _read_server(reading: Reading, server: Server, section: Any) -> Server:
     """Return `server` with the changes that its table in the file asks for."""
-    name = server.name
+    name, kind = server.name, server.kind
     keys: dict[str, Reader] = {"port": PORT} | {f"{purpose}_port": PORT for purpose, _ in server.further}
     keys |= {"nodes": number(1, NODES_MAX)} if server.nodes > 1 and not server.node_names else {}
-    keys |= {"settings": _flat} if name in FIXTURES else {}
-    keys |= {CREATED[name][0]: _table} if name in CREATED else {}
+    keys |= {"settings": _flat} if kind in FIXTURES else {}
+    keys |= {CREATED[kind][0]: _table} if kind in CREATED else {}
     found = reading.section((name,), section, keys)
 
-    settings = {key: _checked(reading, name, key, words) for key, words in found.get("settings", {}).items()}
+    settings = {key: _checked(reading, server, key, words) for key, words in found.get("settings", {}).items()}
     if "nodes" in found:
         server = server.resized(found["nodes"])
-    if name in CREATED and (kind := CREATED[name][0]) in found:
+    if kind in CREATED and (created := CREATED[kind][0]) in found:
         entries = [
-            seeding.Entry(key, reading.section(place, entry, CREATED[name][1]), reading.where(place))
-            for key, entry in found[kind].items()
-            if (place := (name, kind, key))
+            seeding.Entry(key, reading.section(place, entry, CREATED[kind][1]), reading.where(place))
+            for key, entry in found[created].items()
+            if (place := (name, created, key))
         ]
-        server = replace(server, prepare=partial(seeding.CREATE[kind], entries, settings))
+        server = replace(server, prepare=partial(seeding.CREATE[created], entries, settings))
     return replace(
         server,
         port=found.get("port", server.port),
@@ -105,17 +105,17 @@ def _read_server(reading: Reading, server: Server, section: Any) -> Server:
     )
 
 
-def _checked(reading: Reading, server: str, key: str, words: list[str]) -> list[str]:
+def _checked(reading: Reading, server: Server, key: str, words: list[str]) -> list[str]:
     """Return the words of a setting as its server reads them, and note a mistake if that server would refuse them."""
-    table = import_module(f"{FIXTURES[server].package}.main").PROGRAM.table
-    option, place = table.find(key), (server, "settings", *key.split("."))
-    if server == "redis" and words in (["true"], ["false"]):
+    table = import_module(f"{FIXTURES[server.kind].package}.main").PROGRAM.table
+    option, place = table.find(key), (server.name, "settings", *key.split("."))
+    if server.name == "redis" and words in (["true"], ["false"]):
         words = ["yes" if words == ["true"] else "no"]
     try:
         if option is None:
             raise ValueError(f"unknown{meant(key, table.named)}")
-        if SET_BY_THE_LAB & {key, option.name}:
-            raise ValueError(f"the lab sets this; ports are chosen in [{server}]")
+        if SET_BY_THE_LAB & {key, option.name} or (server.linked and option.name == "node-name"):
+            raise ValueError(f"the lab sets this; ports are chosen in [{server.name}]")
         option.refuse_if_lacking(option.read(key, words))
     except ValueError as error:
         reading.error(place, str(error))

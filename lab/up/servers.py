@@ -45,11 +45,16 @@ class Server:
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
     prepare: Callable[[Mapping[str, int]], Awaitable[None]] = _nothing  # gets the first node's ports once all answer
 
+    @property
+    def kind(self) -> str:
+        """The server whose settings the nodes take, and after which they are named.  For rabbit-cluster, it is rabbit."""
+        return self.name.removesuffix("-cluster")
+
     def names(self) -> list[str]:
         """Return the names of this server's processes."""
         if self.node_names:
             return list(self.node_names)
-        return [self.name] if self.nodes == 1 else [f"{self.name}-{number}" for number in range(1, self.nodes + 1)]
+        return [self.name] if self.nodes == 1 else [f"{self.kind}-{number}" for number in range(1, self.nodes + 1)]
 
     def spare_names(self) -> list[str]:
         """Return the names of the nodes that can be added while the cluster runs."""
@@ -65,7 +70,7 @@ class Server:
 
     def resized(self, nodes: int) -> "Server":
         """Return this cluster with another number of nodes.  Even a single node keeps its number, and so its folder."""
-        return replace(self, nodes=nodes, node_names=tuple(f"{self.name}-{each}" for each in range(1, nodes + 1)))
+        return replace(self, nodes=nodes, node_names=tuple(f"{self.kind}-{each}" for each in range(1, nodes + 1)))
 
     def command_of(
         self,

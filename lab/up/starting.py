@@ -119,8 +119,8 @@ class Start:
         if server.linked and not server.nodes_max and not server.folders:
             usual = next((each.nodes for each in ALL_SERVERS if each.name == server.name), server.nodes)
             before = mark.read_text().strip() if mark.exists() else str(usual)
-            if before != str(server.nodes) and any(data.glob(f"{server.name}-[0-9]")):
-                advice = f"to begin again with {server.nodes}, delete {data}/{server.name}-[0-9]"
+            if before != str(server.nodes) and any(data.glob(f"{server.kind}-[0-9]")):
+                advice = f"to begin again with {server.nodes}, delete {data}/{server.kind}-[0-9]"
                 raise ChildError(f"{server.name}: was founded with {before} node(s); {advice}")
             mark.write_text(f"{server.nodes}\n")
 

@@ -90,6 +90,8 @@ class KeyValueCluster(Cluster[KeyValueStore]):
 class RabbitNode(Rabbit):
     """A member of a cluster.  Its ports are open before it has joined, so it is ready only once it answers there."""
 
+    preloaded = ("minirabbit.cluster.server", "minirabbit.management.site")
+
     def _wait_ready(self) -> None:
         super()._wait_ready()
         answers, deadline = our_module("lab.processes.rabbit").rabbit_answers, time.monotonic() + DEADLINE_S
@@ -113,7 +115,7 @@ class RabbitCluster(Cluster[RabbitNode]):
 
     def status(self, **options: object) -> Any:
         """Return the state of the cluster as plain data.  lab/status/rabbit.py explains it, and the `options`."""
-        return our_module("lab.status.rabbit").read([node.management_url for node in self.nodes if node.pid], **options)
+        return our_module("lab.status.rabbit").read([node.management_url for node in self.nodes], **options)
 
     def leader_of(self, *, timeout_s: float = DEADLINE_S) -> RabbitNode:
         """Return the leader, which all quorum queues share.  Raises ServerError if there is none after `timeout_s`.

@@ -176,6 +176,24 @@ def test_a_cluster_that_is_added_later_appears_with_its_own_view(page, lab):
     lab.mini("stop", "redis-ha")
 
 
+def test_each_node_of_rabbit_cluster_is_drawn_with_its_own_copies_and_a_follower_takes_over(page, lab):
+    lab.mini("up", "-d", "rabbit-cluster", "--port=rabbit-cluster=0")
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", lab.rows()["rabbit-2"]["port"])) as connection:
+        channel = connection.channel()
+        channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum"})
+        channel.queue_declare(MARKUP, durable=True)
+        channel.basic_publish("", "orders", b"one")
+    visit(page, "Quorum queues")
+    expect(page.locator("[data-copy^=orders]", has_text="1 ready")).to_have_count(3)
+    expect(page.locator("[data-copy^='<img']")).to_have_attribute("data-copy", f"{MARKUP} rabbit-2")
+    leader = page.locator(".node.leads").get_attribute("aria-label").partition(",")[0]
+    press(page, f"Run mini kill {leader}")
+    expect(page.get_by_text(f"down: {leader}")).to_have_count(2)
+    expect(page.locator(f".node.leads:not([aria-label^={leader}])")).to_have_count(1)
+    expect(page.locator("[data-copy^=orders]", has_text="1 ready")).to_have_count(2)
+    lab.mini("kill", "rabbit-cluster")
+
+
 def test_the_keyboard_is_enough_and_the_focus_stays_when_data_arrives(page):
     def tab_to(target, key="Tab"):
         expect(target).to_be_visible()

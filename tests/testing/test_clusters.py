@@ -2,6 +2,7 @@
 
 import time
 
+import pika
 import pytest
 import redis
 
@@ -17,6 +18,7 @@ KEY = "/buckets/carts/keys/ann"
 def mini_settings():
     return {
         "kv": {"allow-mult": True, "failure-timeout": 1, "gossip-interval": 0.1, "hint-interval": 0.2},
+        "rabbit": {"default_user": "ann", "default_pass": "a: secret"},
         "redis": {"requirepass": 'a "secret"', "maxmemory": "64mb"},
     }
 
@@ -59,6 +61,28 @@ def test_redis_promotes_a_replica_when_the_master_is_cut_off_and_remembers_that(
     ha.heal()
     ha.start()
     assert ha.leader_of() is new
+
+
+def test_rabbit_replaces_a_leader_that_is_cut_off_and_keeps_its_messages_when_all_nodes_are_killed(mini_rabbit_cluster):
+    rabbit = mini_rabbit_cluster
+    with pika.BlockingConnection(pika.URLParameters(rabbit.url)) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum"})
+        channel.basic_publish("", "orders", b"kept")
+
+    rabbit.cut(first := rabbit.leader_of())
+    assert rabbit.leader_of() is not first
+    rabbit.kill(*rabbit.nodes)
+    rabbit.heal()
+    rabbit.start()
+    assert [node["name"] for node in rabbit.status(patience_s=60)["cluster"]["nodes"]] == [
+        "rabbit-1",
+        "rabbit-2",
+        "rabbit-3",
+    ]
+    with pika.BlockingConnection(pika.URLParameters(first.url)) as connection:
+        assert connection.channel().basic_get("orders")[2] == b"kept"
 
 
 def test_kv_takes_writes_on_both_sides_of_a_cut_and_keeps_both(mini_kv_cluster):

@@ -5,6 +5,8 @@ in the first view, which needs only a summary.  A reader may block, and it raise
 """
 
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
 
 from lab.status import kafka, kv, lb, rabbit, ratelimit, redis, redis_ha
@@ -14,9 +16,11 @@ Status = dict[str, Any]
 Reader = Callable[[Sequence[Row], str | None], Status]
 
 PATIENCE_S = 0.4
+PEERS_PATIENCE_S = 0.5  # a node of rabbit-cluster waits this long for the figures of the others
 PARTITIONS_DRAWN = 6
 TOPICS_LISTED = 60
 RECORDS_DRAWN = 8
+QUEUES_LISTED = 20
 
 
 def addresses(rows: Sequence[Row], port: str = "") -> list[str]:
@@ -54,6 +58,22 @@ def read_kv(rows: Sequence[Row], about: str | None) -> Status:
     return status | {"about": f"{bucket}/{key}", "key": found}
 
 
+def read_rabbit_cluster(rows: Sequence[Row], _: str | None) -> Status:
+    """Return what each node says of the cluster and of the queues, by its name.  The two sides of a cut will differ."""
+
+    def read(address: str) -> Status | None:
+        with suppress(ConnectionError):
+            status = rabbit.read([address], PATIENCE_S + PEERS_PATIENCE_S, QUEUES_LISTED)
+            return {**status["cluster"], **{key: status[key] for key in ("alarms", "queues", "totals")}}
+        return None
+
+    with ThreadPoolExecutor(len(rows)) as threads:  # all at once, so that their figures can be compared
+        nodes = {view["node"]: view for view in threads.map(read, addresses(rows, "management")) if view}
+    if not nodes:
+        raise ConnectionError("no node answers")
+    return nodes
+
+
 READERS: dict[str, Reader] = {
     "kafka": read_kafka,
     "kv": read_kv,
@@ -62,4 +82,5 @@ READERS: dict[str, Reader] = {
     "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S),
     "ratelimit": lambda rows, _: ratelimit.read(addresses(rows), PATIENCE_S, limit=3),
     "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S),
+    "rabbit-cluster": read_rabbit_cluster,
 }

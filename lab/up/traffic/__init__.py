@@ -30,6 +30,7 @@ CLIENTS = {
     "ratelimit": "lab.up.traffic.ratelimit.RateLimiter",
     "lb": "lab.up.traffic.lb.LoadBalancer",
     "redis-ha": "lab.up.traffic.redis_ha.RedisWithSentinels",
+    "rabbit-cluster": "lab.up.traffic.rabbit_cluster.RabbitCluster",
 }
 """The client of each server.  Its module is imported when the traffic first needs it."""
 VERBS = ("start", "stop", "status", "check", "remove")

@@ -8,6 +8,7 @@ orders (topic) ── # ────────► archive     only a check rea
 import asyncio
 import base64
 import json
+from typing import ClassVar
 
 from lab.faults.frame import Streams
 from lab.faults.rabbit import wire
@@ -15,7 +16,7 @@ from lab.up.traffic.client import Client, Failed, Response, Row
 from lab.up.traffic.ledger import Reading, order, orders_in
 
 EXCHANGES = {"orders": "topic", "failed": "fanout"}
-QUEUES = {
+QUEUES: dict[str, tuple[str, str, dict[str, object]]] = {
     # name: the exchange, the binding key, the arguments
     "archive": ("orders", "#", {}),
     "packing": ("orders", "order.*", {"x-dead-letter-exchange": "failed", "x-max-length": 1000}),
@@ -23,34 +24,52 @@ QUEUES = {
     "dead-letters": ("failed", "", {"x-max-length": 200}),
 }
 EXPRESS_EVERY, REJECTED_EVERY = 10, 23
-PREFETCH, PACKING_S = 5, 0.08
+PREFETCH, PREFETCH_MAX, PACKING_S = 5, 65535, 0.08
 GUEST = {"authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
-UNAUTHORIZED, NOT_FOUND = 401, 404
+UNAUTHORIZED, NOT_FOUND, UNAVAILABLE = 401, 404, 503
 PERSISTENT = {"delivery-mode": 2}
 
 
 class Rabbit(Client):
     """A client of AMQP 0-9-1.  It creates and deletes its virtual host through the management API."""
 
+    QUORUM_QUEUES: ClassVar[tuple[str, ...]] = ()
+
+    def node(self) -> Row:
+        """Return the node that this client talks to."""
+        return self.nodes()[0]
+
     async def connect_http(self, node: Row) -> Streams:
         return await self.connect(node, "management")
 
     async def _manage(self, request: str, *allowed: int) -> Response:
-        response = await self.http(self.nodes()[0], request, b"{}", GUEST, (UNAUTHORIZED, *allowed))
+        response = await self.http(self.node(), request, b"{}", GUEST, (UNAUTHORIZED, UNAVAILABLE, *allowed))
         if response.status == UNAUTHORIZED:
             raise Failed("the traffic logs in as guest with the password guest, and rabbit refuses that")
+        if response.status == UNAVAILABLE:
+            raise Failed(json.loads(response.body)["reason"])
         return response
 
     async def open(self) -> None:
-        await self._manage(f"PUT /api/vhosts/{self.name}")
-        self.amqp = amqp = await wire.Client.connected(lambda: self.connect(self.nodes()[0]), virtual_host=self.name)
-        self.opened.push_async_callback(amqp.hang_up)
+        """Declare only if something is missing.  In a cluster, a declaration would wait for a node that is frozen."""
+        listed = await self._manage(f"GET /api/bindings/{self.name}", NOT_FOUND)
+        bindings = [] if listed.status == NOT_FOUND else json.loads(listed.body)
+        is_complete = QUEUES.keys() <= {each["destination"] for each in bindings if each["source"]}
+        if not is_complete:
+            await self._manage(f"PUT /api/vhosts/{self.name}")
+        self.amqp = await wire.Client.connected(lambda: self.connect(self.node()), virtual_host=self.name)
+        self.opened.push_async_callback(self.amqp.hang_up)
+        if not is_complete:
+            await self._declare(self.amqp)
+        await self.amqp.call("confirm.select", False)
+
+    async def _declare(self, amqp: wire.Client) -> None:
         for exchange, kind in EXCHANGES.items():
             await amqp.call("exchange.declare", 0, exchange, kind, False, True, False, False, False, {})
         for queue, (exchange, key, arguments) in QUEUES.items():
-            await amqp.call("queue.declare", 0, queue, False, True, False, False, False, arguments)
+            quorum = {"x-queue-type": "quorum"} if queue in self.QUORUM_QUEUES else {}
+            await amqp.call("queue.declare", 0, queue, False, True, False, False, False, {**arguments, **quorum})
             await amqp.call("queue.bind", 0, queue, exchange, key, False, {})
-        await amqp.call("confirm.select", False)
 
     async def send(self, number: int) -> None:
         key = "order.standard" if number % EXPRESS_EVERY else "order.express"
@@ -71,6 +90,7 @@ class Rabbit(Client):
         """Take all messages of the archive, and acknowledge only the retired ones.  The others return to the queue."""
         amqp = self.amqp
         held_before = await self._unacknowledged()
+        await amqp.call("basic.qos", 0, PREFETCH_MAX, False)  # without it, a quorum queue stops after 2,000
         await amqp.call("basic.consume", 0, "archive", "check", False, False, True, False, {})
         ready = None
         while ready != 0:

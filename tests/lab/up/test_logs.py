@@ -21,6 +21,9 @@ def test_logs_are_merged_by_time_and_a_traceback_stays_behind_its_line(mini, log
     (logs / "ha-1.log").write_text(line(2, "two"))
     assert [each.split()[-1] for each in mini("logs").splitlines()] == ["one", "Traceback", "two", "three"]
     assert "two" not in mini("logs redis") and "two" in mini("logs redis-ha")
+    (logs / "rabbit.log").write_text(line(4, "alone"))
+    (logs / "rabbit-5.log").write_text(line(5, "member"))
+    assert [mini(f"logs {name}").split()[-1] for name in ("rabbit", "rabbit-cluster")] == ["alone", "member"]
 
 
 def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_terminal(mini, logs):

@@ -38,7 +38,7 @@ export function trafficPanel(server) {
       actButton("button", wish("check", name), "Check"),
       actButton("button", wish("remove", name), "Remove")),
     h("dl", {},
-      counter(server ? `acknowledged by ${server}` : "acknowledged", count(sum("acknowledged"))),
+      counter(server ? `acknowledged by ${server.replace(/.*-cluster/, "the cluster")}` : "acknowledged", count(sum("acknowledged"))),
       counter("failed", count(sum("failed")), sum("failed")),
       counter("doubled", count(sum("doubled"))),
       counter("longest outage", `${outage.toFixed(1)} s`, chosen.some(([each]) => flowTo(each) === "failing"))),

@@ -165,14 +165,15 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     assert "No traffic has run yet" in lab.traffic("check").stdout
 
     name = json.loads(lab.traffic("start", "--json").stdout)["name"]
-    assert lab.mini("up", "-d", "lb", "--port=lb=0", "--port=demo=0").returncode == 0
+    later = ("lb", "demo", "rabbit-cluster")
+    assert lab.mini("up", "-d", "lb", "rabbit-cluster", *(f"--port={name}=0" for name in later)).returncode == 0
     until(lambda: figures().keys() == CLIENTS.keys())
     until(
         lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
     )
     until(lambda: any(group["members"] and group["lag"] for group in lab.kafka_status()["groups"]), 60)
     assert everything()["the user's limits"] == before["the user's limits"]
-    assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES) + 1
+    assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES) + 2
 
     # A dead server has lost nothing, but its data cannot be removed.
     lab.ask("kill", "rabbit")
@@ -182,6 +183,7 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     lab.ask("start", "rabbit")
     until(lambda: lab.traffic("remove").exit_code == 0, 60)  # a busy machine may need a second try
     assert everything() == before
+    lab.ask("kill", "rabbit-cluster")  # no other test needs it
     with lab.http("kv") as store:
         assert store.get(f"/buckets/{name}/props").json()["props"]["allow_mult"] is False
 

@@ -13,7 +13,7 @@ const EXCHANGES = { x: 160, width: 180 };
 const QUEUES = { x: 530, width: 280 };
 const SLOTS = 24;
 
-const keyOf = (vhost, name) => JSON.stringify([vhost, name]);
+export const keyOf = (vhost, name) => JSON.stringify([vhost, name]);
 
 export function summary({ totals }) {
   return `${several(totals.queues, "queue")} · ${count(totals.ready)} ready`;
@@ -70,17 +70,21 @@ function exchange(key, { vhost, name, type, y }) {
     label(width / 2, 12, vhost === "/" ? type : `${type} in ${vhost}`, "small soft middle", 26));
 }
 
-/** Draw a queue as slots that fill from its head: first the unacknowledged messages, then the ready ones. */
-function queue(key, { vhost, name, ready, unacked, consumers, dead_lettered, y }) {
-  const { x, width } = QUEUES, slot = (width - 20) / SLOTS;
-  const each = Math.max(1, (ready + unacked) / SLOTS); // messages in a slot
+/** Draw messages as slots that fill from the head of a queue: first the unacknowledged ones, then the ready ones. */
+export function slots(x, y, width, { ready, unacked }) {
+  const slot = width / SLOTS, each = Math.max(1, (ready + unacked) / SLOTS); // messages in a slot
   const fill = (index) => (index * each < unacked ? "half" : index * each < ready + unacked ? "accent" : "track");
+  return Array.from({ length: SLOTS }, (_, index) => box(x + width + 1 - (index + 1) * slot, y, slot - 2, 13, fill(index), 2));
+}
+
+function queue(key, { vhost, name, ready, unacked, consumers, dead_lettered, y }) {
+  const { x, width } = QUEUES;
   return at(x, y, { key },
     box(0, -23, width, 46, "chip", 6),
     h("title", {}, `${name} in ${vhost}`),
     label(10, -5, name, "bold", 16),
     label(width - 10, -5, `${count(ready)} ready · ${count(unacked)} unacked`, "small soft end"),
-    Array.from({ length: SLOTS }, (_, index) => box(width - 9 - (index + 1) * slot, 3, slot - 2, 13, fill(index), 2)),
+    slots(10, 3, width - 20, { ready, unacked }),
     label(width + 12, dead_lettered ? -3 : 4, consumers ? several(consumers, "consumer") : "no consumer", consumers ? "small" : "small soft"),
     dead_lettered > 0 && label(width + 12, 11, several(dead_lettered, "dead letter"), "small warn"));
 }

@@ -1,0 +1,97 @@
+// A cluster of RabbitMQ: a column for each node and a row for each queue.  A column shows only what that node says itself.
+
+import { count } from "../dom.js";
+import { nodesOf } from "../lab.js";
+import { drawNode } from "../nodes.js";
+import { at, box, label, partOf, several } from "../shapes.js";
+import { keyOf, slots } from "./rabbit.js";
+
+export const title = "Quorum queues";
+export const idea = "A message is confirmed when a majority of the nodes has it.";
+
+const GRID = { left: 168, right: 932, top: 76, bottom: 302 };
+const DRAWN = 5; // queues
+
+/** Return the name of the leader.  For a moment, a former leader that is cut off can claim that role too. */
+function leaderOf(status) {
+  return nodesOf("rabbit-cluster").find((node) => !node.cut && roleOf(node, status).leads)?.name;
+}
+
+const totalOf = (status) => Math.max(...Object.values(status).map((view) => view.totals.queues));
+
+export function summary(status) {
+  const leader = leaderOf(status);
+  return `${several(totalOf(status), "queue")} · ${leader ? `${leader} leads` : "no leader"}`;
+}
+
+export function roleOf(node, status) {
+  const view = status[node.name], leads = view?.leader === node.name;
+  return { leads, role: !view ? "no answer" : leads ? "leader" : view.leader ? "follower" : "knows no leader" };
+}
+
+export function draw(status) {
+  const nodes = nodesOf("rabbit-cluster"), queues = fullest(status);
+  const width = (GRID.right - GRID.left) / nodes.length, height = Math.min(56, (GRID.bottom - GRID.top) / queues.length);
+  const left = (node) => GRID.left + nodes.indexOf(node) * width;
+  return [
+    nodes.map((node) => [
+      box(left(node), 4, width - 8, queues.length ? GRID.bottom : 72, "panel", 8),
+      drawNode(node, left(node) + 26, 30, { ...roleOf(node, status), side: "right" }),
+      status[node.name] && opinion(status[node.name], left(node) + 11),
+    ]),
+    queues.map(([key, queue], row) => at(0, GRID.top + (row + 0.5) * height, { key },
+      label(16, -2, queue.name, "bold", 18),
+      label(16, 12, `${queue.type} · ${several(queue.consumers, "consumer")}`, "small soft", 26),
+      nodes.filter((node) => queue.type === "quorum" || queue.node === node.name).map((node) =>
+        at(left(node) + 11, 0, { key: node.name, "data-copy": `${queue.name} ${node.name}` }, copy(key, status[node.name], width - 30))))),
+    queues.length > 0 ? [
+      label(16, 323, partOf(queues.length, totalOf(status), "queue"), "small soft"),
+      label(GRID.right - 8, 323, "Each node is a member of every quorum queue. A classic queue is on its home node alone.", "small soft end"),
+    ] : label((GRID.left + GRID.right) / 2, 170, "No queue yet. “Start traffic” creates some.", "soft middle"),
+  ];
+}
+
+/** Return the fullest queues that any node has named, each with its key.  Their order depends only on type and name. */
+function fullest(status) {
+  const size = (queue) => queue.ready + queue.unacked, rank = ([key, queue]) => `${queue.type !== "quorum"} ${key}`;
+  const all = Object.values(status).flatMap((view) => view.queues).toSorted((one, other) => size(one) - size(other));
+  const byKey = new Map(all.map((queue) => [keyOf(queue.vhost, queue.name), queue])); // the fullest copy stays
+  const chosen = [...byKey].toSorted(([, one], [, other]) => size(other) - size(one)).slice(0, DRAWN);
+  return chosen.toSorted((one, other) => rank(one).localeCompare(rank(other)));
+}
+
+/** Say whether a node serves clients, and which nodes it believes to be online. */
+function opinion({ serving, alarms, nodes }, x) {
+  const down = nodes.filter((node) => !node.online).map((node) => node.name);
+  const trouble = !serving ? "paused: admits no client" : alarms.length ? `alarm: ${alarms}` : down.length > 0 && `down: ${down.join(", ")}`;
+  return label(x, 66, trouble || "all nodes are online", trouble ? "small bold warn" : "small soft", 26);
+}
+
+/** Draw the messages that one node has of a queue. */
+function copy(key, view, width) {
+  const queue = view?.queues.find((each) => keyOf(each.vhost, each.name) === key);
+  if (!queue) return [label(0, -5, "unknown", "small soft"), box(0, 1, width, 13, "hollow", 2)];
+  return [label(0, -5, `${count(queue.ready)} ready · ${count(queue.unacked)} unacked`, "small soft"), slots(0, 1, width, queue)];
+}
+
+export function experiments(status) {
+  const leader = status && leaderOf(status);
+  const followers = nodesOf("rabbit-cluster").map((node) => node.name).filter((name) => name !== leader);
+  return [
+    {
+      title: "Kill the leader",
+      expect: "Start traffic first. Confirms pause for about a second, and then a follower leads. Nothing is lost.",
+      wish: { do: "kill", name: leader },
+    },
+    {
+      title: "Cut the leader off",
+      expect: "It confirms nothing more, and closes its clients after five seconds. After “Restore all” it catches up.",
+      wish: { do: "cut", name: leader },
+    },
+    {
+      title: "Kill all followers",
+      expect: "The last node has every message, but no majority. So it stops serving, until “Restore all”.",
+      wish: { do: "kill", name: leader && followers.join(" ") },
+    },
+  ];
+}
