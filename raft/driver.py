@@ -79,6 +79,7 @@ class Driver:
         read_ticks: int = 20,
         snapshot_entries: int = 10_000,
         snapshot_due: Callable[[], bool] | None = None,
+        slow_disk_ticks: int = 0,
         on_failed: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
         """Start to drive `node`.
@@ -89,6 +90,8 @@ class Driver:
         read_ticks        the ticks after which an unconfirmed read fails
         snapshot_entries  how many entries are applied between two snapshots
         snapshot_due      if given, it is asked whether to take a snapshot, and entries are not counted
+        slow_disk_ticks   for this long, heartbeats and their replies do not wait for a save.  So a slow fsync causes no
+                          election, but a disk that hangs does
         on_failed         called after a disk failure or a bug; the node has stopped, and the process should end
         """
         # The parts and their settings.
@@ -96,11 +99,12 @@ class Driver:
         self.failure: BaseException | None = None
         self.stopped = False
         self._send, self._on_failed = send, on_failed
-        self._tick_s, self._read_ticks = tick_s, read_ticks
+        self._tick_s, self._read_ticks, self._slow_disk_ticks = tick_s, read_ticks, slow_disk_ticks
         self._snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
         self._loop = asyncio.get_running_loop()
         # The saving and the snapshots that are in progress.
         self._scheduled = self._saving = False
+        self._saving_since = 0  # in ticks
         self._snapshot_at: int = node.applied_index
         self._snapshotting: asyncio.Task[None] | None = None
         self._taken: tuple[int, bytes] | None = None  # a snapshot that came while something was being saved
@@ -200,7 +204,11 @@ class Driver:
         self._soon()
 
     def _soon(self) -> None:
-        if not self._scheduled and not self._saving:
+        if self._saving:
+            if self._ticks - self._saving_since < self._slow_disk_ticks:
+                for message in self.node.take_messages_at_once():
+                    self._send(message)
+        elif not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._turn)
 
@@ -231,6 +239,7 @@ class Driver:
 
     def _save(self, ready: Ready) -> None:
         """Do steps 0 and 1 of `Ready`.  The other steps follow at once, or after the fsync if one is needed."""
+        self._saving_since = self._ticks
         for message in ready.messages_at_once:
             self._send(message)
         if ready.snapshot is not None:

@@ -330,6 +330,14 @@ class Node:
         self._last_hard_state, self._last_leadership = hard_state, leadership
         return ready
 
+    def take_messages_at_once(self) -> list[Message]:
+        """Return the heartbeats that are due and the other messages that promise nothing, without a whole Ready."""
+        if self.role is Role.LEADER and self.round_due:
+            replication.send_heartbeats(self)
+            self.round_due = False
+        messages, self._at_once = self._at_once, []
+        return messages
+
     def advance(self, ready: Ready) -> None:
         """Take note that the caller has saved, sent and applied all of `ready`."""
         if ready.hard_state is not None:

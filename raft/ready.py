@@ -36,6 +36,8 @@ class Settings:
     """The most bytes of entries in one message."""
     appends_in_flight_max: int = 64
     """The most unanswered messages to one follower."""
+    in_flight_bytes_max: int = 0
+    """No further message leaves while this many bytes of entries are unanswered.  0 means no limit."""
     uncommitted_bytes_max: int = 64 << 20
     """The bytes of uncommitted proposals that a leader holds before it refuses more."""
     snapshot_chunk_bytes: int = 1 << 20

@@ -31,7 +31,7 @@ def send_appends(node: "Node") -> None:
 def send_append(node: "Node", member: int, progress: Progress) -> None:
     """Send what this member lacks, as far as its window is open: entries, and the new commit index."""
     log, window = node.log, node.settings.appends_in_flight_max
-    while progress.may_send(window):
+    while progress.may_send(window) and not has_enough_in_flight(node, progress):
         has_update = progress.next_index <= log.last_index or progress.told_commit < log.committed
         if not has_update and progress.flow is Flow.REPLICATE:
             return
@@ -39,6 +39,14 @@ def send_append(node: "Node", member: int, progress: Progress) -> None:
             snapshots.begin(node, member, progress)
             return
         append(node, member, progress, limit=node.settings.append_bytes_max)
+
+
+def has_enough_in_flight(node: "Node", progress: Progress) -> bool:
+    """Return whether the unanswered entries have reached their limit in bytes.  One message may be very large."""
+    limit = node.settings.in_flight_bytes_max
+    if not limit or not progress.in_flight:
+        return False
+    return sum(entry.size for entry in node.log.slice(progress.match_index + 1, progress.in_flight[-1])) >= limit
 
 
 def append(node: "Node", member: int, progress: Progress, limit: int) -> None:

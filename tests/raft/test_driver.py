@@ -1,6 +1,7 @@
 """Nodes with disks, clocks and connections: how and when proposals and reads are answered."""
 
 import asyncio
+from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
 
@@ -104,7 +105,7 @@ class Cluster:
 
 
 def run(scenario, seed=1):
-    return World(seed, network=CALM, disk=STEADY).run(scenario, until=200)
+    return World(seed, network=CALM, disk=replace(STEADY)).run(scenario, until=200)
 
 
 def test_a_proposal_is_answered_by_the_state_machine_and_applied_everywhere():
@@ -334,6 +335,23 @@ def test_a_snapshot_that_is_being_made_while_another_arrives_is_dropped(monkeypa
         cluster.start(behind)
         await asyncio.sleep(2)
         assert cluster.tables[behind, 0].get("k") == 79
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(("fsync_s", "keeps_leading"), [(1, True), (5, False)])
+def test_heartbeats_may_pass_a_slow_fsync_but_not_a_disk_that_hangs(fsync_s, keeps_leading, monkeypatch):
+    monkeypatch.setattr(Host, "driver_class", partial(Driver, slow_disk_ticks=100))  # two seconds
+
+    async def scenario(world):
+        cluster = Cluster(world)
+        leader, session = await cluster.opened()
+        await asyncio.sleep(0.1)
+        for node in cluster.hosts:
+            world.slow_disk(f"n{node}", fsync_s / STEADY.fsync_s[0])
+        cluster.driver(leader).append(encode_command(session, 1, PUT, "k", "v"))
+        await asyncio.sleep(3)
+        assert (cluster.driver(leader).node.role is Role.LEADER) == keeps_leading
 
     run(scenario)
 

@@ -101,3 +101,11 @@ def test_match_index_only_grows():
     progress = Progress(next_index=1)
     assert [progress.agreed(index) for index in (3, 1, 3, 5)] == [True, False, False, True]
     assert (progress.match_index, progress.next_index) == (5, 6)
+
+
+def test_the_window_may_be_limited_in_bytes_too():
+    node = in_step()
+    node.settings = replace(SETTINGS, in_flight_bytes_max=1000)
+    assert [proposed(node, bytes(600)) for _ in range(3)] == [[2], [3], []]
+    [then] = only(AppendEntries, answer(node, AppendReply(2, 1, 1, True, 2)))
+    assert [entry.index for entry in then.entries] == [4]
