@@ -38,8 +38,10 @@ logger = logging.getLogger("minirabbit")
 RAFT, PROPOSAL = b"r", b"p"
 """The first byte of a payload with a message of Raft, and of one with an entry for the leader."""
 ELECTIONS = (RequestPreVote, RequestVote, TimeoutNow)
-SETTINGS = Settings(election_ticks=7, kept_bytes=64 * 1024 * 1024)
-"""A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader."""
+SETTINGS = Settings(election_ticks=7, kept_bytes=64 * 1024 * 1024, in_flight_bytes_max=4 * 1024 * 1024)
+"""A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
+SLOW_DISK_TICKS = 25
+"""A leader keeps its role through an fsync of this length.  Snapshots slow down the disks of all members at once."""
 
 
 class Consensus:
@@ -67,6 +69,7 @@ class Consensus:
         if self._saved.snapshot.index:
             member.restore(self._saved.snapshot.data)
         self.driver: Driver | None = None
+        self._peak_bytes = 0  # the largest backlog since the last snapshot
 
     @property
     def term(self) -> int:
@@ -89,7 +92,13 @@ class Consensus:
         self._saved = type(saved)()  # the node keeps what it needs
         node = Node(member.id, saved, SETTINGS, Random(member.broker.random.getrandbits(64)), saved.snapshot.index)
         self.driver = Driver(
-            node, self._storage, self, self._send, snapshot_due=self._snapshot_due, on_failed=self._on_failed
+            node,
+            self._storage,
+            self,
+            self._send,
+            snapshot_due=self._snapshot_due,
+            slow_disk_ticks=SLOW_DISK_TICKS,
+            on_failed=self._on_failed,
         )
 
     def on_caught_up(self, cluster_id: int) -> None:
@@ -181,13 +190,18 @@ class Consensus:
         logger.info("%s was refilled from a snapshot", self._member.name, extra={"event": "snapshot"})
 
     def _snapshot_due(self) -> bool:
-        """Return whether the log has outgrown the state.  So snapshots cost no more than the log itself."""
-        replica = self._member.replica
-        return replica.work >= max(replica.backlog.size_bytes, int(self._member.settings.cluster_snapshot_after))
+        """Return whether the log has outgrown the state.  So snapshots cost no more than the log itself.
+
+        What has left the backlog counts too.  Otherwise a cluster with empty queues could keep a huge snapshot.
+        """
+        replica, least_bytes = self._member.replica, int(self._member.settings.cluster_snapshot_after)
+        size_bytes = replica.backlog.size_bytes
+        self._peak_bytes = max(self._peak_bytes, size_bytes)
+        return max(replica.work, self._peak_bytes - size_bytes) >= max(size_bytes, least_bytes)
 
     def snapshot(self) -> Awaitable[bytearray]:
         """Capture the state now, and encode it during the next turns."""
-        self._member.replica.work = 0
+        self._member.replica.work = self._peak_bytes = 0
         return _joined(snapshots.capture(self._member.replica))
 
 

@@ -204,7 +204,7 @@ class Link(Frames):
         """Write the queued frames."""
         queued, self._queued, self.queued_bytes = self._queued, [], 0
         if queued and not self.transport.is_closing():
-            self.transport.write(b"".join(queued))
+            self.transport.writelines(queued)
 
     # -- the handshake ----------------------------------------------------------------------------------------------
 

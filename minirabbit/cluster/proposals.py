@@ -13,8 +13,8 @@ from minirabbit.cluster.replica import SENDER
 
 IN_FLIGHT_MAX = 2
 """While this many entries are not applied, further commands wait, and then share one entry."""
-RESEND_MS = 1000
-"""After this long without progress, all entries are sent again."""
+RESEND_MS, RESEND_BYTES_PER_MS = 1000, 4000
+"""After this long without progress, all entries are sent again.  Large ones get more time: a copy would only add load."""
 
 
 class Proposals:
@@ -58,5 +58,6 @@ class Proposals:
 
     def tick(self, now_ms: int) -> None:
         """Send all entries again if none was applied for a while."""
-        if now_ms - self._progress_ms >= RESEND_MS:
+        size_bytes = sum(len(entry) for _, entry in self._entries)
+        if now_ms - self._progress_ms >= RESEND_MS + size_bytes // RESEND_BYTES_PER_MS:
             self.send_again(now_ms)

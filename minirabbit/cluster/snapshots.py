@@ -1,7 +1,7 @@
 """The replicated state as bytes, and back.  A snapshot lets Raft forget its log, and refills a node that is far behind.
 
     head    one msgpack map: the members, the definitions, each quorum queue without its messages, the consumers, the timers
-    rows    msgpack arrays of messages, in the order in which the head counts them
+    rows    msgpack arrays of messages, in the order in which the head counts them.  A large body is in one row only
 
 Encoding a large backlog takes seconds, and meanwhile the queues go on.  So `capture` copies only pointers and small numbers,
 at once.  A message never changes, so it can be encoded later, slice by slice.
@@ -50,6 +50,9 @@ OF_AN_ENTRY = ("message", "expires_at_ms", "deliveries", "place")
 TIMERS = (Queue.drop_expired, Queue._catch_up, Queue.expire, HeldLetters.forward_soon)
 """What a timer may call.  A snapshot has the position in this list."""
 
+SHARED_BYTES = 1024
+"""A body of this size is stored once, even if a thousand queues have it.  Later rows have its number instead."""
+
 Rows = Iterator[tuple[Any, ...]]
 
 
@@ -77,8 +80,20 @@ def capture(replica: Replica) -> Iterator[bytes]:
                    for at, queue, callback in replica.services.timers.pending()],
     }  # fmt: skip
     columns = [list(map(attrgetter(name), entries)) for name in OF_AN_ENTRY]
-    rows = ((each.address, each.header, each.body, *numbers) for each, *numbers in zip(*columns, strict=True))
-    return chain([pack(head)], batches(rows))
+    return chain([pack(head)], batches(_rows(columns)))
+
+
+def _rows(columns: list[list[Any]]) -> Rows:
+    """Yield a row for each entry, from the values that its attributes had."""
+    numbers: dict[int, int] = {}  # of the large bodies, by their identity
+    for message, expires_at_ms, deliveries, place in zip(*columns, strict=True):
+        body = message.body
+        if len(body) >= SHARED_BYTES:
+            if id(body) in numbers:
+                body = numbers[id(body)]
+            else:
+                numbers[id(body)] = len(numbers)
+        yield message.address, message.header, body, expires_at_ms, deliveries, place
 
 
 def digest(replica: Replica) -> bytes:
@@ -149,7 +164,7 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
 def restore(replica: Replica, data: bytes) -> None:
     """Replace the whole state of `replica` by a snapshot."""
     stream = msgpack.Unpacker(BytesIO(data), use_list=False, unicode_errors="surrogateescape", max_buffer_size=0)
-    head, rows, broker = next(stream), chain.from_iterable(stream), replica.broker
+    head, rows, broker = next(stream), _with_bodies(chain.from_iterable(stream)), replica.broker
     # Begin with nothing but the numbers.
     _set(replica, OF_THE_REPLICA, head["replica"])
     replica.services.now_ms = head["now_ms"]
@@ -172,6 +187,18 @@ def restore(replica: Replica, data: bytes) -> None:
     for at, number, is_held, position in head["timers"]:
         queue = replica.queues[number]
         timers.at(at, queue.held_letters if is_held else queue, cast(Any, TIMERS[position]))
+
+
+def _with_bodies(rows: Rows) -> Rows:
+    """Yield the rows, with a large body in place of its number."""
+    bodies: list[bytes] = []
+    for row in rows:
+        body = row[2]
+        if isinstance(body, int):
+            row = (*row[:2], bodies[body], *row[3:])
+        elif len(body) >= SHARED_BYTES:
+            bodies.append(body)
+        yield row
 
 
 def _set(target: object, names: Iterable[str], values: Iterable[Any]) -> None:
