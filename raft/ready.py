@@ -36,8 +36,6 @@ class Settings:
     """The most bytes of entries in one message."""
     appends_in_flight_max: int = 64
     """The most unanswered messages to one follower."""
-    in_flight_bytes_max: int = 0
-    """No further message leaves while this many bytes of entries are unanswered.  0 means no limit."""
     uncommitted_bytes_max: int = 64 << 20
     """The bytes of uncommitted proposals that a leader holds before it refuses more."""
     snapshot_chunk_bytes: int = 1 << 20
@@ -47,6 +45,8 @@ class Settings:
     """Entries kept before a snapshot, so that a follower that is a little behind needs none."""
     kept_bytes: int = 1 << 62
     """Fewer entries are kept if they have more bytes than this."""
+    in_flight_bytes_max: int = 0
+    """A follower gets no further message while this many bytes of entries are unanswered.  0 means no limit."""
 
 
 class Refused(Exception):
