@@ -11,6 +11,7 @@ import stat
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import quote, unquote, urlsplit, urlunsplit
@@ -97,10 +98,13 @@ def features(thing: dict[str, Any]) -> str:
 def status(api: str, limit: int, as_json: bool) -> None:
     """Show the fullest queues of minirabbit, its bindings, the totals, and the nodes of a cluster."""
 
+    read = cache(lambda: rabbit.read([api], PATIENCE_S, limit))
+
     def paragraphs(found: dict[str, Any]) -> Iterator[str]:
         totals, cluster = found["totals"], found.get("cluster")
         if cluster:
-            yield from about_cluster(cluster)
+            if cluster["nodes"]:
+                yield table_of_nodes(cluster)
             if not cluster["serving"]:
                 return
         if found["queues"]:
@@ -112,21 +116,21 @@ def status(api: str, limit: int, as_json: bool) -> None:
         alarms = f"\nAlarm: low on {' and '.join(found['alarms'])}; publishers wait" if found["alarms"] else ""
         yield TOTALS.format(**totals) + alarms
 
-    report(lambda: rabbit.read([api], PATIENCE_S, limit), paragraphs, as_json)
+    report(read, paragraphs, as_json)
+    if reason := read().get("cluster", {}).get("reason"):
+        raise click.ClickException(printable(reason))
 
 
-def about_cluster(cluster: dict[str, Any]) -> Iterator[str]:
-    """Yield the nodes as the asked node sees them, and why it is paused if it is."""
+def table_of_nodes(cluster: dict[str, Any]) -> str:
+    """Return the nodes as the asked node sees them."""
 
     def state_of(name: str, online: bool) -> str:
         if not cluster["serving"]:
             return "paused" if name == cluster["node"] else "reachable" if online else "unreachable"
         return "down" if not online else "online, leader" if name == cluster["leader"] else "online"
 
-    if rows := [(node["name"], state_of(node["name"], node["online"])) for node in cluster["nodes"]]:
-        yield table(("node", f"as {cluster['node']} sees it"), rows)
-    if not cluster["serving"]:
-        yield printable(cluster["reason"])
+    rows = [(node["name"], state_of(node["name"], node["online"])) for node in cluster["nodes"]]
+    return table(("node", f"as {cluster['node']} sees it"), rows)
 
 
 def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool) -> str:

@@ -20,13 +20,15 @@ from minirabbit.definitions.catalog import Catalog
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, items_of, items_of_files
 from minirabbit.definitions.parameters import LIMITS_NAME, VHOST_LIMITS
 from minirabbit.definitions.policies import Policy
-from minirabbit.definitions.transfer import check_item, import_files, import_items
+from minirabbit.definitions.transfer import check_item, checked, import_files, import_items
 from minirabbit.errors import PreconditionFailed
 from minirabbit.store.definitions import check_storable
 from minirabbit.wire.types import decode_table, encode_table
 
 CHANGE_BYTES_MAX = 16 * 1024 * 1024
 """A change is one entry of the log, so it has the same limit as a message."""
+IMPORT_PIECE = 200
+"""How many entries one import holds.  A node sends no heartbeats while it applies a change, so a change must be short."""
 
 Entries = list[list[Any]]
 """The entries of a document of definitions.  Each is an `Item` as a list, because a field table has no tuples."""
@@ -134,7 +136,13 @@ def hashed(catalog: Catalog, name: str, password: str | None, password_hash: str
     return Users(catalog.random).put(name, password, (), password_hash, hashing)
 
 
-def entries_of(catalog: Catalog, items: list[Item]) -> Entries:
+def pieces_of(catalog: Catalog, items: list[Item]) -> list[Entries]:
+    """Check a whole document, and return it as the arguments of several imports.  Raises BadDefinitions."""
+    entries = _entries_of(catalog, checked(catalog, items))
+    return [entries[start : start + IMPORT_PIECE] for start in range(0, len(entries), IMPORT_PIECE)]
+
+
+def _entries_of(catalog: Catalog, items: list[Item]) -> Entries:
     """Return the entries of a document, with hashes in place of passwords.  Raises BadDefinitions."""
     entries = []
     for section, where, value in items:
@@ -161,9 +169,9 @@ def first_changes(catalog: Catalog, document: DefinitionFiles | None) -> bytes:
     items = items_of_files(document) if document else []
     for item in defaults + items:
         check_item(item)
-    files = [entries_of(catalog, items), document.digest] if document else None
+    files = [_entries_of(catalog, items), document.digest] if document else None
     try:
-        return encode_change("join", settings.cluster_name, entries_of(catalog, defaults), files)
+        return encode_change("join", settings.cluster_name, _entries_of(catalog, defaults), files)
     except PreconditionFailed as error:
         raise BadDefinitions(error.explanation) from None
 

@@ -65,9 +65,8 @@ def import_files(broker: Catalog, items: list[Item], digest: str) -> list[str]:
 
 def import_items(broker: Catalog, items: list[Item], hint: str = "") -> list[str]:
     """Check all entries, and then apply them.  `hint` ends the error about a missing user or virtual host."""
-    _check(broker, items, hint)
     left_out = []
-    for item in sorted(items, key=lambda item: _is_first_limit(broker, item)):
+    for item in checked(broker, items, hint):
         try:
             reason = APPLY[item.section](broker, item.value)
         except (AmqpError, ValueError) as error:
@@ -86,8 +85,8 @@ def _is_first_limit(broker: Catalog, item: Item) -> bool:
     return key[0] == VHOST_LIMITS and key not in broker.parameters
 
 
-def _check(broker: Catalog, items: list[Item], hint: str) -> None:
-    """Raise BadDefinitions for an invalid entry, before anything is applied."""
+def checked(broker: Catalog, items: list[Item], hint: str = "") -> list[Item]:
+    """Return the entries in the order in which they are applied.  Raises BadDefinitions if one is invalid."""
     vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
     users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
     for item in items:
@@ -97,6 +96,7 @@ def _check(broker: Catalog, items: list[Item], hint: str) -> None:
         if value.get("user", "") not in users and "user" in value:
             raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
         check_item(item)
+    return sorted(items, key=lambda item: _is_first_limit(broker, item))
 
 
 def check_item(item: Item) -> None:

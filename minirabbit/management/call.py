@@ -35,7 +35,6 @@ from minirabbit.settings.options import OPTIONS
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
-    from minirabbit.cluster.answers import Answer
     from minirabbit.definitions.access import User
     from minirabbit.management.rates import Rates
     from minirabbit.queues.queue import Queue
@@ -129,7 +128,7 @@ class Call:
         self.body = body
         self.reports: dict[str, dict[str, Any]] = defaultdict(dict)
         self._session: DirectSession | None = None
-        self._proposed: list[tuple[Answer, Callable[[Any], object]]] = []
+        self._to_propose: list[tuple[bytes, Callable[[Any], object]]] = []
         self._to_tell: dict[str, tuple[str, ...]] = {}
 
     def __getitem__(self, part: str) -> str:
@@ -210,26 +209,29 @@ class Call:
         self.session().start(method)
 
     def change(self, name: str, *arguments: Any, then: Callable[[Any], object] = lambda result: None) -> None:
-        """Make a change of cluster/changes.py, and call `then` with its result.  In a cluster, `finish` waits for that."""
+        """Make a change of cluster/changes.py, and call `then` with its result.  In a cluster, `finish` does that."""
         if self.broker.cluster is None:
             then(CHANGES[name](self.broker, *arguments))
         else:
-            self._proposed.append((self.broker.cluster.change(encode_change(name, *arguments)), then))
+            self._to_propose.append((encode_change(name, *arguments), then))
 
     def tell(self, node: str, *question: str) -> None:
         """Let `finish` send a question of reports.py to another node of the cluster."""
         self._to_tell[node] = question
 
     async def finish(self) -> None:
-        """Wait until the cluster has applied what this request began.  Raises what a single node raises at once."""
+        """Wait until the cluster has done what this request began.  Raises what a single node raises at once."""
         if self._session is not None:
             await self._session.replies()
-        for answer, then in self._proposed:
+        if (member := self.broker.cluster) is None:
+            return
+        for change, then in self._to_propose:
+            self.server.begin_turn()
             try:
-                then(await result_of(answer))
+                then(await result_of(member.change(change)))
             except KeyError:  # another request has deleted the user or the virtual host meanwhile
                 raise not_found() from None
-        if (member := self.broker.cluster) is not None and (silent := await tell(member, self._to_tell)):
+        if silent := await tell(member, self._to_tell):
             raise unavailable(f"These nodes have not answered: {', '.join(silent)}")
 
     def close(self) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from minirabbit import PRODUCT, RABBIT_VERSION
-from minirabbit.cluster.changes import entries_of
+from minirabbit.cluster.changes import pieces_of
 from minirabbit.definitions.document import items_of
-from minirabbit.definitions.transfer import export_definitions, global_parameter_entries
+from minirabbit.definitions.transfer import export_definitions, global_parameter_entries, import_definitions
 from minirabbit.management.call import Call, Needs, Refused, has_access
 from minirabbit.management.lists import View
 from minirabbit.management.node_views import CHURN as CHURN
@@ -223,14 +223,18 @@ def definitions(call: Call) -> View:
 def put_definitions(call: Call) -> int:
     """POST definitions that another broker has exported.  Existing queues and exchanges stay as they are."""
     vhost = call.host.name if "vhost" in call.request.match_info else None
+    for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
+        call.check_may_change(parameter.value["component"])
 
     def log(lines: list[str]) -> None:
         for line in lines:
             logger.warning("Definitions from user '%s': %s", call.user.name, line)
 
-    for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
-        call.check_may_change(parameter.value["component"])
-    call.change("import", entries_of(call.broker, items_of(call.body, vhost)), then=log)
+    if call.broker.cluster is None:
+        log(import_definitions(call.broker, call.body, vhost))
+    else:
+        for piece in pieces_of(call.broker, items_of(call.body, vhost)):
+            call.change("import", piece, then=log)
     return DONE
 
 

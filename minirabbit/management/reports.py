@@ -3,8 +3,8 @@
 Every node has the definitions and the quorum queues.  But only its own node knows a connection, or the messages of a
 classic queue.  So the node that got a request first asks the others for their reports, over the links of the cluster:
 
-    question   ["queues", prefix, after]        a subject, and which of its objects are wanted
-    answer     {key: view, key: view, ...}      at most PIECE of them, in the order of their keys
+    question   ["queues", prefix]               a subject, and how the keys of the wanted objects begin
+    answer     [{key: view, ...}, ticket]       at most PIECE views.  If there are more, ask ["more", ticket]
 
 A long report takes several questions, so that it does not block the node that answers.  A node that does not answer in
 time is left out.  A node may have no management port, so this file must not import aiohttp.
@@ -15,14 +15,14 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
-from heapq import nsmallest
+from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.cluster.proxies import RemoteSubscription
-from minirabbit.errors import AmqpError, ConnectionForced
+from minirabbit.errors import AmqpError, ConnectionForced, NotFound
 from minirabbit.management import views
 from minirabbit.management.node_views import broker_counters, counted, listener_views, node_view
 from minirabbit.management.rates import Rates
@@ -34,14 +34,17 @@ if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
     from minirabbit.server import Server
 
-PIECE = 200
+PIECE = 500
 PATIENCE_SECONDS = 1.0
 """How long a node may take to answer one question."""
+FORGET_SECONDS = 5.0
+"""How long the rest of a report waits for its question."""
 OF_CONSUMERS = {"consumers", "waiting"}
 """The subjects for which a node also asks itself, because its proxies of queues know no consumers."""
 BY_QUEUE = {"queues", "tallies", *OF_CONSUMERS}
 """The subjects whose keys begin with a virtual host and a queue."""
 
+Question = tuple[str | int, ...]
 Report = Iterator[tuple[str, Callable[[], Any]]]
 """The objects of a subject, each with its key and a function that returns its view."""
 
@@ -59,6 +62,8 @@ class Reporter:
 
     def __init__(self, server: Server, member: Member) -> None:
         self.server, self.broker, self.member = server, server.broker, member
+        self._rests: dict[int, list[tuple[str, Callable[[], Any]]]] = {}  # what is left of long reports, by ticket
+        self._tickets = count(1)
 
     @cached_property
     def rates(self) -> Rates:
@@ -68,14 +73,21 @@ class Reporter:
         return rates
 
     def answer(self, question: bytes) -> bytes:
-        """Return the next piece of a report, or close the connections that the question names."""
+        """Return the next piece of a report, or close the connections that the question names.  Raises NotFound."""
         subject, *arguments = json.loads(question)
         if subject == "close":
             close_sessions(self.server, *arguments)
-            return b"{}"
-        prefix, after = arguments
-        wanted = {key: view for key, view in getattr(self, subject)() if key > after and key.startswith(prefix)}
-        return json.dumps({key: wanted[key]() for key in nsmallest(PIECE, wanted)}, default=views.plain).encode()
+            return b"null"
+        if subject != "more":
+            rest = [(key, view) for key, view in getattr(self, subject)() if key.startswith(arguments[0])]
+        elif not (rest := self._rests.pop(arguments[0], [])):
+            raise NotFound("the rest of this report is forgotten")
+        ticket = 0
+        if len(rest) > PIECE:
+            ticket = next(self._tickets)
+            self._rests[ticket] = rest[PIECE:]
+            self.server.loop.call_later(FORGET_SECONDS, self._rests.pop, ticket, None)
+        return json.dumps([{key: view() for key, view in rest[:PIECE]}, ticket], default=views.plain).encode()
 
     def node(self) -> Report:
         yield self.member.name, partial(node_view, self.server)
@@ -149,14 +161,12 @@ async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_
     reports: dict[str, dict[str, Any]] = {subject: {} for subject in subjects}
 
     async def read(node: int, subject: str) -> None:
-        after = ""
+        question: Question = (subject, prefix if subject in BY_QUEUE else "")
         with suppress(AmqpError, TimeoutError):
-            while True:
-                piece = await ask(member, node, (subject, prefix if subject in BY_QUEUE else "", after), patience_s)
+            while question != ("more", 0):
+                piece, ticket = await ask(member, node, question, patience_s)
                 reports[subject] |= piece
-                if len(piece) < PIECE:
-                    return
-                after = max(piece)
+                question = ("more", ticket)
 
     asked = [(node, subject) for node in sorted(member.online) for subject in reports]
     await asyncio.gather(
@@ -165,19 +175,17 @@ async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_
     return reports
 
 
-async def tell(member: Member, questions: dict[str, tuple[str, ...]]) -> list[str]:
+async def tell(member: Member, questions: Mapping[str, Question]) -> list[str]:
     """Send each named node its question, and return the names of those that have not answered."""
     asked = {name: ask(member, node, questions[name]) for node, name in member.names.items() if name in questions}
     answers = await asyncio.gather(*asked.values(), return_exceptions=True)
     return [name for name, answer in zip(asked, answers, strict=True) if isinstance(answer, Exception)]
 
 
-async def ask(
-    member: Member, node: int, question: tuple[str, ...], patience_s: float = PATIENCE_SECONDS
-) -> dict[str, Any]:
+async def ask(member: Member, node: int, question: Question, patience_s: float = PATIENCE_SECONDS) -> Any:
     """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none."""
     async with asyncio.timeout(patience_s):
-        return dict(json.loads(await result_of(member.ask(node, json.dumps(question).encode()))))
+        return json.loads(await result_of(member.ask(node, json.dumps(question).encode())))
 
 
 async def result_of(answer: Answer) -> Any:

@@ -52,7 +52,7 @@ logger = logging.getLogger("minirabbit")
 CHANGING = {"PUT", "POST", "DELETE"}
 NOT_WRITTEN = {clients.close_connection, clients.close_connections_of_user, messages.get}
 """The changing routes that do not wait for the disk.  A failure after Get would hide messages that it has removed."""
-PAUSED = "Node '{}' serves no clients until it has reached a majority of the cluster and caught up with it"
+PAUSED = "Node '{}' is paused until it has caught up with a majority of the cluster.  An empty node needs all members"
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
 PROTECTIVE_HEADERS = {
     "Content-Security-Policy": "management_csp_policy",

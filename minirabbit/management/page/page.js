@@ -126,7 +126,7 @@ async function showOverview() {
     { title: "unacknowledged", color: "var(--second)", values: history.unacked, show: number },
   ]);
   const nodes = overview.node ? await ask("GET", "/api/nodes?columns=name,running") : []; // only a monitoring user gets `node`
-  const listeners = (overview.listeners ?? []).map((each) => `${each.protocol} ${each.ip_address}:${each.port}`);
+  const listeners = (overview.listeners ?? []).filter((each) => each.node === overview.node).map((each) => `${each.protocol} ${each.ip_address}:${each.port}`);
   const facts = { Cluster: overview.cluster_name, Node: overview.node, Speaks: `as ${overview.product_name} ${overview.rabbitmq_version}`,
     Listens: listeners.join(", "), Members: nodes.length > 1 && nodes.map((each) => each.name + (each.running ? "" : " (down)")).join(", ") };
   $("node").replaceChildren(...Object.entries(facts).filter(([, value]) => value).flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]));
@@ -145,12 +145,13 @@ function marks(queue) {
   return found.map((text) => make("span", { class: "mark" }, text));
 }
 
+const count = (name) => (queue) => (queue.state === "down" ? "–" : number(queue[name]));
 const stat = (name) => (queue) => rate(queue.message_stats?.[`${name}_details`]?.rate);
 const QUEUE_COLUMNS = [
   { title: "Name", sort: "name", cell: (queue) => make("span", {}, queue.name, ...marks(queue)) },
-  { title: "Ready", sort: "messages_ready", number: true, cell: (queue) => number(queue.messages_ready) },
-  { title: "Unacked", sort: "messages_unacknowledged", number: true, cell: (queue) => number(queue.messages_unacknowledged) },
-  { title: "Consumers", sort: "consumers", number: true, cell: (queue) => number(queue.consumers) },
+  { title: "Ready", sort: "messages_ready", number: true, cell: count("messages_ready") },
+  { title: "Unacked", sort: "messages_unacknowledged", number: true, cell: count("messages_unacknowledged") },
+  { title: "Consumers", sort: "consumers", number: true, cell: count("consumers") },
   { title: "In", sort: "message_stats.publish_details.rate", number: true, cell: stat("publish") },
   { title: "Out", sort: "message_stats.deliver_get_details.rate", number: true, cell: stat("deliver_get") },
   { title: "Acks", sort: "message_stats.ack_details.rate", number: true, cell: stat("ack") },
