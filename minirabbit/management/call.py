@@ -231,7 +231,7 @@ class Call:
                 then(await result_of(member.change(change)))
             except KeyError:  # another request has deleted the user or the virtual host meanwhile
                 raise not_found() from None
-        if silent := await tell(member, self._to_tell):
+        if silent := await tell(self.server, member, self._to_tell):
             raise unavailable(f"These nodes have not answered: {', '.join(silent)}")
 
     def close(self) -> None:

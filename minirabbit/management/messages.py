@@ -52,8 +52,7 @@ async def publish(call: Call) -> View:
     if session.blocked:
         raise unavailable(f"Not published: low on {' & '.join(call.broker.alarms)}")
     if BasicNack in replies:
-        also = "" if call.broker.cluster is None else " Check that the queue's node is up."
-        raise bad_request(f"rejected Unable to publish message. Check queue limits.{also}")
+        raise bad_request("rejected Unable to publish message. Check queue limits.")
     return {"routed": BasicReturn not in replies}  # site.py sends this when the message is durable
 
 

@@ -156,7 +156,9 @@ def close_sessions(server: Server, field: str, value: str, reason: str) -> None:
 # -- asking ---------------------------------------------------------------------------------------------------------------
 
 
-async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_s: float) -> dict[str, dict[str, Any]]:
+async def gather(
+    server: Server, member: Member, subjects: Iterable[str], prefix: str, patience_s: float
+) -> dict[str, dict[str, Any]]:
     """Return the reports of the nodes that are online: for each subject, the views by their keys."""
     reports: dict[str, dict[str, Any]] = {subject: {} for subject in subjects}
 
@@ -164,7 +166,7 @@ async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_
         question: Question = (subject, prefix if subject in BY_QUEUE else "")
         with suppress(AmqpError, TimeoutError):
             while question != ("more", 0):
-                piece, ticket = await ask(member, node, question, patience_s)
+                piece, ticket = await ask(server, member, node, question, patience_s)
                 reports[subject] |= piece
                 question = ("more", ticket)
 
@@ -175,15 +177,20 @@ async def gather(member: Member, subjects: Iterable[str], prefix: str, patience_
     return reports
 
 
-async def tell(member: Member, questions: Mapping[str, Question]) -> list[str]:
+async def tell(server: Server, member: Member, questions: Mapping[str, Question]) -> list[str]:
     """Send each named node its question, and return the names of those that have not answered."""
-    asked = {name: ask(member, node, questions[name]) for node, name in member.names.items() if name in questions}
+    asked = {
+        name: ask(server, member, node, questions[name]) for node, name in member.names.items() if name in questions
+    }
     answers = await asyncio.gather(*asked.values(), return_exceptions=True)
     return [name for name, answer in zip(asked, answers, strict=True) if isinstance(answer, Exception)]
 
 
-async def ask(member: Member, node: int, question: Question, patience_s: float = PATIENCE_SECONDS) -> Any:
+async def ask(
+    server: Server, member: Member, node: int, question: Question, patience_s: float = PATIENCE_SECONDS
+) -> Any:
     """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none."""
+    server.begin_turn()  # the question leaves at the end of a turn
     async with asyncio.timeout(patience_s):
         return json.loads(await result_of(member.ask(node, json.dumps(question).encode())))
 

@@ -161,7 +161,7 @@ async def reports_for(server: Server, answer: Answer, request: web.Request) -> d
         return {}
     prefix = key_of(*(request.match_info[part] for part in ("vhost", "name") if part in request.match_info))
     patience_s = PATIENCE_SECONDS / 2 if answer is summary.summary else PATIENCE_SECONDS  # it is asked every second
-    return await gather(member, REPORTS[answer], prefix, patience_s)
+    return await gather(server, member, REPORTS[answer], prefix, patience_s)
 
 
 def authorised_user(server: Server, request: web.Request, needs: Needs) -> User | None:

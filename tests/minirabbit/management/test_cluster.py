@@ -1,6 +1,7 @@
 """The management API, the metrics and `mini rabbit status` on three processes.  The last test ends the cluster."""
 
 import json
+import re
 import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
@@ -44,6 +45,11 @@ class Nodes(Cluster):
     def connect(self, name):
         return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", self.ports[name]))
 
+    def queues_in_metrics(self, name):
+        listeners = self.get(name, "/overview")["listeners"]
+        (port,) = {each["port"] for each in listeners if (each["node"], each["protocol"]) == (name, "http/prometheus")}
+        return float(re.search(rb"^rabbitmq_queues (.*)", http(("127.0.0.1", port), "GET", "/metrics").body, re.M)[1])
+
     def status(self, name):
         """Return the lines of `mini rabbit status`, with single blanks."""
         result = CliRunner().invoke(rabbit, ["status", "--address", str(self.management_ports[name])])
@@ -84,11 +90,13 @@ def test_changes_hold_on_all_nodes_and_do_not_undo_each_other(nodes):
     assert [nodes.get(name, "/cluster-name") for name in NAMES] == [{"name": ONE}] * 3
 
 
-def test_a_report_of_several_pieces_is_complete(nodes):
+def test_a_long_import_and_its_report_are_complete_and_the_metrics_count_each_queue_once(nodes):
     queues = [{"name": f"q{number}", "vhost": "many", "durable": False} for number in range(PIECE + 1)]
     assert nodes.ask(ONE, "POST", "/definitions", {"vhosts": [{"name": "many"}], "queues": queues})[0] == 204
     shown = [{"node": ONE, "state": "running", "messages": 0}] * len(queues)
     eventually(lambda: nodes.get(TWO, "/queues/many?columns=node,state,messages"), shown)
+    nodes.ask(TWO, "POST", "/definitions/many", {"queues": [{"name": "safe", **QUORUM}]})
+    eventually(lambda: sum(map(nodes.queues_in_metrics, NAMES)), len(nodes.get(ONE, "/queues?columns=name")))
     assert nodes.ask(THREE, "DELETE", "/vhosts/many") == (204, None)
 
 
