@@ -191,4 +191,4 @@ def add_a_user(server):
     return [user["password_hash"] for user in api(server, "GET", "users")]
 
 
-SECRETS = Secrets(lambda server: {"default_pass": "guest"}, add_a_user, files=1)
+SECRETS = Secrets(lambda server: {"default_pass": "guest", "cluster_secret": ""}, add_a_user, files=1)
