@@ -179,6 +179,7 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     lab.ask("kill", "rabbit")
     result = lab.traffic("check")
     assert (result.exit_code, "cannot be read now: rabbit does not run" in result.stdout) == (3, True)
+    assert "rabbit is stopped" in lab.mini("rabbit", "queues").stderr  # the cluster beside it is another broker
     assert "is still in rabbit (rabbit does not run)" in lab.traffic("remove").stderr
     lab.ask("start", "rabbit")
     until(lambda: lab.traffic("remove").exit_code == 0, 60)  # a busy machine may need a second try
