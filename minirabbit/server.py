@@ -353,10 +353,8 @@ class Server:
             if (member := self.broker.cluster) and member.leader != member.id:  # or each node would tell the same
                 news = Counter({key: count for key, count in news.items() if key[2] != QUORUM})
             if news:
-                text, (_, name, _) = (
-                    "Messages dead-lettered: %d, most of them by the queue %r",
-                    news.most_common(1)[0][0],
-                )
+                _, name, _ = news.most_common(1)[0][0]
+                text = "Messages dead-lettered: %d, most of them by the queue %r"
                 logger.info(text, news.total(), name, extra={"event": "dead-lettered"})
 
     def _free_bytes(self) -> int | None:
