@@ -97,7 +97,6 @@ def features(thing: dict[str, Any]) -> str:
 @json_option
 def status(api: str, limit: int, as_json: bool) -> None:
     """Show the fullest queues of minirabbit, its bindings, the totals, and the nodes of a cluster."""
-
     read = cache(lambda: rabbit.read([api], PATIENCE_S, limit))
 
     def paragraphs(found: dict[str, Any]) -> Iterator[str]:
@@ -107,10 +106,8 @@ def status(api: str, limit: int, as_json: bool) -> None:
                 yield table_of_nodes(cluster)
             if not cluster["serving"]:
                 return
-        if found["queues"]:
-            yield table_of_queues(found["queues"], bool(cluster)) + more(
-                len(found["queues"]), totals["queues"], "queues"
-            )
+        if rows := found["queues"]:
+            yield table_of_queues(rows, bool(cluster)) + more(len(rows), totals["queues"], "queues")
         if shown := found["bindings"][: limit // 2 or 1]:
             yield table_of_bindings(shown) + more(len(shown), totals["bindings"], "bindings")
         alarms = f"\nAlarm: low on {' and '.join(found['alarms'])}; publishers wait" if found["alarms"] else ""
