@@ -17,8 +17,9 @@ from __future__ import annotations
 import json
 from base64 import b64decode
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from enum import IntEnum
+from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
@@ -282,6 +283,23 @@ class Call:
         if not isinstance(value, dict):
             raise bad_request(f"{name} should be a JSON object")
         return value
+
+
+def waits_in_a_cluster(steps: Callable[[Call], Coroutine[Any, Any, Any]]) -> Callable[[Call], Any]:
+    """Make a route's function of a coroutine function.  On a single node nothing waits, so it returns the result itself."""
+
+    @wraps(steps)
+    def answer(call: Call) -> Any:
+        coroutine = steps(call)
+        if call.broker.cluster is not None:
+            return coroutine
+        try:
+            coroutine.send(None)
+        except StopIteration as end:
+            return end.value
+        raise AssertionError("a route has waited on a single node")
+
+    return answer
 
 
 async def body_of(request: web.Request) -> dict[str, Any]:

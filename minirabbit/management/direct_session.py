@@ -61,6 +61,9 @@ class DirectSession(Session):
             frames = with_content(CHANNEL, method.encode(), header, body, self.frame_max)
         self._server.begin_turn()
         self.receive(frames)
+        while self.is_busy and self.broker.cluster is None:  # a single node finishes the request in this turn
+            self.share.renew(self.broker.turn)
+            self.go_on()
         self._raise_error()
 
     async def replies(self) -> list[Reply]:
@@ -80,7 +83,7 @@ class DirectSession(Session):
         """Return whether a reply is still to come.  A single node's confirm does not count: site.py waits for the disk."""
         member, confirms = self.broker.cluster, self._channel.confirms
         if member is None:
-            return self.is_busy
+            return False
         if not member.serving:
             raise ConnectionForced("this node has paused")
         return bool(self.is_busy or self.awaited or (confirms is not None and confirms.unconfirmed))

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from minirabbit.errors import AmqpError, ConnectionForced
-from minirabbit.management.call import Call, Refused, bad_request, unavailable
+from minirabbit.management.call import Call, Refused, bad_request, unavailable, waits_in_a_cluster
 from minirabbit.management.lists import View
 from minirabbit.management.objects import exchange_name, queue_of
 from minirabbit.message import Message, address_of
@@ -33,6 +33,7 @@ last makes dead letters of them.  The names are RabbitMQ's."""
 AS_TEXT, AS_BASE64 = "auto", "base64"
 
 
+@waits_in_a_cluster
 async def publish(call: Call) -> View:
     """POST a message to an exchange; the response says whether it reached a queue."""
     if exchange_name(call) not in call.host.routing.exchanges:
@@ -81,6 +82,7 @@ def header_of(properties: object, body_size: int) -> bytes:
         raise bad_request(f"a property has a wrong value: {error}") from None
 
 
+@waits_in_a_cluster
 async def get(call: Call) -> list[View]:
     """POST: show up to `count` messages of a queue, oldest first."""
     take = BasicGet(queue=queue_of(call).name)

@@ -15,7 +15,7 @@ from aiohttp import web
 from minirabbit.definitions.access import check_keys
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
-from minirabbit.management.call import Call, Refused, not_found
+from minirabbit.management.call import Call, Refused, not_found, waits_in_a_cluster
 from minirabbit.management.lists import View
 from minirabbit.management.reports import key_of
 from minirabbit.management.views import (
@@ -237,6 +237,7 @@ def bindings_between(call: Call) -> list[View]:
     return views_of(call, between(call))
 
 
+@waits_in_a_cluster
 async def bind(call: Call) -> web.Response:
     """POST a binding; the response says where the new one is found."""
     destination = call["destination"]
