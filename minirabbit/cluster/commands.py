@@ -48,7 +48,7 @@ Event = Sequence[Any]
 
 BATCH_BYTES = 1024 * 1024
 """A batch is closed when it has reached this size."""
-CREDIT_BYTES, DELIVERY_BYTES = 1024 * 1024, 512
+CREDIT_BYTES, DELIVERY_BYTES = 1024 * 1024, 2048
 """How much a queue sends to a consumer before it needs new credit, and what each delivery costs beside its own bytes."""
 
 

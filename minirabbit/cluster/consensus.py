@@ -19,11 +19,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from minirabbit.cluster import snapshots
-from minirabbit.cluster.replica import TIME
+from minirabbit.cluster.replica import LEADER, SENDER, TIME
 from raft.driver import Driver, OutcomeUnknown
 from raft.frames import decode, encode
 from raft.membership import Membership
-from raft.messages import HardState, Message, RequestPreVote, RequestVote, TimeoutNow
+from raft.messages import EntryKind, HardState, Message, RequestPreVote, RequestVote, TimeoutNow
 from raft.node import Node
 from raft.ready import Refused, Settings
 from raft.storage import Store
@@ -75,6 +75,14 @@ class Consensus:
     def term(self) -> int:
         """The present term, or the saved one before the node has started."""
         return self._saved.hard_state.term if self.driver is None else self.driver.node.term
+
+    def saved_cluster_id(self) -> int:
+        """Return the id of the cluster whose log was read, which comes from its first committed join.  0 if it has none."""
+        saved = self._saved
+        committed = (entry for entry in saved.entries if entry.index <= saved.hard_state.commit)
+        senders = (SENDER.unpack_from(entry.data, TIME.size) for entry in committed if entry.kind is EntryKind.COMMAND)
+        joins = (incarnation for node, incarnation, number in senders if node != LEADER and number == 0)
+        return self._member.replica.cluster_id or next(joins, 0)
 
     def start_if_safe(self) -> None:
         """Start the Raft node, unless the folder was empty and the term of some member is still unknown."""

@@ -19,7 +19,7 @@ from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proxies import LOG, QueueProxy, RemoteConfirms
 from minirabbit.connections.direct_replies import PREFIX
 from minirabbit.connections.publications import hand_over
-from minirabbit.connections.share import Postponed, Waiting
+from minirabbit.connections.share import ROUTE_WORK, Postponed, Waiting
 from minirabbit.errors import AmqpError, InternalError
 
 if TYPE_CHECKING:
@@ -83,13 +83,15 @@ class Forwarder:
     def publish(
         self, channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool
     ) -> None:
-        """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if an outbox is full."""
+        """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if it must wait."""
         room = self.wait_for_room(queues)
         if room is not None:
             session = cast("Session", channel.session)
             session.awaited = room
             room.then(partial(session.stop_waiting, room))
             raise Postponed
+        if len(queues) > 1:
+            channel.session.share.spend(ROUTE_WORK * len(queues))
         on_answer = None
         if channel.confirms is not None:
             confirms = cast(RemoteConfirms, channel.confirms)

@@ -7,6 +7,7 @@ the queues that it should have, and drops those that were deleted while it was a
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
     from minirabbit.store.contract import Recovered
     from minirabbit.store.definitions import Definitions
+
+logger = logging.getLogger("minirabbit")
 
 
 class Home(QueueServer):
@@ -48,11 +51,12 @@ class Home(QueueServer):
         # The durable queues of earlier runs, by their number in the cluster: key, number in the message log, messages.
         self._unopened: dict[int, tuple[tuple[str, ...], int, Recovered]] = {}
 
-    def recover(self) -> None:
-        """Read the message log.  Raises DamagedLog, OSError."""
+    def recover(self) -> set[int]:
+        """Read the message log, and return the ids of the clusters that have queues in it.  Raises DamagedLog, OSError."""
         stored: list[Any] = [(key, value) for kind, key, value in self._definitions.everything() if kind == "queue"]
         held = self._store.recover([value["number"] for _, value in stored])
         self._unopened = {value["queue"]: (key, value["number"], held[value["number"]]) for key, value in stored}
+        return {value["cluster"] for _, value in stored}
 
     # -- which queues are here --------------------------------------------------------------------------------------
 
@@ -65,6 +69,10 @@ class Home(QueueServer):
             key, number_in_log, _ = self._unopened.pop(number)
             self._definitions.drop("queue", key)
             self._store.drop_queue(number_in_log)
+        known = self.queues.keys() | self._unopened.keys()
+        if missing := [proxy.name for proxy in own.values() if proxy.durable and proxy.number not in known]:
+            text = "Durable classic queues that are not in this folder, and so begin empty: %d, such as %r"
+            logger.warning(text, len(missing), missing[0])
         self.is_reconciled = True
         for proxy in own.values():
             self.open(proxy)
@@ -79,7 +87,8 @@ class Home(QueueServer):
             else:
                 number = self._store.new_queue()
                 if proxy.durable:
-                    self._definitions.put("queue", (host.name, proxy.name), {"number": number, "queue": proxy.number})
+                    key, cluster = (host.name, proxy.name), self._member.replica.cluster_id
+                    self._definitions.put("queue", key, {"number": number, "queue": proxy.number, "cluster": cluster})
             declared: Any = {"durable": proxy.durable, "auto_delete": proxy.auto_delete, "arguments": proxy.arguments}
             queue = self.queues[proxy.number] = Queue(host, proxy.name, number=number, **declared)
         queue.host, proxy.local = host, queue  # a snapshot replaces the virtual hosts and the proxies

@@ -393,7 +393,7 @@ class Member:
             if events := self.home.origins[node].events:
                 for batch in batches(_drained(events)):
                     self.network.send(node, EVENTS + batch)
-        return bool(outboxes[self.id].commands or self.home.origins[self.id].events)
+        return any(outboxes[node].commands for node in self.names) or bool(self.home.origins[self.id].events)
 
 
 def _drained(events: deque[Event]) -> list[Event]:

@@ -23,6 +23,10 @@ if TYPE_CHECKING:
     from minirabbit.message import Message
 
 MARK_BYTES, FULL_BYTES = 512 * 1024, 2 * 1024 * 1024
+RETURNS_MAX = 250
+"""One batch rejects or requeues at most this many deliveries.  Each may become a dead letter, on every node at once."""
+END_OF_BATCH = ("close", 0, ())
+"""A command without effect."""
 
 
 class Receiver(Protocol):
@@ -52,7 +56,7 @@ class Outbox:
         self.consumers: dict[int, Receiver] = {}
         self._tickets: dict[int, Callable[[Any], None]] = {}
         self._marks: deque[tuple[int, Answer]] = deque()  # the bytes before each mark, and its answer
-        self._unmarked_bytes = self._unanswered_bytes = 0
+        self._unmarked_bytes = self._unanswered_bytes = self._returns = 0
 
     # -- commands ---------------------------------------------------------------------------------------------------
 
@@ -101,6 +105,10 @@ class Outbox:
             last[4].append(delivery)
         else:
             self.tell("settle", channel, outcome, [delivery])
+        if outcome != "ack" and self.is_open:
+            self._returns += 1
+            if self._returns % RETURNS_MAX == 0:
+                self.commands.append(END_OF_BATCH)
 
     def number_of(self, channel: object) -> int:
         """Return the number by which the other side knows a channel."""
@@ -109,8 +117,9 @@ class Outbox:
         return self.channels[channel]
 
     def take(self) -> list[Command]:
-        """Remove and return the commands that have gathered."""
-        commands, self.commands = self.commands, []
+        """Remove and return the commands that have gathered, up to the first END_OF_BATCH."""
+        count = self.commands.index(END_OF_BATCH) + 1 if END_OF_BATCH in self.commands else len(self.commands)
+        commands, self.commands = self.commands[:count], self.commands[count:]
         return commands
 
     # -- events -----------------------------------------------------------------------------------------------------

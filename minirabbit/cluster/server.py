@@ -73,10 +73,12 @@ class ClusterServer(Server):
         settings = self.settings
         try:
             member = Member(self.broker, self._folder.definitions)
-            member.home.recover()
+            clusters = member.home.recover()
             self._folder.pair(self.broker.random)
             member.network = self._links = Links(settings, self.broker.random, self, lambda: self._file.cluster_id)
             member.log = self._consensus = Consensus(member, self._file, self.disk, self.begin_turn, self._fail)
+            if len({*clusters, self._consensus.saved_cluster_id(), int(self._file.cluster_id or "0", 16)} - {0}) > 1:
+                raise Unreadable("its parts belong to different clusters")
             member.on_question = Reporter(self, member).answer
             self._member = member
             member.document = read_definitions(self.disk, settings)

@@ -9,26 +9,14 @@ from minirabbit.store.housekeeping import Housekeeping
 from minirabbit.store.message_log import MessageLog
 from minirabbit.store.recovery import Recovery
 from tests.contracts.cases import Folder, Limit
-from tests.contracts.servers.rabbit.fairness import FAIRNESS as FAIRNESS
+from tests.contracts.servers.rabbit import cluster, fairness
 from tests.contracts.servers.rabbit.power import POWER as POWER
-from tests.contracts.servers.rabbit.subjects import Rabbit, WithDefinitions
+from tests.contracts.servers.rabbit.subjects import Drained, WithDefinitions
 from tests.contracts.subject import Refused
 
 
 class ShortJournal(WithDefinitions):
     journal_bytes = 1500
-
-
-class Drained(Rabbit):
-    """While an alarm holds publishers back, no confirm can say that a deletion is durable.  The contract's stop does."""
-
-    segment_bytes = 8000
-
-    async def remove(self, numbers):
-        """A publish that the alarm has held back arrives when the alarm ends, so it is still allowed."""
-        gone = self.owed & set(map(self.item, numbers))
-        self.owed, self.allowed = self.owed - gone, self.allowed - gone
-        await self.settle(numbers)
 
 
 class WithoutDiskLimit(Drained):
@@ -72,12 +60,14 @@ class Hoarded(Drained):
         return await super().read()
 
 
-FOLDERS = {"messages and definitions": Folder(ShortJournal, says_loss="may have been lost")}
+FOLDERS = {"messages and definitions": Folder(ShortJournal, says_loss="may have been lost"), **cluster.FOLDERS}
+FAIRNESS = fairness.FAIRNESS | cluster.FAIRNESS
 FULL_DISK = {
     "writes fail": Limit(WithoutDiskLimit, disk_bytes=20_000),
     "the disk alarm": Limit(WithDiskLimit, disk_bytes=30_000),
+    **cluster.FULL_DISK,
 }
-MEMORY_LIMIT = {"unacknowledged messages": Limit(Hoarded)}
+MEMORY_LIMIT = {"unacknowledged messages": Limit(Hoarded), **cluster.MEMORY_LIMIT}
 IN_NO_PROCEDURE = {}
 
 PUT_BACK = {

@@ -1,18 +1,29 @@
-"""Three nodes of minirabbit as the subject of the contracts.  The contracts harm and watch n1."""
+"""Three nodes of minirabbit as the subject of the contracts, and their cases.  The contracts harm and watch n1."""
 
 import asyncio
+import re
+from contextlib import suppress
+from dataclasses import replace
 
-from lab.faults.frame import wait_until
 from minirabbit.cluster.server import ClusterServer
-from tests.contracts.servers.rabbit.subjects import Rabbit
+from tests.contracts.cases import Folder, Limit
+from tests.contracts.servers.rabbit import fairness
+from tests.contracts.servers.rabbit.subjects import Drained, Rabbit
+from tests.contracts.subject import Refused
+from tests.effort import THOROUGH
 
 MEMBERS = "--node-name {host} --cluster n1=n1:25672,n2=n2:25672,n3=n3:25672 --cluster-secret known-to-all-three-nodes"
-JOIN_S = 20.0
+JOIN_S = 6.0
+QUORUM = {"x-queue-type": "quorum"}
+SAYS_LOSS = "may have been lost|begin empty"
 
 
 class ThreeNodes(Rabbit):
+    """An item is a message in a quorum queue.  Clients use the first node that serves."""
+
     hosts = ("n1", "n2", "n3")
     server_class, options = ClusterServer, MEMBERS
+    queues = {"items": QUORUM}  # noqa: RUF012
 
     def member(self, name):
         return self.servers[name].broker.cluster
@@ -20,9 +31,21 @@ class ThreeNodes(Rabbit):
     def serving(self):
         return [name for name in self.hosts if self.runs(name) and self.member(name).serving]
 
+    @property
+    def dialled(self):
+        return self.serving()[0]
+
     async def start(self, *names):
-        await super().start(*names)
-        await wait_until("the joins", lambda: set(names or self.hosts) <= set(self.serving()), JOIN_S, poll_s=0.01)
+        """Start nodes, and wait until they have joined.  Raises Refused if one has ended or stays apart."""
+        try:
+            await super().start(*names)
+        finally:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(JOIN_S):
+                    while self.serving() != list(filter(self.runs, self.hosts)):  # noqa: ASYNC110  they set no event
+                        await asyncio.sleep(0.05)
+        if apart := set(names or self.hosts) - set(self.serving()):
+            raise Refused(f"{min(apart)} has not joined")
 
     async def on(self, name, action):
         """Call `action` in the process of a node, and return its result."""
@@ -41,3 +64,100 @@ class ThreeNodes(Rabbit):
                 driver = self.member(self.hosts[leader - 1]).log.driver
                 await self.on(self.hosts[leader - 1], lambda driver=driver: driver.transfer_leadership(wanted))
             await asyncio.sleep(0.2)
+
+
+# -- folders --------------------------------------------------------------------------------------------------------------
+
+
+class WithClassicQueue(ThreeNodes):
+    """The items with odd numbers are in a classic queue of n1.  They may be missing only if n1 says so, or stays apart."""
+
+    options = f"{MEMBERS} --cluster-snapshot-after 5000"
+    queues = {"items": QUORUM, "classic": {}}  # noqa: RUF012
+    segment_bytes = 100_000
+
+    async def write(self, items):
+        await super().write({number: item for number, item in items.items() if number % 2 == 0})
+        async with self.client() as client:
+            await self.confirmed(client, "classic", [item for number, item in items.items() if number % 2])
+
+    async def read(self):
+        classic = [item for item in self.owed if int(item.split()[1]) % 2]
+        if self.dialled != "n1":
+            assert not self.runs("n1") or any("cluster" in record.getMessage() for record in self.log)
+            self.queues = {"items": QUORUM}
+        elif not any(re.search(SAYS_LOSS, record.getMessage()) for record in self.log):
+            classic = []
+        return [*classic, *await super().read()]
+
+
+AS_ONE_NODE = "only this node has its classic queues, so it cannot know that they were newer"
+UNSEEN = {("data", "older"): AS_ONE_NODE, ("data/classic", "older"): AS_ONE_NODE}
+FOLDERS = {"three nodes": Folder(WithClassicQueue, SAYS_LOSS, unseen=UNSEEN)}
+
+
+# -- limits ---------------------------------------------------------------------------------------------------------------
+
+
+class FullBacklog(ThreeNodes, Drained):
+    options = f"{MEMBERS} --cluster-backlog-limit 40000"
+
+
+class FullDisk(ThreeNodes, Drained):
+    """The disk alarm of n1 stops all publishers.  When its disk is quite full, n1 stops, and an operator starts it later."""
+
+    options = f"{MEMBERS} --disk_free_limit.absolute 10000 --cluster-snapshot-after 5000"
+    item_bytes, dialled = 1000, "n2"
+
+    async def start(self, *names):
+        with suppress(Refused):
+            await super().start(*names)
+        for name in self.serving():  # no setting chooses these sizes
+            log = self.member(name).log
+            log._store.journal.segment_bytes = 5000
+            log.driver.node.settings = replace(log.driver.node.settings, kept_bytes=5000)
+
+    async def write(self, items):
+        await super().write(items)
+        await asyncio.sleep(1.5)  # n1 looks at its disk once a second, and then tells the others
+
+    async def remove(self, numbers):
+        if not self.runs("n1"):
+            await self.start("n1")
+        await super().remove(numbers)
+
+
+MEMORY_LIMIT = {"the backlog of a cluster": Limit(FullBacklog)}
+FULL_DISK = {"three nodes": Limit(FullDisk, 200_000, needs_room="an acknowledgement is an entry of the Raft log")}
+
+
+# -- fairness -------------------------------------------------------------------------------------------------------------
+
+
+class Classic(ThreeNodes, fairness.Large):
+    """The watched node is the leader, and the home of the classic queues."""
+
+    async def start(self, *names):
+        await super().start(*names)
+        await self.elect("n1")
+
+    async def prober(self):
+        await asyncio.sleep(0.05)  # the publishes of the preparation are applied
+        return await super().prober()
+
+    def queue(self, name="q"):
+        return super().queue(name).local
+
+
+class Quorum(Classic):
+    options = f"{MEMBERS} --default_queue_type quorum"
+
+
+OF_BOTH = ("a publisher", "purge", *("many rejections", "dead-lettering") * THOROUGH)
+OF_CLASSIC = ("a wide fanout", "a consumer of a long queue", *("one ack for many", "expiry", "paging") * THOROUGH)
+FAIRNESS = {
+    f"three nodes, {kind.__name__.lower()}: {name}": replace(fairness.FAIRNESS[name], subject=kind)
+    for kind, names in ((Classic, OF_BOTH + OF_CLASSIC), (Quorum, (*OF_BOTH, "one rejection for many")))
+    for name in names
+}
+"""Hanging up with many deliveries meets a limit that minirabbit/cluster/README.md states."""

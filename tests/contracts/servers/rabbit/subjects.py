@@ -59,11 +59,16 @@ class Rabbit(subject.Subject):
         return server
 
     @property
+    def dialled(self):
+        """The host to which clients connect."""
+        return self.hosts[0]
+
+    @property
     def broker(self):
-        return self.servers[self.hosts[0]].broker
+        return self.servers[self.dialled].broker
 
     async def connect(self, kind=Client):
-        return await kind.connected(lambda: asyncio.open_connection(self.hosts[0], PORT))
+        return await kind.connected(lambda: asyncio.open_connection(self.dialled, PORT))
 
     @asynccontextmanager
     async def client(self):
@@ -126,6 +131,18 @@ class Rabbit(subject.Subject):
         async with self.client() as client:
             names = [name for name in self.queues if name in self.broker.virtual_hosts["/"].queues]
             return [delivery.body for name in names for delivery in await self.take_all(client, name)]
+
+
+class Drained(Rabbit):
+    """While an alarm holds publishers back, no confirm can say that a deletion is durable.  The contract's stop does."""
+
+    segment_bytes = 8000
+
+    async def remove(self, numbers):
+        """A publish that the alarm has held back arrives when the alarm ends, so it is still allowed."""
+        gone = self.owed & set(map(self.item, numbers))
+        self.owed, self.allowed = self.owed - gone, self.allowed - gone
+        await self.settle(numbers)
 
 
 class WithDefinitions(Rabbit):
