@@ -29,7 +29,7 @@ import msgpack
 
 from minirabbit.settings.cluster_options import member_names
 from minirabbit.settings.listening import cluster_tls, listening_on
-from raft.transport import Frames
+from raft.transport import Frames, frame
 from serving.listener import Listener, shown
 
 logger = logging.getLogger("minirabbit")
@@ -162,14 +162,14 @@ class Link(Frames):
         self._deadline = self._loop.call_later(HANDSHAKE_S, self._refuse, "it did not answer in time")
         hello = (list(links.ids), links.settings.node_name, links.cluster_id(), links.random.randbytes(16))
         self._our_hello = cast(bytes, msgpack.packb((PROTOCOL, VERSION, *hello)))
-        self.send(self._our_hello)
+        self.transport.write(frame(self._our_hello))
         if links.closed:
             self.transport.abort()
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         self._deadline.cancel()
-        del self.links.connections[self]
+        self.links.connections.pop(self, None)
         if self.links.linked.get(self.member) is self:
             del self.links.linked[self.member]
             self.links.events.unlinked(self.member)
@@ -246,7 +246,10 @@ class Link(Frames):
         self.links.events.linked(self.member)
 
     def _refuse(self, reason: str) -> None:
-        """Log the first reason, and hang up.  Our hello is written first, so that the other end finds the reason too."""
+        """Log the first reason, and hang up.  What we have sent still arrives, so the other end finds the reason too."""
+        self.links.connections.pop(
+            self, None
+        )  # uvloop reports no loss if the time to connect ran out at the last moment
         if not self._refused and not self.links.closed:
             self._refused = True
             if self.dialled:
