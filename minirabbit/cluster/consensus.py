@@ -42,6 +42,8 @@ SETTINGS = Settings(election_ticks=7, kept_bytes=64 * 1024 * 1024, in_flight_byt
 """A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
 SLOW_DISK_TICKS = 25
 """A leader keeps its role through an fsync of this length.  Snapshots slow down the disks of all members at once."""
+REPLAY_US_MAX = 3_000_000
+"""A start applies the log again, which should take no longer than this.  Even a tiny entry may requeue many messages."""
 
 
 class Consensus:
@@ -70,6 +72,7 @@ class Consensus:
             member.restore(self._saved.snapshot.data)
         self.driver: Driver | None = None
         self._peak_bytes = 0  # the largest backlog since the last snapshot
+        self._applying_us = 0  # the CPU time that the entries since then took
 
     @property
     def term(self) -> int:
@@ -184,7 +187,10 @@ class Consensus:
     def apply(self, index: int, data: bytes) -> None:
         """Apply one committed entry."""
         self._begin_turn()
+        clock = self._member.broker.clock
+        began_us = clock.spent_us()
         self._member.replica.apply(index, data)
+        self._applying_us += clock.spent_us() - began_us
 
     def leadership(self, term: int, leader: int | None) -> None:
         """Take note of a new term or a new leader."""
@@ -205,11 +211,12 @@ class Consensus:
         replica, least_bytes = self._member.replica, int(self._member.settings.cluster_snapshot_after)
         size_bytes = replica.backlog.size_bytes
         self._peak_bytes = max(self._peak_bytes, size_bytes)
-        return max(replica.work, self._peak_bytes - size_bytes) >= max(size_bytes, least_bytes)
+        has_outgrown = max(replica.work, self._peak_bytes - size_bytes) >= max(size_bytes, least_bytes)
+        return has_outgrown or self._applying_us >= REPLAY_US_MAX
 
     def snapshot(self) -> Awaitable[bytearray]:
         """Capture the state now, and encode it during the next turns."""
-        self._member.replica.work = self._peak_bytes = 0
+        self._member.replica.work = self._peak_bytes = self._applying_us = 0
         return _joined(snapshots.capture(self._member.replica))
 
 
