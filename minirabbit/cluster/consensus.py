@@ -216,8 +216,9 @@ class Consensus:
 
     def snapshot(self) -> Awaitable[bytearray]:
         """Capture the state now, and encode it during the next turns."""
-        self._member.replica.work = self._peak_bytes = self._applying_us = 0
-        return _joined(snapshots.capture(self._member.replica))
+        replica = self._member.replica
+        replica.work, self._applying_us, self._peak_bytes = 0, 0, replica.backlog.size_bytes
+        return _joined(snapshots.capture(replica))
 
 
 async def _joined(slices: Iterable[bytes]) -> bytearray:
