@@ -9,8 +9,7 @@ from minirabbit.store.housekeeping import Housekeeping
 from minirabbit.store.message_log import MessageLog
 from minirabbit.store.recovery import Recovery
 from tests.contracts.cases import Folder, Limit
-from tests.contracts.servers.rabbit import cluster, fairness
-from tests.contracts.servers.rabbit.power import POWER as POWER
+from tests.contracts.servers.rabbit import cluster, fairness, power
 from tests.contracts.servers.rabbit.subjects import Drained, WithDefinitions
 from tests.contracts.subject import Refused
 
@@ -61,6 +60,7 @@ class Hoarded(Drained):
 
 
 FOLDERS = {"messages and definitions": Folder(ShortJournal, says_loss="may have been lost"), **cluster.FOLDERS}
+POWER = power.POWER | cluster.POWER
 FAIRNESS = fairness.FAIRNESS | cluster.FAIRNESS
 FULL_DISK = {
     "writes fail": Limit(WithoutDiskLimit, disk_bytes=20_000),

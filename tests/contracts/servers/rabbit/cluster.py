@@ -6,8 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 from minirabbit.cluster.server import ClusterServer
-from tests.contracts.cases import Folder, Limit
-from tests.contracts.servers.rabbit import fairness
+from tests.contracts.cases import Folder, Limit, Procedure
+from tests.contracts.servers.rabbit import fairness, power
 from tests.contracts.servers.rabbit.subjects import Drained, Rabbit
 from tests.contracts.subject import Refused
 from tests.effort import THOROUGH
@@ -96,6 +96,32 @@ UNSEEN = {("data", "older"): AS_ONE_NODE, ("data/classic", "older"): AS_ONE_NODE
 FOLDERS = {"three nodes": Folder(WithClassicQueue, SAYS_LOSS, unseen=UNSEEN)}
 
 
+# -- power ----------------------------------------------------------------------------------------------------------------
+
+
+class ManySnapshots(WithClassicQueue):
+    options = f"{MEMBERS} --cluster-snapshot-after 1000"
+
+
+async def put_until_a_snapshot_is_saved(subject):
+    await subject.put(range(2, 6))
+    await asyncio.sleep(0.1)
+
+
+async def lose_the_log(subject):
+    await subject.put(range(2))
+    await subject.stop("n1")
+    disk = subject.world.host("n1").disk
+    for name in disk.listdir("data/raft/journal"):
+        disk.unlink(f"data/raft/journal/{name}")
+    disk.fsync_dir("data/raft/journal")
+
+
+POWER = {"three nodes: a refill": Procedure(ThreeNodes, lose_the_log, lambda subject: subject.start("n1"))}
+if THOROUGH:
+    POWER["three nodes: a snapshot"] = Procedure(ManySnapshots, power.putting(2), put_until_a_snapshot_is_saved)
+
+
 # -- limits ---------------------------------------------------------------------------------------------------------------
 
 
@@ -153,8 +179,8 @@ class Quorum(Classic):
     options = f"{MEMBERS} --default_queue_type quorum"
 
 
-OF_BOTH = ("a publisher", "purge", *("many rejections", "dead-lettering") * THOROUGH)
-OF_CLASSIC = ("a wide fanout", "a consumer of a long queue", *("one ack for many", "expiry", "paging") * THOROUGH)
+OF_BOTH = ("purge", *("a publisher", "many rejections", "dead-lettering") * THOROUGH)
+OF_CLASSIC = ("a consumer of a long queue", *("a wide fanout", "one ack for many", "expiry", "paging") * THOROUGH)
 FAIRNESS = {
     f"three nodes, {kind.__name__.lower()}: {name}": replace(fairness.FAIRNESS[name], subject=kind)
     for kind, names in ((Classic, OF_BOTH + OF_CLASSIC), (Quorum, (*OF_BOTH, "one rejection for many")))
