@@ -40,6 +40,8 @@ PAYLOAD_BYTES_MAX = 2**30
 CONNECT_S, HANDSHAKE_S = 1.0, 2.0
 BACKOFF_S = 0.05, 0.5
 """The wait before dialling again: at first, and at most."""
+HANG_UPS_MAX = 20
+"""The log hears of a member that hangs up this often in a row.  A relay in front of a starting member does it too."""
 REFUSALS_MAX, REFUSALS_S = 10, 60.0
 """In this time the log gets each refusal once, and no more than this many."""
 
@@ -111,18 +113,22 @@ class Links:
 
     async def _keep_dialling(self, name: str, tls: ssl.SSLContext | None) -> None:
         """Dial a member whenever there is no connection to it."""
-        wait_s, longest_s = BACKOFF_S
+        (wait_s, longest_s), hang_ups = BACKOFF_S, 0
         host, port = self.settings.cluster[name]
+        no_link = f"No link with {name} at {shown((host, port))}"
         while True:
             try:
                 async with asyncio.timeout(CONNECT_S):
                     _, link = await self._loop.create_connection(lambda: Link(self, name), host, port, ssl=tls)
             except ssl.SSLError as error:
-                self.log_refusal(f"No link with {name} at {shown((host, port))}: TLS failed: {error}")
+                self.log_refusal(f"{no_link}: TLS failed: {error}")
             except (OSError, UnicodeError):  # the member is down, or its host has no address
                 pass
             else:
                 await link.lost
+                hang_ups = 0 if link.member or link.is_refused else hang_ups + 1
+                if hang_ups >= HANG_UPS_MAX:
+                    self.log_refusal(f"{no_link}: it keeps hanging up.  If it runs, compare the TLS settings of both")
                 if link.member:
                     wait_s = BACKOFF_S[0]
             await asyncio.sleep(wait_s)
@@ -153,7 +159,7 @@ class Link(Frames):
         self._loop = asyncio.get_running_loop()
         self._queued: list[bytes] = []
         self._their_hello, self._their_name = b"", ""
-        self._refused = False
+        self.is_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -173,8 +179,6 @@ class Link(Frames):
         if self.links.linked.get(self.member) is self:
             del self.links.linked[self.member]
             self.links.events.unlinked(self.member)
-        elif self.dialled and not self.member:
-            self._refuse("it hung up during the handshake.  If it is running, compare the TLS settings of both")
 
     def payload(self, payload: bytes) -> None:
         if self.member:
@@ -250,13 +254,12 @@ class Link(Frames):
         self.links.connections.pop(
             self, None
         )  # uvloop reports no loss if the time to connect ran out at the last moment
-        if not self._refused and not self.links.closed:
-            self._refused = True
+        if not self.is_refused and not self.links.closed:
+            self.is_refused = True
             if self.dialled:
                 other = f"{self.dialled} at {shown(self.links.settings.cluster[self.dialled])}"
             else:
                 other = f"a caller from {(self.transport.get_extra_info('peername') or '?')[0]}"
             self.links.log_refusal(f"No link with {other}: {reason}")
-        if not self.lost.done():
-            self.flush()
-            self.transport.close()
+        self.flush()
+        self.transport.close()

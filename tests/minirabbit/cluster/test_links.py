@@ -170,9 +170,26 @@ def test_a_caller_that_is_no_member_is_sent_away(data, reason, caplog):
     assert [reason in message for message in caplog.messages] == [True]
 
 
+def test_a_member_that_hangs_up_is_reported_only_if_it_keeps_doing_so(caplog):
+    async def relay_to_nobody(host):
+        await asyncio.start_server(lambda _, writer: writer.close(), None, 1)
+        await asyncio.Future()
+
+    async def scenario(world):
+        world.start("b", relay_to_nobody)
+        await started(world, "a")
+        await asyncio.sleep(5)
+        assert caplog.messages == []
+        await asyncio.sleep(20)
+
+    run(scenario)
+    assert ["it keeps hanging up" in message for message in caplog.messages] == [True]
+
+
 @needs_openssl
-async def test_with_tls_only_certificates_of_the_authority_get_a_link(tmp_path, caplog):
+async def test_with_tls_only_certificates_of_the_authority_get_a_link(tmp_path, caplog, monkeypatch):
     """The member b has a certificate of its own making.  It is dialled by a, and it dials c."""
+    monkeypatch.setattr("minirabbit.cluster.links.HANG_UPS_MAX", 2)
     authority = make_certificate(tmp_path, "authority")
     cluster = ",".join(f"{name}=127.0.0.1:{free_port()}" for name in "abc")
 
