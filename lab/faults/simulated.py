@@ -14,9 +14,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
+from random import Random
 from typing import Any
 
 from lab.faults.frame import LOST, Streams, Violated
+from simulation.disk import SimulatedDisk
 from simulation.process import OUTSIDE
 from simulation.world import Host, Software, World
 
@@ -100,21 +102,11 @@ class SingleServer(Stage):
         self.world.network.heal()
 
     async def break_disk(self, fault: str) -> None:
-        disk = self.host(self.name).disk
-        self.world.note(f"the disk fails: {fault}")
-        if fault == "disk_full":
-            disk.options.capacity = disk.used() + self._random.randrange(500)
-        elif fault == "append_error":
-            disk.options.append_error = self._random.choice((0.3, 1.0))
-        else:
-            disk.options.fsync_error = self._random.choice((0.3, 1.0))
+        break_disk(self.world, self.host(self.name).disk, fault, self._random)
 
     async def mend_disk(self) -> bool:
         """Repair the disk, and return whether the server has exited because of the fault."""
-        self.world.note("the disk is well again")
-        options = self.host(self.name).disk.options
-        options.capacity, options.append_error, options.fsync_error = None, 0.0, 0.0
-        await asyncio.sleep(LAST_BREATH_S)
+        await mend_disk(self.world, self.host(self.name).disk)
         return not self.running(self.name)
 
     async def _strike(self, crash: Callable[[str], None]) -> None:
@@ -238,6 +230,24 @@ class Workers(Stage):
 
     async def heal(self) -> None:
         self.world.network.heal()
+
+
+def break_disk(world: World, disk: SimulatedDisk, fault: str, random: Random) -> None:
+    """Let a disk have one of DISK_FAULTS."""
+    world.note(f"the disk fails: {fault}")
+    if fault == "disk_full":
+        disk.options.capacity = disk.used() + random.randrange(500)
+    elif fault == "append_error":
+        disk.options.append_error = random.choice((0.3, 1.0))
+    else:
+        disk.options.fsync_error = random.choice((0.3, 1.0))
+
+
+async def mend_disk(world: World, disk: SimulatedDisk) -> None:
+    """Repair a disk, and wait until a server that has given up because of the fault has exited."""
+    world.note("the disk is well again")
+    disk.options.capacity, disk.options.append_error, disk.options.fsync_error = None, 0.0, 0.0
+    await asyncio.sleep(LAST_BREATH_S)
 
 
 def meet_all(world: World, what: str, happened: Iterable[str], among: Sequence[str]) -> None:

@@ -53,6 +53,10 @@ METHODS = {
     "channel.close-ok": (20, 41, ""),
     "exchange.declare": (40, 10, "hssbbbbbF"),
     "exchange.declare-ok": (40, 11, ""),
+    "exchange.delete": (40, 20, "hsbb"),
+    "exchange.delete-ok": (40, 21, ""),
+    "exchange.bind": (40, 30, "hsssbF"),
+    "exchange.bind-ok": (40, 31, ""),
     "queue.declare": (50, 10, "hsbbbbbF"),
     "queue.declare-ok": (50, 11, "sll"),
     "queue.bind": (50, 20, "hsssbF"),
@@ -308,6 +312,10 @@ class Client:
     def send(self, name: str, *arguments: Any, channel: int = CHANNEL) -> None:
         """Send a method without waiting for a reply.  Raises OSError if the connection is closed."""
         self._write(frame(METHOD, channel, method(name, *arguments)))
+
+    def beat(self) -> None:
+        """Send a heartbeat.  Raises OSError if the connection is closed."""
+        self._write(frame(HEARTBEAT, 0, b""))
 
     def _write(self, data: bytes) -> None:
         if self._writer.is_closing():

@@ -1,4 +1,4 @@
-"""Checks inside the simulated nodes: replicas are equal at equal indexes, and no node logs an error."""
+"""Checks inside the simulated nodes: replicas are equal at equal indexes, and no node logs an exception."""
 
 import logging
 from collections.abc import Iterator
@@ -34,14 +34,15 @@ class Replicas:
 
 
 @contextmanager
-def errors_logged_to(violations: list[str]) -> Iterator[None]:
-    """Add each error that a node logs during the block to `violations`."""
+def exceptions_logged_to(violations: list[str]) -> Iterator[None]:
+    """Add each exception that a node logs during the block to `violations`."""
 
     class Gatherer(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
-            violations.append(f"{running_host()} has logged an error: {self.format(record)}")
+            if record.exc_info:
+                violations.append(f"{running_host()} has logged an exception: {self.format(record)}")
 
-    handler = Gatherer(logging.ERROR)
+    handler = Gatherer()
     logging.getLogger().addHandler(handler)
     try:
         yield

@@ -6,17 +6,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from random import Random
 
-from lab.faults.frame import Violated, wait_until
+from lab.faults.frame import DISK_FAULTS, Violated, wait_until
 from lab.faults.rabbit.host import PORT
 from lab.faults.rabbit_cluster import scenario
-from lab.faults.simulated import STRIKE_WITHIN_S, Nodes
+from lab.faults.simulated import STRIKE_WITHIN_S, Nodes, break_disk, mend_disk
 from simulation.disk import SimulatedDisk
 from simulation.world import World
 
-FAULTS = (*scenario.FAULTS, "one_link", "slow_link", "slow_disk", "reset", "blackout", "empty")
+FAULTS = (*scenario.FAULTS, "one_link", "slow_link", "slow_disk", "reset", "blackout", "empty", *DISK_FAULTS)
 STRIKES = ((0, ""), (8, ""), (3, "snapshot"))
 """A crash of the storm comes at once, or within so many disk changes to paths that contain the text."""
 STOP_S = 15.0
+ELECTION_S = 2.5  # enough for new links and an election
 SLOWNESS = 20.0
 
 
@@ -28,6 +29,7 @@ class Cluster(Nodes):
     def __init__(self, world: World, nodes: int) -> None:
         super().__init__(world)
         self.nodes: Sequence[int] = range(1, nodes + 1)
+        self.broken_disks: set[int] = set()  # these nodes may end by themselves
 
     async def leader(self) -> int | None:
         raise NotImplementedError
@@ -41,6 +43,10 @@ class Cluster(Nodes):
             for node in nodes:
                 self.world.signal(self.host_name(node), signal.SIGTERM)
             await wait_until("a node to stop after SIGTERM", lambda: not any(map(self.running, nodes)), STOP_S)
+        elif fault in DISK_FAULTS:
+            for node in nodes:
+                self.broken_disks.add(node)
+                break_disk(self.world, self.host(node).disk, fault, self.world.random(f"{fault} {self.world.loop.now}"))
         else:
             for node in nodes:
                 self.apply(fault, node)
@@ -48,6 +54,10 @@ class Cluster(Nodes):
     async def mend(self, fault: str, nodes: Sequence[int]) -> None:
         if fault == "split":
             self.heal()
+        elif fault in DISK_FAULTS:
+            await asyncio.gather(*(mend_disk(self.world, self.host(node).disk) for node in nodes))
+            self.broken_disks -= {*nodes}
+            await self.mend("kill", [node for node in nodes if not self.running(node)])
         else:
             for node in nodes:
                 self.resume(node) if fault == "pause" else self.start(node)
@@ -134,7 +144,7 @@ class Storm:
         self._struck.add(node)
         behind = self.random.sample([each for each in cluster.nodes if each != node], len(cluster.nodes) // 2)
         await cluster.strike("split", behind)
-        await asyncio.sleep(seconds / 2)
+        await asyncio.sleep(0.5 + seconds / 2)
         cluster.kill(node)
         self.run.note(f"operator: the folder of {host.name} is emptied")
         host.disk = SimulatedDisk(cluster.world.random(f"new disk {host.name} {host.lives}"), host.disk.options)
@@ -142,7 +152,7 @@ class Storm:
         cluster.heal()
         await cluster.strike("split", [node, *behind])
         cluster.start(node)
-        await asyncio.sleep(0.01 + 2 * seconds)
+        await asyncio.sleep(ELECTION_S)
         cluster.heal()
         self._struck.remove(node)
         await self.run.until_it_serves(node)

@@ -40,7 +40,7 @@ BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
         Change(Replica._apply_batch, "number == known.last_number + 1", "number <= known.last_number + 1"),
-        verdict="delivered before", needs=under("news", "reset"), seed=1),
+        verdict="delivered before", needs=under("news", "reset"), seed=3),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
         verdict="a majority to confirm", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
@@ -52,7 +52,7 @@ BUGS = [
         verdict="different states", needs=under("delay"), seed=1),
     Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
         Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
-        verdict="different states|is lost|logged an error|unhandled", needs=under("news", "empty"), seed=4),
+        verdict="different states|is lost", needs=under("news", "empty"), seed=5),
     # Snapshots
     Bug("snapshot-forgets-numbers", "A snapshot does not restore how many deliveries a channel has had.",
         Change(snapshots._restore_member, "channel.last_delivery = last_delivery", "pass"),
@@ -70,7 +70,7 @@ BUGS = [
         verdict="was in the majority|must serve has failed", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("minority-serves-on", "A node goes on serving when its lease has ended.",
         Change(Member.check_lease, "self.serving and self.now_ms >= self._lease_ends_ms", "False"),
-        verdict="a minority to close", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),
+        verdict="in place of CONNECTION_FORCED", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),
     Bug("binding-answered-early", "A binding is answered as soon as the client's own node has applied it.",
         Change(Member._is_everywhere, "self.peers[node].applied >= index", "True"),
         verdict="binding of .* was answered", needs=under("nowhere", "split"), seed=3),

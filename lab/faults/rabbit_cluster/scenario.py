@@ -6,12 +6,13 @@
     3  a storm   faults of all nodes, which overlap; no progress is demanded (nemesis.py)
     4  the calm  every node must serve again, and every queue is read to its end (checker.py)
 
+All the time a prober checks bindings (clients.py), and fuzzers may send random methods (fuzzer.py).
 The same scenario runs on real processes (real.py), where it has only outages, and in the simulator (simulated.py).
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import cycle
@@ -22,11 +23,12 @@ from lab.faults.frame import Action, Note, Streams, Violated, cancel, counted, f
 from lab.faults.rabbit import scenario
 from lab.faults.rabbit.clients import LOST, Desk, Pace
 from lab.faults.rabbit.progress import check_blocked
-from lab.faults.rabbit.queues import NEWS, Queue
+from lab.faults.rabbit.queues import NEWS, Queue, count_ready
 from lab.faults.rabbit.wire import Client, Fault, Refused
 from lab.faults.rabbit.workload import Workload
 from lab.faults.rabbit_cluster.checker import History
 from lab.faults.rabbit_cluster.clients import Prober, Witness
+from lab.faults.rabbit_cluster.fuzzer import Fuzzer
 from lab.faults.rabbit_cluster.queues import PULSE, QUEUES, QUORUM, declare
 
 FAULTS = {
@@ -105,7 +107,7 @@ class Run(Workload):
         node = self._random.choice(self.stage.nodes)
         return await Client.connected(partial(self.stage.connect, node)), node
 
-    async def run(self, storm: Action | None = None) -> Report:
+    async def run(self, storm: Action | None = None, fuzzers: Sequence[Fuzzer] = ()) -> Report:
         """Play the plan and then the `storm`, and return the report."""
         publishers, consumers = self._clients(self.plan.publishers, self.plan.consumers)
         tasks: list[asyncio.Task[None]] = []
@@ -113,7 +115,7 @@ class Run(Workload):
             await self.settle()
             await self._until(self._declared, "the queues to be declared")
             publishing = [asyncio.create_task(each.run()) for each in publishers]
-            publishing.append(asyncio.create_task(self.prober.run()))
+            publishing += [asyncio.create_task(each) for each in (self.prober.run(), *(it.run() for it in fuzzers))]
             consuming = [asyncio.create_task(each.run()) for each in consumers]
             tasks += [*publishing, *consuming, asyncio.create_task(self._play(storm, publishing, consuming))]
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
@@ -147,7 +149,7 @@ class Run(Workload):
             await storm()
         self.note("all faults have ended")
         await self.settle()
-        await asyncio.sleep(scenario.ALARM_AFTER_S)
+        await self._until(self._all_reachable, "every node to reach every queue")
         self.history.calm_at = self.now()
         await asyncio.sleep(4 * plan.pace.think_s)
         await self._read_everything(publishers, consumers)
@@ -223,14 +225,17 @@ class Run(Workload):
 
     async def _check_minority(self, witnesses: list[Witness], began: float) -> None:
         """Raise Violated unless these nodes confirm nothing, close their clients in time, and admit none."""
-        what, limit_s = "a minority to close its clients", self.plan.pause_after_s + LATE_S
+        deadline = began + self.plan.pause_after_s + LATE_S
         await asyncio.gather(*(each.acknowledge() for each in witnesses), return_exceptions=True)  # no reply may come
-        await wait_until(what, lambda: all(each.error for each in witnesses), began + limit_s - self.now())
+        with suppress(Violated):
+            await wait_until("errors", lambda: all(each.error for each in witnesses), deadline - self.now())
         for witness in witnesses:
             if witness.confirmed_since(began):
                 raise Violated(f"node {witness.node} has confirmed a message without a majority")
             if not isinstance(witness.error, Refused) or witness.error.code != CONNECTION_FORCED:
-                raise Violated(f"node {witness.node} has no majority, and ends its client with {witness.error!r}")
+                raise Violated(
+                    f"node {witness.node} has no majority, and sends {witness.error!r} in place of CONNECTION_FORCED"
+                )
             if await self.serves(witness.node):
                 raise Violated(f"node {witness.node} admits a client without a majority")
 
@@ -290,6 +295,15 @@ class Run(Workload):
                 raise Violated("all nodes admit clients, but they agree on no leader")
             await asyncio.sleep(0.2)
         return leader
+
+    async def _all_reachable(self) -> bool:
+        """Ask each queue through each node, and return True.  Raises one of LOST."""
+        for node in self.stage.nodes:
+            async with self._client_of(node) as client:
+                for queue in self.queues:
+                    if queue.home or queue.name == PULSE:
+                        await count_ready(client, queue.name)
+        return True
 
     async def until_it_serves(self, node: int) -> None:
         await self._until(partial(self.serves, node), f"node {node} to admit clients")

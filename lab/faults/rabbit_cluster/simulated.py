@@ -5,7 +5,9 @@ The seed draws the number of nodes, their settings, the queues, the clients' hab
 
 import asyncio
 import signal
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from unittest.mock import patch
 
 from lab.faults.rabbit.clients import Pace
 from lab.faults.rabbit.host import FOLDER, MEMORY_BYTES, PORT
@@ -13,11 +15,14 @@ from lab.faults.rabbit.queues import NEWS
 from lab.faults.rabbit.simulated import PREFETCHES, PROMISES
 from lab.faults.rabbit_cluster import invariants, nemesis, scenario
 from lab.faults.rabbit_cluster.clients import KINDS
+from lab.faults.rabbit_cluster.fuzzer import Fuzzer
 from lab.faults.rabbit_cluster.queues import DIRECT
 from lab.faults.rabbit_cluster.scenario import Plan, Report, Run
 from lab.faults.simulated import meet_all, stop_request
-from minirabbit.cluster.member import Member
+from minirabbit.cluster import commands, consensus, outbox, proxies, queue_server, snapshots
+from minirabbit.cluster.changes import encode_change
 from minirabbit.cluster.server import ClusterServer
+from minirabbit.connections import share
 from minirabbit.resources.alarms import Alarms
 from minirabbit.settings.options import OPTIONS
 from serving.listener import Tcp
@@ -28,6 +33,17 @@ UNTIL_S = 900.0
 CLUSTER_PORT = 25672
 ROUTES = (NEWS, "nowhere", *DIRECT)
 SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
+SMALL_LIMITS = (
+    (consensus, "SETTINGS", replace(consensus.SETTINGS, kept_entries=30)),
+    (commands, "BATCH_BYTES", 300),
+    (queue_server, "CREDIT_BYTES", 4 * commands.DELIVERY_BYTES),
+    (proxies, "CREDIT_BYTES", 4 * commands.DELIVERY_BYTES),
+    (outbox, "MARK_BYTES", 1000),
+    (outbox, "FULL_BYTES", 2000),
+    (snapshots, "SHARED_BYTES", 1),
+    (share, "SHARE", 16),
+)
+"""Constants that a short run would never reach.  With these values, followers need snapshots, and senders wait for credit."""
 
 
 @dataclass(frozen=True)
@@ -40,6 +56,8 @@ class Shape:
     storm: tuple[str, ...] = ()
     storm_faults: int = 0
     storm_s: float = 1.5
+    fuzzers: int = 0
+    small_limits: bool = False
 
 
 def draw_shape(world: World) -> Shape:
@@ -63,13 +81,17 @@ def draw_shape(world: World) -> Shape:
     )
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn")) == "drawn":
         shape = replace(shape, snapshot_after=world.draw("snapshot after", (1000, 10_000)))
+        shape = replace(shape, small_limits=world.draw("small limits", (False, True, True)))
         plan = replace(plan, pause_after_s=world.draw("pause after s", (2.0, 5.0)))
         plan = replace(plan, backlog_limit=SMALL_BACKLOG if world.draw("flood", (False,) * 5 + (True,)) else 0)
     # With a short `cluster_pause_after`, an election may take so long that even a majority closes its clients.
     if plan.pause_after_s == Plan.pause_after_s:
         outage = world.draw("outage", [*scenario.FAULTS]), world.draw("victim", scenario.VICTIMS)
         plan, shape = replace(plan, outages=(outage,)), replace(shape, storm_faults=2)
-    return replace(shape, plan=plan)
+    fuzzers = world.draw("fuzzers", (0, 2))
+    if fuzzers:  # they take the place of other clients, so that the seed costs no more
+        plan = replace(plan, routes=plan.routes[:1], publishers=1, consumers=1)
+    return replace(shape, plan=plan, fuzzers=fuzzers)
 
 
 class SimulatedStage(nemesis.Cluster):
@@ -79,7 +101,7 @@ class SimulatedStage(nemesis.Cluster):
         super().__init__(world, shape.nodes)
         self.violations: list[str] = []
         self.replicas = invariants.Replicas(self.violations)
-        self.members: dict[int, Member] = {}
+        self.servers: dict[int, ClusterServer] = {}
         members = ",".join(f"{name}={name}:{CLUSTER_PORT}" for name in map(self.host_name, self.nodes))
         self._options = f"--dir {FOLDER} --loopback_users none --management.tcp.port none --prometheus.tcp.port none"
         self._options += f" --cluster {members} --cluster-secret known-to-all-simulated-nodes"
@@ -97,18 +119,29 @@ class SimulatedStage(nemesis.Cluster):
             disk=host.disk,
             endpoints=[Tcp("*", PORT)],
             alarms=Alarms(MEMORY_BYTES, settings.vm_memory_high_watermark_paging_ratio, 0),
+            disk_free=host.disk.room,
         )
         server.request_stop, stopping = stop_request()
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
         await server.start()
-        self.members[node] = server.broker.cluster
+        self.servers[node] = server
         self.replicas.watch(host.name, server.broker.cluster.replica)
-        if exit_code := await stopping:
+        if (exit_code := await stopping) and node not in self.broken_disks:
             self.violations.append(f"{host.name} has ended by itself, with exit code {exit_code}")
         await server.stop()
 
+    def set_policy(self, node: int, queue: str, definition: dict[str, object]) -> None:
+        """Do on a node what its management API would do, which cannot be simulated."""
+
+        async def propose() -> None:
+            self.servers[node].begin_turn()
+            self.servers[node].broker.cluster.change(encode_change("put_policy", "/", queue, f"^{queue}$", definition))
+
+        if self.running(node):
+            self.world.spawn(self.host_name(node), propose())
+
     async def leader(self) -> int | None:
-        opinions = [member.leader for node, member in self.members.items() if self.running(node)]
+        opinions = [server.broker.cluster.leader for node, server in self.servers.items() if self.running(node)]
         return next((node for node in self.nodes if 2 * opinions.count(node) > len(self.nodes)), None)
 
 
@@ -118,10 +151,13 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     stage = SimulatedStage(world, shape)
     run = Run(stage, shape.plan, world.random("scenario"), world.note)
     storm = nemesis.Storm(stage, run, world.random("storm"))
-    # Lost segments and stalling disks could cause an election at any time, so they begin with the storm.
+    fuzzers = [Fuzzer(run, world.random(f"fuzzer {each}"), stage.set_policy) for each in range(shape.fuzzers)]
+    # A bad network and stalling disks could cause an election at any time, so they begin with the storm.
     network, disks = world.network, [stage.host(node).disk.options for node in stage.nodes]
     weather, stalls = replace(network.options, split=min(network.options.split, 0.05)), [each.stall for each in disks]
-    network.options = replace(weather, loss=0.0, window_bytes=256 * 1024)
+    network.options = replace(
+        weather, latency_mean_s=min(weather.latency_mean_s, 0.002), loss=0.0, window_bytes=256 * 1024
+    )
     for disk in disks:
         disk.stall = 0.0
 
@@ -134,10 +170,13 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         for disk in disks:
             disk.stall = 0.0
 
-    with invariants.errors_logged_to(stage.violations):
+    # Play, and note what this seed has met.
+    with invariants.exceptions_logged_to(stage.violations), ExitStack() as patches:
+        for limit in SMALL_LIMITS if shape.small_limits else ():
+            patches.enter_context(patch.object(*limit))
         for node in stage.nodes:
             stage.start(node)
-        report = await run.run(rage)
+        report = await run.run(rage, fuzzers)
     meet_all(world, "route", shape.plan.routes, ROUTES)
     meet_all(world, "fault", storm.met, nemesis.FAULTS)
     meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
