@@ -8,6 +8,7 @@ A queue is named by its number, which is never used again.  So a late command ca
         consume     channel, consumer, queue, tag, no_ack, exclusive, priority, prefetch, limit of the channel
         cancel      channel, consumer
         credit      channel, consumer, bytes
+        pause       channel
         get         channel, queue, no_ack
         settle      channel, outcome, deliveries
         close       channels

@@ -19,7 +19,7 @@ from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proxies import LOG, QueueProxy, RemoteConfirms
 from minirabbit.connections.direct_replies import PREFIX
 from minirabbit.connections.publications import hand_over
-from minirabbit.connections.share import ROUTE_WORK, Postponed, Waiting
+from minirabbit.connections.share import METHOD_WORK, ROUTE_WORK, Postponed, Waiting
 from minirabbit.errors import AmqpError, InternalError
 
 if TYPE_CHECKING:
@@ -150,17 +150,29 @@ class Forwarder:
 
     # -- the end ----------------------------------------------------------------------------------------------------
 
-    def end_channels(self, channels: Sequence[Channel]) -> Answer:
-        """Let the queue servers end the consumers of these channels and requeue their deliveries."""
-        answers = []
-        for outbox in self.outboxes.values():
-            if numbers := [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]:
-                answers.append(outbox.ask("close", numbers))
+    def pause_consumers(self, channels: Sequence[Channel]) -> None:
+        """Stop deliveries to channels that end, so that they do not get again what they are about to give back."""
         for channel in channels:
+            for outbox in self.outboxes.values():
+                if channel in outbox.channels:
+                    outbox.tell("pause", outbox.channels[channel])
             for consumer in channel.subscriptions.values():
                 if consumer.queue is not None:
                     consumer.queue.remove_consumer(consumer)
-        return all_of(answers)
+
+    def end_channels(self, session: Session, channels: Sequence[Channel]) -> Answer:
+        """Let the queue servers forget these channels, when the session has given back all of their deliveries."""
+        ended = Answer()
+
+        def close(_: object) -> None:
+            answers = []
+            for outbox in self.outboxes.values():
+                if numbers := [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]:
+                    answers.append(outbox.ask("close", numbers))
+            all_of(answers).then(ended.finish)
+
+        session.in_pieces([channels], METHOD_WORK, close)
+        return ended
 
     def end_connection(self, session: Session) -> Answer:
         """Delete the exclusive queues of a session.  The answer also waits for the end of its channels."""

@@ -251,9 +251,8 @@ class Link(Frames):
 
     def _refuse(self, reason: str) -> None:
         """Log the first reason, and hang up.  What we have sent still arrives, so the other end finds the reason too."""
-        self.links.connections.pop(
-            self, None
-        )  # uvloop reports no loss if the time to connect ran out at the last moment
+        # uvloop reports no loss of a connection if the time to connect ran out at the last moment.
+        self.links.connections.pop(self, None)
         if not self.is_refused and not self.links.closed:
             self.is_refused = True
             if self.dialled:

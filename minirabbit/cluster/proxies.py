@@ -72,10 +72,9 @@ class QueueProxy(Queue):
         self.outbox.settle(cast(Delivery, entry).channel, "reject", entry.number)
 
     def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
-        """Give deliveries back.  If their channel has ended, the command `close` has done that already."""
-        if not lost:
-            for entry in entries:
-                self.outbox.settle(cast(Delivery, entry).channel, "requeue", entry.number)
+        outcome = "lost" if lost else "requeue"
+        for entry in entries:
+            self.outbox.settle(cast(Delivery, entry).channel, outcome, entry.number)
 
     def remove_consumer(self, consumer: Consumer) -> None:
         """Forget a consumer that the queue server has removed."""

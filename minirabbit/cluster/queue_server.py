@@ -104,7 +104,7 @@ class QueueServer:
     services  the time, the timers and the dead letters of these queues
     """
 
-    COMMANDS: tuple[str, ...] = ("consume", "cancel", "credit", "get", "settle", "close", "purge", "count")
+    COMMANDS: tuple[str, ...] = ("consume", "cancel", "credit", "pause", "get", "settle", "close", "purge", "count")
 
     def __init__(self, services: Services) -> None:
         self.services = services
@@ -184,6 +184,11 @@ class QueueServer:
             consumer.paused = consumer.credit <= 0
             consumer.queue.wake(consumer)
 
+    def pause(self, origin: Origin, channel: int) -> None:
+        """Send nothing more to the consumers of a channel, which is about to close."""
+        for consumer in origin.channel(channel).consumers.values():
+            consumer.paused = True
+
     # -- messages go ------------------------------------------------------------------------------------------------
 
     def get(self, origin: Origin, channel: int, number: int, no_ack: bool) -> Sequence[Any] | None:
@@ -196,7 +201,7 @@ class QueueServer:
         return queue.ready, delivery, entry.redelivered, message.address, message.header, message.body
 
     def settle(self, origin: Origin, channel: int, outcome: str, deliveries: Iterable[int]) -> None:
-        """Acknowledge, reject or requeue deliveries."""
+        """Settle deliveries.  The outcome is "ack", "reject", "requeue", or "lost" if their channel has ended."""
         owner = origin.channels.get(channel)
         if owner is None:
             return
@@ -212,7 +217,7 @@ class QueueServer:
             else:
                 returned.setdefault(entry.queue, []).append(entry)
         for queue, entries in returned.items():
-            queue.requeue(entries)
+            queue.requeue(entries, lost=outcome == "lost")
         owner.wake()
 
     def close(self, origin: Origin, channels: Iterable[int]) -> bool:

@@ -437,8 +437,8 @@ class Session:
         """
         consumers: list[Consumer] = []
         entries: list[Entry] = []
-        if self.broker.forwarder is not None:
-            self.released = self.broker.forwarder.end_channels(channels)
+        if (forwarder := self.broker.forwarder) is not None:
+            forwarder.pause_consumers(channels)
         for channel in channels:
             self.to_confirm.pop(channel, None)
             del self.channels[channel.number]
@@ -452,6 +452,8 @@ class Session:
             consumer.paused = True
         self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))
         self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))
+        if forwarder is not None:
+            self.released = forwarder.end_channels(self, channels)
         self.broker.counts.channels_closed += len(channels)
 
     def _close_for(self, error: AmqpError, class_id: int = 0, method_id: int = 0) -> None:

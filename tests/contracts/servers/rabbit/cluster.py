@@ -180,10 +180,10 @@ class Quorum(Classic):
 
 
 OF_BOTH = ("purge", *("a publisher", "many rejections", "dead-lettering") * THOROUGH)
-OF_CLASSIC = ("a consumer of a long queue", *("a wide fanout", "one ack for many", "expiry", "paging") * THOROUGH)
+OF_CLASSIC = ("a consumer of a long queue", "hanging up with many deliveries")
+OF_CLASSIC += ("a wide fanout", "one ack for many", "one requeue for many", "expiry", "paging") * THOROUGH
 FAIRNESS = {
     f"three nodes, {kind.__name__.lower()}: {name}": replace(fairness.FAIRNESS[name], subject=kind)
     for kind, names in ((Classic, OF_BOTH + OF_CLASSIC), (Quorum, (*OF_BOTH, "one rejection for many")))
     for name in names
 }
-"""Hanging up with many deliveries meets a limit that minirabbit/cluster/README.md states."""
