@@ -47,6 +47,8 @@ class Settings:
     """Fewer entries are kept if they have more bytes than this."""
     in_flight_bytes_max: int = 0
     """A follower gets no further message while this many bytes of entries are unanswered.  0 means no limit."""
+    answers_commits: bool = True
+    """Whether a follower answers an AppendEntries that only raises its commit index.  The leader needs no such answer."""
 
 
 class Refused(Exception):

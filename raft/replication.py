@@ -88,7 +88,10 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     log.merge(message.entries)
     # 5. Commit no further than this message reaches: our later entries may be left over from another leader.
     last_new = previous + len(message.entries)
+    tells_commit = not message.entries and log.committed < min(message.commit, last_new)
     log.commit_to(min(message.commit, last_new))
+    if tells_commit and not node.settings.answers_commits:
+        return  # if the leader was probing, it asks again after the next heartbeat
     node.send(AppendReply(node.id, message.sender, node.term, True, last_new))
 
 

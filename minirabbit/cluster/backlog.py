@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
@@ -11,7 +12,6 @@ from minirabbit.resources.paging import holders
 
 if TYPE_CHECKING:
     from minirabbit.cluster.replica import Replica
-    from minirabbit.message import Message
 
 SMALL_HEADER_BYTES = 128
 """ENTRY_OCTETS has room for a content header of this size."""
@@ -34,11 +34,12 @@ class Backlog:
         self._new_header_bytes = float("inf")
         self._measured_at = -1
 
-    def add(self, message: Message, copies: int) -> None:
-        """Count a publish."""
-        self.added_bytes += (len(message.header) + len(message.body) + ENTRY_OCTETS) * copies
-        if len(message.header) > SMALL_HEADER_BYTES:
-            self._new_header_bytes += len(message.header) * copies
+    def add(self, headers: Sequence[bytes], bodies: Sequence[bytes], copies: int) -> None:
+        """Count messages that were published to so many queues."""
+        header_bytes = sum(map(len, headers))
+        self.added_bytes += (header_bytes + sum(map(len, bodies)) + len(bodies) * ENTRY_OCTETS) * copies
+        if header_bytes > len(headers) * SMALL_HEADER_BYTES:
+            self._new_header_bytes += header_bytes * copies
 
     def measure(self, limit: int) -> int:
         """Return the bytes of the backlog.  This costs nothing while no entry is applied."""

@@ -4,7 +4,7 @@ A command is a list: its name, a ticket, and its arguments.  If the ticket is no
 A queue is named by its number, which is never used again.  So a late command cannot reach a new queue of the same name.
 
     for any queue (queue_server.py)
-        publish     queues, address, header, body, persistent
+        publish     queues, messages: each is an address, a header, a body, and whether it is persistent
         consume     channel, consumer, queue, tag, no_ack, exclusive, priority, prefetch, limit of the channel
         cancel      channel, consumer
         credit      channel, consumer, bytes
@@ -29,7 +29,7 @@ A queue is named by its number, which is never used again.  So a late command ca
 
 An event goes back to the node that sent the commands:
 
-        answer      ticket, a value or an error
+        answer      ticket, a value or an error.  For a publish: whether each message was accepted
         deliver     consumer, delivery, redelivered, address, header, body
         cancelled   consumer
 """

@@ -38,7 +38,7 @@ logger = logging.getLogger("minirabbit")
 RAFT, PROPOSAL = b"r", b"p"
 """The first byte of a payload with a message of Raft, and of one with an entry for the leader."""
 ELECTIONS = (RequestPreVote, RequestVote, TimeoutNow)
-SETTINGS = Settings(election_ticks=7, kept_bytes=64 * 1024 * 1024, in_flight_bytes_max=4 * 1024 * 1024)
+SETTINGS = Settings(election_ticks=7, kept_bytes=64 << 20, in_flight_bytes_max=4 << 20, answers_commits=False)
 """A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
 SLOW_DISK_TICKS = 25
 """A leader keeps its role through an fsync of this length.  Snapshots slow down the disks of all members at once."""
@@ -187,9 +187,11 @@ class Consensus:
     def apply(self, index: int, data: bytes) -> None:
         """Apply one committed entry."""
         self._begin_turn()
-        clock = self._member.broker.clock
+        member, clock = self._member, self._member.broker.clock
+        # Applying takes a while.  The proposer should not wait that long to hear of the commit, nor the leader for a reply.
+        member.network.flush(data[TIME.size] if member.leader == member.id else member.leader or 0)
         began_us = clock.spent_us()
-        self._member.replica.apply(index, data)
+        member.replica.apply(index, data)
         self._applying_us += clock.spent_us() - began_us
 
     def leadership(self, term: int, leader: int | None) -> None:

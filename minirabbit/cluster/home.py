@@ -47,7 +47,7 @@ class Home(QueueServer):
         self.origins = {node: Origin(deque()) for node in member.names}
         self.is_reconciled = False
         self._early: dict[int, deque[tuple[int, bytes]]] = {node: deque() for node in member.names}
-        self._undurable: deque[tuple[int, Origin, int]] = deque()  # the batch, origin and ticket of publishes
+        self._undurable: deque[tuple[int, Origin, int, list[bool]]] = deque()  # batch, origin, ticket and answer
         # The durable queues of earlier runs, by their number in the cluster: key, number in the message log, messages.
         self._unopened: dict[int, tuple[tuple[str, ...], int, Recovered]] = {}
 
@@ -161,17 +161,15 @@ class Home(QueueServer):
 
     # -- confirms ---------------------------------------------------------------------------------------------------
 
-    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
-        if not ticket:
-            return
-        if accepted and message.persistent and message.number:
-            self._undurable.append((self._store.batch, origin, ticket))
+    def _answer_publish(self, origin: Origin, ticket: int, accepted: list[bool], is_logged: bool) -> None:
+        if is_logged:
+            self._undurable.append((self._store.batch, origin, ticket, accepted))
             self._store.sync()
         else:
-            origin.events.append(("answer", ticket, accepted))
+            super()._answer_publish(origin, ticket, accepted, is_logged)
 
-    def answer_publishes(self, batch: float, accepted: bool) -> None:
+    def answer_publishes(self, batch: float, is_durable: bool) -> None:
         """Answer the publishes that wait for the disk, up to this batch of the message log."""
         while self._undurable and self._undurable[0][0] <= batch:
-            _, origin, ticket = self._undurable.popleft()
-            origin.events.append(("answer", ticket, accepted))
+            _, origin, ticket, accepted = self._undurable.popleft()
+            origin.events.append(("answer", ticket, accepted if is_durable else [False] * len(accepted)))

@@ -66,6 +66,7 @@ class ClusterHost(VirtualHost):
         replica.proxies[proxy.number] = proxy
         if home == LOG:
             proxy.local = replica.queues[proxy.number] = QuorumQueue(self._quorum_host, name, **declared)
+            proxy.local.survives = False  # so it does not use the message log; the Raft log keeps its messages
         elif home == member.id and member.home.is_reconciled:
             member.home.open(proxy)
         return proxy

@@ -100,6 +100,11 @@ class Links:
         if link := self.linked.get(to):
             link.send(payload)
 
+    def flush(self, to: int) -> None:
+        """Write the payloads for a member now, and not at the end of the turn."""
+        if link := self.linked.get(to):
+            link.flush()
+
     def unsent_bytes(self, to: int) -> int:
         """Return how many bytes for a member wait in this process.  The owner must keep this number bounded."""
         link = self.linked.get(to)

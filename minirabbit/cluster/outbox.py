@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import repeat
 from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.cluster.answers import Answer
@@ -21,6 +23,8 @@ from minirabbit.queues.queue import ENTRY_OCTETS
 if TYPE_CHECKING:
     from minirabbit.errors import AmqpError
     from minirabbit.message import Message
+
+OnAnswer = Callable[[Any], None]
 
 MARK_BYTES, FULL_BYTES = 512 * 1024, 2 * 1024 * 1024
 RETURNS_MAX = 250
@@ -54,7 +58,8 @@ class Outbox:
         self.commands: list[Command] = []
         self.channels: dict[object, int] = {}
         self.consumers: dict[int, Receiver] = {}
-        self._tickets: dict[int, Callable[[Any], None]] = {}
+        self._tickets: dict[int, OnAnswer] = {}
+        self._publishers: list[OnAnswer] = []  # who waits for each message of the last publish
         self._marks: deque[tuple[int, Answer]] = deque()  # the bytes before each mark, and its answer
         self._unmarked_bytes = self._unanswered_bytes = self._returns = 0
 
@@ -75,17 +80,25 @@ class Outbox:
             answer.finish(NodeDown())
         return answer
 
-    def publish(self, queues: Sequence[int], message: Message, on_answer: Callable[[Any], None] | None = None) -> None:
-        """Send a message to queues.  `on_answer` gets True if all of them have it safely."""
+    def publish(self, queues: Sequence[int], message: Message, on_answer: OnAnswer | None = None) -> None:
+        """Send a message to queues.  `on_answer` gets True if all of them have it safely.
+
+        Messages that follow one another to the same queues share a command, and its answer.
+        """
         if not self.is_open:
             if on_answer is not None:
                 on_answer(False)
             return
-        ticket = 0
-        if on_answer is not None:
-            self._tickets[ticket := next(self.numbers)] = on_answer
+        last: Command = self.commands[-1] if self.commands else ("",)
+        if last[0] != "publish" or last[2] != queues or (on_answer is None) != (last[1] == 0):
+            ticket, self._publishers = 0, []
+            if on_answer is not None:
+                self._tickets[ticket := next(self.numbers)] = partial(_answer_each, self._publishers)
+            self.commands.append(last := ("publish", ticket, queues, []))
         header, body = message.header, message.body
-        self.commands.append(("publish", ticket, queues, message.address, header, body, message.persistent))
+        last[3].append((message.address, header, body, message.persistent))
+        if on_answer is not None:
+            self._publishers.append(on_answer)
         self._unmarked_bytes += len(header) + (len(body) + ENTRY_OCTETS) * len(queues)
         if self._unmarked_bytes >= MARK_BYTES:
             self._marks.append((self._unmarked_bytes, self.ask("close", ())))
@@ -145,3 +158,11 @@ class Outbox:
             on_answer(error)
         for consumer in consumers.values():
             consumer.cancelled()
+
+
+def _answer_each(publishers: list[OnAnswer], answer: Any) -> None:
+    """Tell each publisher whether its message was accepted.  An error in place of the answers refuses all."""
+    for on_answer, accepted in zip(
+        publishers, repeat(False) if isinstance(answer, Exception) else answer, strict=False
+    ):
+        on_answer(accepted)

@@ -123,7 +123,8 @@ class RemoteSubscription(Subscription):
             queue.delivered_no_ack += 1
         self.deliver(message, redelivered, entry)
         self._used_credit += len(header) + len(body) + DELIVERY_BYTES
-        self.renew_credit()
+        if self._used_credit >= CREDIT_BYTES // 2:
+            self.renew_credit()
 
     def renew_credit(self) -> None:
         """Give the used credit back if it is half of all, unless the client does not read."""

@@ -140,20 +140,23 @@ class QueueServer:
 
     # -- messages come ----------------------------------------------------------------------------------------------
 
-    def publish(
-        self, origin: Origin, ticket: int, queues: Sequence[int], address: bytes, header: bytes, body: bytes, keep: bool
-    ) -> None:
-        """Hand a message to its queues.  A message for a deleted queue is gone with that queue."""
-        message, properties, accepted = Message(address, header, body, keep), properties_of(header), True
-        for number in queues:
-            queue = self.queues.get(number)
-            if queue is not None and not queue.publish(message, properties):
-                accepted = False
-        self._published(origin, ticket, message, len(queues), accepted)
+    def publish(self, origin: Origin, ticket: int, numbers: Sequence[int], messages: Sequence[Any]) -> None:
+        """Hand messages to their queues.  A message for a deleted queue is gone with that queue."""
+        queues, accepted, is_logged = [self.queues[number] for number in numbers if number in self.queues], [], False
+        for address, header, body, persistent in messages:
+            message, properties, has_room = Message(address, header, body, persistent), properties_of(header), True
+            for queue in queues:
+                if not queue.publish(message, properties):
+                    has_room = False
+            accepted.append(has_room)
+            if message.number and persistent:
+                is_logged = True
+        if ticket:
+            self._answer_publish(origin, ticket, accepted, is_logged)
 
-    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
-        """Answer a publish, now or when it is durable."""
-        raise NotImplementedError
+    def _answer_publish(self, origin: Origin, ticket: int, accepted: list[bool], is_logged: bool) -> None:
+        """Answer a publish.  `is_logged` says that one of its messages is in the message log, and not durable yet."""
+        origin.events.append(("answer", ticket, accepted))
 
     # -- consumers --------------------------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 import logging
 import struct
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from minirabbit.cluster.hosts import ClusterHost
     from minirabbit.cluster.member import Member
     from minirabbit.cluster.proxies import QueueProxy
-    from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
 
 logger = logging.getLogger("minirabbit")
@@ -136,12 +135,12 @@ class Replica(QueueServer):
             known.last_number = number
             self.run(known, batch)
 
-    def _published(self, origin: Origin, ticket: int, message: Message, copies: int, accepted: bool) -> None:
-        """Answer at once: an entry is applied only when a majority has it durably."""
-        self.work += copies * ENTRY_OCTETS
-        self.backlog.add(message, copies)
-        if ticket:
-            origin.events.append(("answer", ticket, accepted))
+    def publish(self, origin: Origin, ticket: int, numbers: Sequence[int], messages: Sequence[Any]) -> None:
+        """Hand messages to their queues.  The answer is due at once, because a majority has the entry durably."""
+        _, headers, bodies, _ = zip(*messages, strict=True)
+        self.work += len(numbers) * len(messages) * ENTRY_OCTETS
+        self.backlog.add(headers, bodies, len(numbers))
+        super().publish(origin, ticket, numbers, messages)
 
     # -- members come and go ----------------------------------------------------------------------------------------
 
