@@ -23,7 +23,7 @@ from minirabbit.cluster.replica import LEADER, SENDER, TIME
 from raft.driver import Driver, OutcomeUnknown
 from raft.frames import decode, encode
 from raft.membership import Membership
-from raft.messages import EntryKind, HardState, Message, RequestPreVote, RequestVote, TimeoutNow
+from raft.messages import AppendEntries, EntryKind, HardState, Message, RequestPreVote, RequestVote, TimeoutNow
 from raft.node import Node
 from raft.ready import Refused, Settings
 from raft.storage import Store
@@ -42,6 +42,8 @@ SETTINGS = Settings(election_ticks=7, kept_bytes=64 << 20, in_flight_bytes_max=4
 """A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
 SLOW_DISK_TICKS = 25
 """A leader keeps its role through an fsync of this length.  Snapshots slow down the disks of all members at once."""
+HOLD_SECONDS = 0.02
+"""How late a follower may hear of a commit if none of its clients waits for it."""
 REPLAY_US_MAX = 3_000_000
 """A start applies the log again, which should take no longer than this.  Even a tiny entry may requeue many messages."""
 
@@ -71,6 +73,8 @@ class Consensus:
         if self._saved.snapshot.index:
             member.restore(self._saved.snapshot.data)
         self.driver: Driver | None = None
+        self._held: dict[int, AppendEntries] = {}  # by follower
+        self._holding: asyncio.TimerHandle | None = None
         self._peak_bytes = 0  # the largest backlog since the last snapshot
         self._applying_us = 0  # the CPU time that the entries since then took
 
@@ -179,20 +183,42 @@ class Consensus:
                 self.driver.step(message)
 
     def _send(self, message: Message) -> None:
+        """Send a message.  One that only tells a commit is held back for a moment, since the next entry may tell it too."""
+        if isinstance(message, AppendEntries):
+            self._held.pop(message.to, None)
+            if not message.entries:
+                self._held[message.to] = message
+                if self._holding is None:
+                    self._holding = asyncio.get_running_loop().call_later(HOLD_SECONDS, self._stop_holding)
+                return
         if self._file.may_vote or not isinstance(message, ELECTIONS):
             self._member.network.send(message.to, RAFT + encode(0, message))
+
+    def _send_held(self, nodes: Iterable[int]) -> None:
+        for node in nodes:
+            if (message := self._held.pop(node, None)) is not None:
+                self._member.network.send(node, RAFT + encode(0, message))
+
+    def _stop_holding(self) -> None:
+        self._holding = None
+        self._send_held(self._member.peers)
 
     # -- what the driver calls (raft.driver.StateMachine) -------------------------------------------------------------
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply one committed entry."""
         self._begin_turn()
-        member, clock = self._member, self._member.broker.clock
-        # Applying takes a while.  The proposer should not wait that long to hear of the commit, nor the leader for a reply.
-        member.network.flush(data[TIME.size] if member.leader == member.id else member.leader or 0)
+        member, replica, clock = self._member, self._member.replica, self._member.broker.clock
+        # Applying takes a while.  The proposer and the nodes with consumers need the commit now, and a leader our reply.
+        proposer = data[TIME.size]
+        if self._held:
+            self._send_held([proposer, *(node for node, each in replica.incarnations.items() if each.channels)])
+        member.network.flush(proposer if member.leader == member.id else member.leader or 0)
         began_us = clock.spent_us()
-        member.replica.apply(index, data)
+        replica.apply(index, data)
         self._applying_us += clock.spent_us() - began_us
+        if replica.last_change == index:  # a client waits until all nodes have this change
+            self._send_held(member.peers)
 
     def leadership(self, term: int, leader: int | None) -> None:
         """Take note of a new term or a new leader."""

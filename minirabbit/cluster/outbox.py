@@ -36,7 +36,7 @@ END_OF_BATCH = ("close", 0, ())
 class Receiver(Protocol):
     """A consumer on this node, as the events see it."""
 
-    def receive(self, delivery: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> None: ...
+    def receive(self, event: Event) -> None: ...
     def cancelled(self) -> None: ...
 
 
@@ -139,13 +139,14 @@ class Outbox:
 
     def receive(self, events: Iterable[Event]) -> None:
         """Hand events to those who wait for them.  A delivery for a channel that has ended is dropped."""
-        for name, number, *fields in events:
-            if name == "answer":
-                if (on_answer := self._tickets.pop(number, None)) is not None:
-                    on_answer(fields[0])
-            elif name == "deliver":
+        for event in events:
+            name, number = event[0], event[1]
+            if name == "deliver":
                 if (consumer := self.consumers.get(number)) is not None:
-                    consumer.receive(*fields)
+                    consumer.receive(event)
+            elif name == "answer":
+                if (on_answer := self._tickets.pop(number, None)) is not None:
+                    on_answer(event[2])
             elif (consumer := self.consumers.pop(number, None)) is not None:
                 consumer.cancelled()
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, cast
 
-from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES
+from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES, Event
 from minirabbit.connections.confirms import Confirms
 from minirabbit.connections.subscription import Subscription
 from minirabbit.message import Message
@@ -36,7 +36,7 @@ class Delivery(Entry):
     __slots__ = ("channel",)
 
     def __init__(self, message: Message, queue: Queue, channel: int, number: int) -> None:
-        super().__init__(message, queue)
+        Entry.__init__(self, message, queue)
         self.channel, self.number = channel, number
 
 
@@ -64,17 +64,17 @@ class QueueProxy(Queue):
         self.outbox.publish((self.number,), message)
         return True
 
-    def acknowledge(self, entry: Entry) -> None:
+    def acknowledge(self, entry: Any) -> None:
         self.acked += 1
-        self.outbox.settle(cast(Delivery, entry).channel, "ack", entry.number)
+        self.outbox.settle(entry.channel, "ack", entry.number)
 
-    def reject(self, entry: Entry) -> None:
-        self.outbox.settle(cast(Delivery, entry).channel, "reject", entry.number)
+    def reject(self, entry: Any) -> None:
+        self.outbox.settle(entry.channel, "reject", entry.number)
 
-    def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
+    def requeue(self, entries: Iterable[Any], *, lost: bool = False) -> None:
         outcome = "lost" if lost else "requeue"
         for entry in entries:
-            self.outbox.settle(cast(Delivery, entry).channel, outcome, entry.number)
+            self.outbox.settle(entry.channel, outcome, entry.number)
 
     def remove_consumer(self, consumer: Consumer) -> None:
         """Forget a consumer that the queue server has removed."""
@@ -103,18 +103,19 @@ class QueueProxy(Queue):
 class RemoteSubscription(Subscription):
     """A consumer whose deliveries come as events.  `channel_number` and `number` name it at its queue server."""
 
-    __slots__ = ("_outbox", "_used_credit", "channel_number", "number")
+    __slots__ = ("_proxy", "_used_credit", "channel_number", "number")
 
     def __init__(self, channel: Channel, tag: str, asked: BasicConsume, queue: QueueProxy) -> None:
         super().__init__(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
-        self.queue, self._outbox = queue, queue.outbox
+        self.queue = self._proxy = queue
         self.channel_number, self.number = queue.outbox.number_of(channel), next(queue.outbox.numbers)
         self._used_credit = 0
         queue.outbox.consumers[self.number] = self
 
-    def receive(self, delivery: int, redelivered: bool, address: bytes, header: bytes, body: bytes) -> None:
-        """Write a delivery to the client.  `delivery` is 0 if it needs no ack."""
-        message, entry, queue = Message(address, header, body), None, cast(Queue, self.queue)
+    def receive(self, event: Event) -> None:
+        """Write a delivery to the client.  Its number is 0 if it needs no ack."""
+        _, _, delivery, redelivered, address, header, body = event
+        message, entry, queue = Message(address, header, body), None, self._proxy
         if delivery:
             entry = Delivery(message, queue, self.channel_number, delivery)
             queue.delivered += 1
@@ -129,7 +130,7 @@ class RemoteSubscription(Subscription):
     def renew_credit(self) -> None:
         """Give the used credit back if it is half of all, unless the client does not read."""
         if self._used_credit >= CREDIT_BYTES // 2 and not self.paused:
-            self._outbox.tell("credit", self.channel_number, self.number, self._used_credit)
+            self._proxy.outbox.tell("credit", self.channel_number, self.number, self._used_credit)
             self._used_credit = 0
 
     def cancelled(self) -> None:

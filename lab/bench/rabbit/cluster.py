@@ -43,7 +43,7 @@ class Size:
 
     rounds: int = 3
     seconds: float = 1.5
-    drained: int = 10_000  # messages that a consumer finds
+    drained: int = 20_000  # messages that a consumer finds
     idle_queues: int = 1000
     limits: Sequence[int] = (25_600_000, 256_000_000)  # of the backlog
     bodies: Sequence[int] = (100, 100_000)
