@@ -120,7 +120,7 @@ def rabbit(**options: Any) -> None:
 
 
 @bench.command("rabbit-cluster")
-@rounds_option(3)
+@rounds_option(5)
 @click.option("--seconds", default=1.5, type=SECONDS, help="How long a publisher is measured (1.5).")
 @click.option("--servers", default="", help=ONLY + "RabbitMQ,mini,floor.")
 def rabbit_cluster(rounds: int, seconds: float, servers: str) -> None:

@@ -17,8 +17,8 @@ SEEDS = range(1, 301)
 SIMULATIONS = sorted(path.parent.name for path in (PARTS / "lab/faults").glob("*/simulated.py"))
 each_simulation = pytest.mark.parametrize("name", SIMULATIONS)
 
-ONE_NODE_ONLY = {"redis": "it has no replicas", "rabbit": "it has no cluster"}
-"""The simulations that do not draw their number of nodes, with the reasons."""
+FIXED_SIZES = {"redis": set(), "rabbit": set(), "rabbit_cluster": {"3", "5"}}
+"""The numbers of nodes that these simulations draw.  Redis and rabbit simulate their clusters apart."""
 
 
 def simulation(name):
@@ -35,7 +35,8 @@ def test_300_seeds_meet_every_shape_and_often_the_defaults(name):
         world.loop.close()
     assert summary.never_met() == []
     assert summary.met["settings"]["defaults"] >= len(SEEDS) / 6
-    assert name in ONE_NODE_ONLY or (summary.met["nodes"]["1"] and len(summary.met["nodes"]) >= 3)
+    sizes = set(summary.met.get("nodes", ()))
+    assert sizes == FIXED_SIZES[name] if name in FIXED_SIZES else "1" in sizes and len(sizes) >= 3
 
 
 @each_simulation

@@ -41,7 +41,7 @@ ROWS = {
 class Size:
     """How much is measured."""
 
-    rounds: int = 3
+    rounds: int = 5
     seconds: float = 1.5
     drained: int = 20_000  # messages that a consumer finds
     idle_queues: int = 1000

@@ -43,7 +43,7 @@ BUGS = [
         verdict="delivered before", needs=under("news", "reset"), seed=3),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
-        verdict="a majority to confirm", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
+        verdict="no progress during an outage", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("confirm-before-commit", "A node confirms a publish as soon as it has put it into its outbox.",
         Change(Outbox.publish, "self._publishers.append(on_answer)", "on_answer(True)"),
         verdict="without a majority", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=2),

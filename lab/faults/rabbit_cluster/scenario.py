@@ -241,11 +241,12 @@ class Run(Workload):
 
     async def _check_majority(self, survivors: list[Witness], others: list[Witness], began: float) -> None:
         """Raise Violated unless the survivors get confirms, and what the other witnesses held is delivered again."""
-        await wait_until(
-            "a majority to confirm",
-            lambda: all(each.error or each.confirmed_since(began) for each in survivors),
-            self.calm_s,
-        )
+        try:
+            await wait_until(
+                "confirms", lambda: all(each.error or each.confirmed_since(began) for each in survivors), self.calm_s
+            )
+        except Violated:
+            raise Violated("no progress during an outage: the majority confirms nothing") from None
         held = [delivery for each in others for delivery in each.desk.reader.deliveries]
         async with self._client_of(survivors[0].node, None) as client:
             desk = Desk(self, client, survivors[0].node, QUEUES[PULSE], prefetch=50)

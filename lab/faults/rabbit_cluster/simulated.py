@@ -100,6 +100,7 @@ class SimulatedStage(nemesis.Cluster):
     def __init__(self, world: World, shape: Shape) -> None:
         super().__init__(world, shape.nodes)
         self.violations: list[str] = []
+        self.has_set_a_policy = False
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
         members = ",".join(f"{name}={name}:{CLUSTER_PORT}" for name in map(self.host_name, self.nodes))
@@ -132,6 +133,7 @@ class SimulatedStage(nemesis.Cluster):
 
     def set_policy(self, node: int, queue: str, definition: dict[str, object]) -> None:
         """Do on a node what its management API would do, which cannot be simulated."""
+        self.has_set_a_policy = True
 
         async def propose() -> None:
             self.servers[node].begin_turn()
@@ -179,6 +181,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         report = await run.run(rage, fuzzers)
     meet_all(world, "route", shape.plan.routes, ROUTES)
     meet_all(world, "fault", storm.met, nemesis.FAULTS)
+    operations = {"set a policy": stage.has_set_a_policy, "empty a folder": "empty" in storm.met}
+    meet_all(world, "operator", [name for name, has_happened in operations.items() if has_happened], [*operations])
     meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
     report.violations = [*dict.fromkeys(stage.violations)][:3] + report.violations
     return report.verify()
