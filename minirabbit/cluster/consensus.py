@@ -193,6 +193,8 @@ class Consensus:
                 return
         if self._file.may_vote or not isinstance(message, ELECTIONS):
             self._member.network.send(message.to, RAFT + encode(0, message))
+        if isinstance(message, AppendEntries):  # the follower should write while this node does
+            self._member.network.flush(message.to)
 
     def _send_held(self, nodes: Iterable[int]) -> None:
         for node in nodes:

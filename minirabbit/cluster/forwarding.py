@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, cast
 from minirabbit.cluster.answers import Answer, all_of
 from minirabbit.cluster.handlers import CLUSTER_HANDLERS, Steps
 from minirabbit.cluster.outbox import Outbox
-from minirabbit.cluster.proxies import LOG, QueueProxy, RemoteConfirms
+from minirabbit.cluster.proxies import LOG, QueueProxy
 from minirabbit.connections.direct_replies import PREFIX
 from minirabbit.connections.publications import hand_over
 from minirabbit.connections.share import METHOD_WORK, ROUTE_WORK, Postponed, Waiting
@@ -81,30 +81,24 @@ class Forwarder:
     # -- publishes --------------------------------------------------------------------------------------------------
 
     def publish(
-        self, channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool
+        self, channel: Any, message: Message, properties: Properties, queues: Sequence[QueueProxy], mandatory: bool
     ) -> None:
         """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if it must wait."""
-        room = self.wait_for_room(queues)
-        if room is not None:
-            session = cast("Session", channel.session)
-            session.awaited = room
-            room.then(partial(session.stop_waiting, room))
-            raise Postponed
+        for queue in queues:
+            if (room := queue.outbox.wait_for_room()) is not None:
+                channel.session.awaited = room
+                room.then(partial(channel.session.stop_waiting, room))
+                raise Postponed
         if len(queues) > 1:
             channel.session.share.spend(ROUTE_WORK * len(queues))
         on_answer = None
-        if channel.confirms is not None:
-            confirms = cast(RemoteConfirms, channel.confirms)
+        if (confirms := channel.confirms) is not None:
             on_answer = partial(confirms.finish, confirms.begin())
             self.member.broker.counts.received_confirm += 1
-        self.send(channel, message, properties, queues, mandatory, on_answer)
-
-    def wait_for_room(self, queues: Sequence[Queue]) -> Answer | None:
-        """Return the answer that a publisher to these queues must wait for, or None."""
-        for queue in cast("Sequence[QueueProxy]", queues):
-            if (room := queue.outbox.wait_for_room()) is not None:
-                return room
-        return None
+        if len(queues) == 1:
+            queue.outbox.publish((queue.number,), message, on_answer)
+        else:
+            self.send(channel, message, properties, queues, mandatory, on_answer)
 
     def send(
         self,
@@ -117,9 +111,6 @@ class Forwarder:
     ) -> None:
         """Send a message once to each server that has some of its queues.  `on_answer` gets True if all have it safely."""
         proxies = cast("Sequence[QueueProxy]", queues)
-        if len(proxies) == 1:
-            proxies[0].outbox.publish((proxies[0].number,), message, on_answer)
-            return
         if not proxies:
             hand_over(channel, message, properties, (), mandatory)
             outbox = None if message.exchange else self.outbox_for_replies(message.routing_key)

@@ -10,7 +10,7 @@ Meanwhile the connection's later methods wait (forwarding.py).  The user's right
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -218,9 +218,10 @@ def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
     publications, settlements = channel.transaction.take()
     answers = []
     for message, properties, queues, mandatory in publications:
-        while (room := node.wait_for_room(queues)) is not None:
-            with suppress(NodeDown):
-                yield room
+        for queue in cast("Sequence[QueueProxy]", queues):
+            while (room := queue.outbox.wait_for_room()) is not None:
+                with suppress(NodeDown):
+                    yield room
         answers.append(Answer())
         node.send(channel, message, properties, queues, mandatory, answers[-1].finish)
     for entries, outcome in settlements:

@@ -55,7 +55,7 @@ class QuorumQueue(Queue):
         # Every message is written, whatever its delivery mode, and a confirm waits for that.  A classic queue that gets the
         # same message after this one keeps it over a restart too, which does no harm.
         message.persistent = True
-        return super().publish(message, properties)
+        return Queue.publish(self, message, properties)  # faster than `super()`
 
     def add_consumer(self, consumer: Consumer) -> None:
         """Start deliveries to a consumer.  Raises AccessRefused, and NotImplemented_ if its channel has a common limit."""
