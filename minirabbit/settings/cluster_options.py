@@ -75,7 +75,7 @@ CLUSTER_OPTIONS = [
          "Bytes in all quorum queues of a cluster at which publishers wait; at most 512MiB."),
     ours("cluster_pause_after", Milliseconds, 5000,
          "How long a member serves clients without hearing from a majority.", minimum=100, maximum=3_600_000),
-    ours("cluster_snapshot_after", Size, 16 * MIB, "The least bytes of the Raft log between two snapshots."),
+    ours("cluster_snapshot_after", Size, 64 * MIB, "The least bytes of the Raft log between two snapshots."),
 ]
 # fmt: on
 
