@@ -36,8 +36,12 @@ class Delivery(Entry):
     __slots__ = ("channel",)
 
     def __init__(self, message: Message, queue: Queue, channel: int, number: int) -> None:
-        Entry.__init__(self, message, queue)
-        self.channel, self.number = channel, number
+        """Set only what a channel reads.  The rest of an entry matters to the real queue."""
+        self.message = message
+        self.queue = queue
+        self.consumer = None
+        self.channel = channel
+        self.number = number
 
 
 class QueueProxy(Queue):

@@ -57,10 +57,8 @@ class ChannelStandIn:
         self.last_delivery = 0
         self.budget = Budget()
 
-    def hold(self, entry: Entry | None) -> int:
-        """Remember a delivery, and return its number.  A delivery that needs no ack has no entry, and the number 0."""
-        if entry is None:
-            return 0
+    def hold(self, entry: Entry) -> int:
+        """Remember a delivery, and return its number.  The number 0 is for deliveries that need no ack."""
         self.last_delivery += 1
         self.unacked[self.last_delivery] = entry
         return self.last_delivery
@@ -87,8 +85,11 @@ class ConsumerStandIn(Consumer):
         self.credit = CREDIT_BYTES
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
-        channel, header, body = self._channel, message.header, message.body
-        channel.events.append(("deliver", self.number, channel.hold(entry), redelivered, message.address, header, body))
+        channel, header, body, delivery = self._channel, message.header, message.body, 0
+        if entry is not None:  # this is `hold`, inlined because it runs on every node for every delivery
+            channel.last_delivery = delivery = channel.last_delivery + 1
+            channel.unacked[delivery] = entry
+        channel.events.append(("deliver", self.number, delivery, redelivered, message.address, header, body))
         self.credit -= len(header) + len(body) + DELIVERY_BYTES
         if self.credit <= 0:
             self.paused = True
