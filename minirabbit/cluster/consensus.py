@@ -23,7 +23,16 @@ from minirabbit.cluster.replica import LEADER, SENDER, TIME
 from raft.driver import Driver, OutcomeUnknown
 from raft.frames import decode, encode
 from raft.membership import Membership
-from raft.messages import AppendEntries, EntryKind, HardState, Message, RequestPreVote, RequestVote, TimeoutNow
+from raft.messages import (
+    AppendEntries,
+    EntryKind,
+    HardState,
+    InstallSnapshot,
+    Message,
+    RequestPreVote,
+    RequestVote,
+    TimeoutNow,
+)
 from raft.node import Node
 from raft.ready import Refused, Settings
 from raft.storage import Store
@@ -191,6 +200,10 @@ class Consensus:
                 if self._holding is None:
                     self._holding = asyncio.get_running_loop().call_later(HOLD_SECONDS, self._stop_holding)
                 return
+        elif isinstance(message, InstallSnapshot) and self._member.network.unsent_bytes(message.to) > len(
+            message.chunk
+        ):
+            return  # Raft repeats a chunk after each heartbeat, and on a slow link the copies would pile up
         if self._file.may_vote or not isinstance(message, ELECTIONS):
             self._member.network.send(message.to, RAFT + encode(0, message))
         if isinstance(message, AppendEntries):  # the follower should write while this node does

@@ -55,6 +55,9 @@ class Events(Protocol):
     def unlinked(self, member: int) -> None:
         """Take note that the link has ended.  The last payloads in both directions may be lost."""
 
+    def heard(self, member: int) -> None:
+        """Take note that bytes have come from `member`.  A large payload may take long, and that is no silence."""
+
     def received(self, member: int, payload: bytes) -> None:
         """Handle the next payload that `member` has sent on the current link."""
 
@@ -184,6 +187,11 @@ class Link(Frames):
         if self.links.linked.get(self.member) is self:
             del self.links.linked[self.member]
             self.links.events.unlinked(self.member)
+
+    def data_received(self, data: bytes) -> None:
+        if self.member:
+            self.links.events.heard(self.member)
+        super().data_received(data)
 
     def payload(self, payload: bytes) -> None:
         if self.member:

@@ -143,16 +143,18 @@ class ClusterServer(Server):
         self.begin_turn()
         self.broker.cluster.on_unlinked(member)
 
+    def heard(self, member: int) -> None:
+        """Take note that a member is alive."""
+        self.broker.cluster.peers[member].heard_ms = self.broker.cluster.now_ms
+
     def received(self, member: int, payload: bytes) -> None:
         """Handle a payload from another member."""
-        own = self.broker.cluster
-        own.peers[member].heard_ms = own.now_ms
         if payload.startswith((RAFT, PROPOSAL)):
             self._consensus.receive(payload)
             return
         self.begin_turn()
         self.octets += len(payload)
-        own.receive(member, payload)
+        self.broker.cluster.receive(member, payload)
         self._consensus.start_if_safe()
 
     # -- turns ------------------------------------------------------------------------------------------------------

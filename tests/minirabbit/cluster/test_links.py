@@ -27,6 +27,9 @@ class Member:
         self.events = []
         self.links = Links(load(f"node-name = {name}\n{text}"), random or Random(), self, lambda: cluster_id)
 
+    def heard(self, member):
+        pass
+
     def linked(self, member):
         self.events.append(("linked", member))
 
