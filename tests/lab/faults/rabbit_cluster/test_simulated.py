@@ -5,7 +5,6 @@ import pytest
 from lab.faults.rabbit_cluster.simulated import UNTIL_S, judge_rabbit_cluster
 from simulation.runner import run_seed
 
-
 SLOW_REFILL = 912
 """In this seed, one entry needs longer to reach an emptied node than that node waits for a silent leader."""
 
