@@ -39,7 +39,7 @@ FAULTS = {
     "split": "cut off",
 }
 VICTIMS = ("leader", "follower", "minority", "majority")
-"""Whom an outage strikes.  The minority is the largest possible one, and includes the leader."""
+"""The choices for the nodes that fail in an outage.  The minority is the largest possible one, and includes the leader."""
 CONNECTION_FORCED = 320
 LATE_S = 1.0  # a minority may close its clients this much later than its setting says
 FLOOD = Queue("flood", arguments=QUORUM)
