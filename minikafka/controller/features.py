@@ -6,6 +6,10 @@ of writing records begins everywhere at the same offset, after an operator said 
     transaction.version   0  no transactions and no compaction: brokers that know neither may be in the cluster
                           1  transactions, and the log cleaner
                           2  clients are told to use the second version of the transaction protocol (KIP-890)
+    minikafka.version     0  nodes that can neither move partitions nor read SCRAM users may be in the cluster
+                          1  partitions can be moved, and SCRAM users can be stored
+
+Apache Kafka has no `minikafka.version`.  There, every node that supports our `metadata.version` can do both.
 
 The first active controller finds an empty log and writes what a formatted Kafka carries in its bootstrap snapshot:
 the cluster's id, the levels, and `min.insync.replicas` of all brokers.  That setting is there because ELR decisions
@@ -38,16 +42,27 @@ class FeatureLevels:
 
 
 TRANSACTION_VERSION = "transaction.version"
+MINIKAFKA_VERSION = "minikafka.version"
 FEATURES = {
     "metadata.version": FeatureLevels(27, 27, 27),  # Kafka 4.1-IV1: the record versions we write
     "eligible.leader.replicas.version": FeatureLevels(1, 1, 1),
     TRANSACTION_VERSION: FeatureLevels(0, 2, 2),
+    MINIKAFKA_VERSION: FeatureLevels(0, 1, 1),
 }
 
 
 def has_transactions(image: MetadataImage) -> bool:
     """Return whether transaction.version is finalized, so that all brokers know transactions and compacted logs."""
     return TRANSACTION_VERSION in image.features
+
+
+def require_feature(image: MetadataImage, feature: str, purpose: str) -> None:
+    """Raise UNSUPPORTED_VERSION unless `feature` is finalized.  `purpose` says what needs it, e.g. "Moving a partition"."""
+    if feature not in image.features:
+        raise KafkaError(
+            ErrorCode.UNSUPPORTED_VERSION,
+            f"{purpose} needs the feature {feature}.  Upgrade every node, and then run `mini kafka features upgrade`.",
+        )
 
 
 def bootstrap_records(settings: ControllerSettings, cluster_id: str) -> list[MetadataRecord]:

@@ -23,7 +23,12 @@ def test_the_first_entry_names_the_cluster_and_its_levels():
         offset=0,
         epoch=1,
         cluster_id=CLUSTER_ID,
-        features={"metadata.version": 27, "eligible.leader.replicas.version": 1, "transaction.version": 2},
+        features={
+            "metadata.version": 27,
+            "eligible.leader.replicas.version": 1,
+            "transaction.version": 2,
+            "minikafka.version": 1,
+        },
         configs={(4, ""): {"min.insync.replicas": "2"}},
     )
 
