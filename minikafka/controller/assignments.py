@@ -8,7 +8,7 @@ Kafka: `ReplicationControlManager.validateManualPartitionAssignment`, `buildPart
 
 from collections.abc import Sequence
 
-from minikafka.controller.image import UNASSIGNED_DIRECTORY, PartitionRegistration
+from minikafka.controller.image import UNASSIGNED_DIRECTORY, Broker, PartitionRegistration
 from minikafka.controller.placement import CannotPlace, place
 from minikafka.controller.state import ControllerState
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -77,7 +77,10 @@ def new_partition(state: ControllerState, replicas: Sequence[int]) -> PartitionR
     isr = tuple([broker.id for broker in brokers if broker.active])
     if not isr:
         return None
-    directories = [
-        broker.directories[0] if len(broker.directories) == 1 else UNASSIGNED_DIRECTORY for broker in brokers
-    ]
-    return PartitionRegistration(replicas=tuple(replicas), directories=tuple(directories), isr=isr, leader=isr[0])
+    directories = tuple(map(default_directory, brokers))
+    return PartitionRegistration(replicas=tuple(replicas), directories=directories, isr=isr, leader=isr[0])
+
+
+def default_directory(broker: Broker) -> bytes:
+    """Return the log directory of a new replica.  A broker with several directories chooses one and reports it later."""
+    return broker.directories[0] if len(broker.directories) == 1 else UNASSIGNED_DIRECTORY

@@ -31,6 +31,7 @@ from minikafka.controller.image import Delta, MetadataImage
 from minikafka.controller.isr import alter_partition
 from minikafka.controller.partitions import elect_leaderless, rebalance
 from minikafka.controller.producer_ids import allocate
+from minikafka.controller.reassignments import alter_reassignments, list_reassignments
 from minikafka.controller.sessions import Overheard, Sessions
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.controller.topics import create_partitions, create_topics, delete_topics
@@ -45,10 +46,12 @@ from minikafka.wire.messages.controller import (
     BrokerRegistrationRequest,
 )
 from minikafka.wire.messages.topics import (
+    AlterPartitionReassignmentsRequest,
     CreatePartitionsRequest,
     CreateTopicsRequest,
     DeleteTopicsRequest,
     ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
 )
 
 DECIDE: dict[type, Callable[[ControllerState, Any, int], Decision]] = {
@@ -58,6 +61,8 @@ DECIDE: dict[type, Callable[[ControllerState, Any, int], Decision]] = {
     AlterPartitionRequest: alter_partition,
     AssignReplicasToDirsRequest: assign_replicas,
     ElectLeadersRequest: elect_leaders,
+    AlterPartitionReassignmentsRequest: alter_reassignments,
+    ListPartitionReassignmentsRequest: list_reassignments,
     CreateTopicsRequest: create_topics,
     CreatePartitionsRequest: create_partitions,
     DeleteTopicsRequest: delete_topics,

@@ -93,7 +93,8 @@ def assign_one(
             election=Election.UNCLEAN if rules.unclean_allowed else Election.ONLINE,
         )
     record = record or PartitionChangeRecord(partition_id=index, topic_id=topic_id)
-    record.directories = list(directories)
+    if record.directories is None:  # otherwise the election has completed a move, and the list is shorter
+        record.directories = list(directories)
     return [record]
 
 

@@ -17,12 +17,15 @@ A broker that returns from an unclean stop leaves the ELR at once, because it ma
 Epochs: see image.py.  A smaller or larger ISR raises only the partition epoch; leader epochs rise when a leader is
 named.
 
+Every change also asks whether it completes a move to other brokers (reassignments.py): see `completed`.
+
 Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  brokers.py, isr.py and elect_leaders.py decide when to elect.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Any
 
 from minikafka.controller.image import (
     NO_LEADER,
@@ -69,7 +72,8 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
         if may_lead(last_leader):
             return Elected(last_leader, unclean=True)
     if election is Election.UNCLEAN:
-        for replica in partition.replicas:
+        # A replica that a move is adding may have nothing yet, so it comes last.
+        for replica in sorted(partition.replicas, key=lambda replica: replica in partition.adding):
             if may_lead(replica):
                 return Elected(replica, unclean=True)
     return Elected(NO_LEADER)
@@ -86,6 +90,31 @@ def eligible_after(
     return tuple(replica for replica in dict.fromkeys(partition.elr + partition.isr) if replica not in lost)
 
 
+def end_move(partition: PartitionRegistration, dropped: Collection[int]) -> PartitionRegistration:
+    """Return `partition` with no move under way, and without the replicas `dropped` in any of its lists."""
+
+    def kept(replicas: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(replica for replica in replicas if replica not in dropped)
+
+    return partition._replace(
+        replicas=kept(partition.replicas),
+        directories=tuple(map(partition.directory_of, kept(partition.replicas))),
+        isr=kept(partition.isr),
+        elr=kept(partition.elr),
+        last_known_elr=kept(partition.last_known_elr),
+        leader=NO_LEADER if partition.leader in dropped else partition.leader,
+        adding=(),
+        removing=(),
+    )
+
+
+def completed(partition: PartitionRegistration) -> PartitionRegistration:
+    """Return `partition` after the end of its move if the whole target is in sync, and otherwise unchanged."""
+    if partition.moving and set(partition.target) <= set(partition.isr):
+        return end_move(partition, dropped=partition.removing)
+    return partition
+
+
 def change(
     partition: PartitionRegistration,
     topic_id: bytes,
@@ -97,34 +126,59 @@ def change(
     unclean_stopped: Iterable[int] = (),
     election: Election = Election.ONLINE,
     leader_recovery_state: int | None = None,
+    reassigned: PartitionRegistration | None = None,
 ) -> PartitionChangeRecord | None:
     """Return the record that gives `partition` the ISR `isr` and a matching leader, or None if nothing changes.
 
     isr              None keeps the current ISR
     unclean_stopped  brokers that may have lost records
     min_isr          the topic's `min.insync.replicas`, at least 1
+    reassigned       the partition with other lists of replicas, if this change begins or cancels a move
     """
-    target_isr = partition.isr if isr is None else tuple(isr)
-    target_elr = eligible_after(partition, target_isr, min_isr, unclean_stopped)
+    before = reassigned or partition
+    after = completed(before if isr is None else before._replace(isr=tuple(isr)))
+    elr = eligible_after(before, after.isr, min(min_isr, len(after.replicas)), unclean_stopped)
     recovery = partition.leader_recovery_state if leader_recovery_state is None else leader_recovery_state
-    elected = elect(partition._replace(isr=target_isr, elr=target_elr), may_lead, election)
+    after = after._replace(elr=elr, leader_recovery_state=recovery)
+    elected = elect(after, may_lead, election)
+    alone = (elected.leader,)
     if elected.unclean:
         # What the others hold beyond this leader's log is given up: they are neither in sync nor eligible.
-        target_isr, target_elr, recovery = (elected.leader,), (), RECOVERING
+        after = after._replace(isr=alone, elr=(), leader_recovery_state=RECOVERING)
     elif elected.from_elr:
-        target_isr = (elected.leader,)
-        target_elr = eligible_after(partition._replace(isr=(), elr=target_elr), target_isr, min_isr)
-    last_known = last_known_after(partition, target_isr, elected.leader)
-    record = PartitionChangeRecord(
+        after = after._replace(isr=alone, elr=eligible_after(after, alone, min_isr))
+    after = after._replace(leader=elected.leader, last_known_elr=last_known_after(before, after.isr, elected.leader))
+    record = difference(partition, completed(after), topic_id, index)  # the elected replica may be the whole target
+    return None if changes_nothing(record) else record
+
+
+def difference(
+    before: PartitionRegistration, after: PartitionRegistration, topic_id: bytes, index: int
+) -> PartitionChangeRecord:
+    """Return the record that turns `before` into `after`.
+
+    If a replica is removed, the record names the leader even if it stays, and so raises the leader epoch.  Otherwise a
+    late fetch of the removed replica could count for a new, empty replica on the same broker.
+    """
+
+    def changed(old: tuple[Any, ...], new: tuple[Any, ...]) -> list[Any] | None:
+        return None if new == old else list(new)
+
+    same_epoch = after.leader == before.leader and set(before.replicas) <= set(after.replicas)
+    recovery = after.leader_recovery_state
+    return PartitionChangeRecord(
         partition_id=index,
         topic_id=topic_id,
-        isr=None if target_isr == partition.isr else list(target_isr),
-        leader=NO_LEADER_CHANGE if elected.leader == partition.leader else elected.leader,
-        leader_recovery_state=NO_RECOVERY_CHANGE if recovery == partition.leader_recovery_state else recovery,
-        eligible_leader_replicas=None if target_elr == partition.elr else list(target_elr),
-        last_known_elr=None if last_known == partition.last_known_elr else list(last_known),
+        isr=changed(before.isr, after.isr),
+        leader=NO_LEADER_CHANGE if same_epoch else after.leader,
+        replicas=changed(before.replicas, after.replicas),
+        directories=changed(before.directories, after.directories),
+        adding_replicas=changed(before.adding, after.adding),
+        removing_replicas=changed(before.removing, after.removing),
+        leader_recovery_state=NO_RECOVERY_CHANGE if recovery == before.leader_recovery_state else recovery,
+        eligible_leader_replicas=changed(before.elr, after.elr),
+        last_known_elr=changed(before.last_known_elr, after.last_known_elr),
     )
-    return None if changes_nothing(record) else record
 
 
 def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], leader: int) -> tuple[int, ...]:
@@ -137,13 +191,7 @@ def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], lea
 
 
 def changes_nothing(record: PartitionChangeRecord) -> bool:
-    return (
-        record.isr is None
-        and record.leader == NO_LEADER_CHANGE
-        and record.leader_recovery_state == NO_RECOVERY_CHANGE
-        and record.eligible_leader_replicas is None
-        and record.last_known_elr is None
-    )
+    return record == PartitionChangeRecord(partition_id=record.partition_id, topic_id=record.topic_id)
 
 
 def can_lead(

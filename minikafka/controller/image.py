@@ -136,6 +136,16 @@ class PartitionRegistration(NamedTuple):
     def preferred_leader(self) -> int:
         return self.replicas[0]
 
+    @property
+    def moving(self) -> bool:
+        """Whether a reassignment is under way."""
+        return bool(self.adding or self.removing)
+
+    @property
+    def target(self) -> tuple[int, ...]:
+        """The replicas that remain when the reassignment is complete."""
+        return tuple(replica for replica in self.replicas if replica not in self.removing)
+
     def directory_of(self, broker_id: int) -> bytes:
         if broker_id in self.replicas:
             return self.directories[self.replicas.index(broker_id)]

@@ -19,7 +19,7 @@ Source: KIP-497, KIP-841, KIP-903; Kafka `ReplicationControlManager.alterPartiti
 """
 
 from minikafka.controller.brokers import check_broker_epoch
-from minikafka.controller.image import NO_LEADER_CHANGE, RECOVERED, RECOVERING, PartitionRegistration
+from minikafka.controller.image import RECOVERED, RECOVERING, PartitionRegistration
 from minikafka.controller.partitions import change_partition
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import MetadataRecord
@@ -84,7 +84,7 @@ def alter_one(
     if record is not None:
         records.append(record)
         after = partition.merge(record)
-        if record.leader != NO_LEADER_CHANGE:
+        if after.leader != broker_id:  # the new ISR has completed a move away from this broker
             raise KafkaError(ErrorCode.NEW_LEADER_ELECTED)
     return Outcome(
         partition_index=index,

@@ -64,6 +64,7 @@ def change_partition(
     election: Election | None = None,
     leader_recovery_state: int | None = None,
     rules: Rules | None = None,
+    reassigned: PartitionRegistration | None = None,
 ) -> PartitionChangeRecord | None:
     """Return the record of `elections.change` for one partition, under the rules of its topic.
 
@@ -79,7 +80,7 @@ def change_partition(
     if election is None:
         election = Election.UNCLEAN if rules.unclean_allowed else Election.ONLINE
     # The image does not show this decision yet, so correct it for `coming` and `leaving`.
-    in_image = can_lead(state.image, partition, coming)
+    in_image = can_lead(state.image, reassigned or partition, coming)
 
     def may_lead(replica: int) -> bool:
         return replica != leaving and in_image(replica)
@@ -94,6 +95,7 @@ def change_partition(
         unclean_stopped=unclean_stopped,
         election=election,
         leader_recovery_state=leader_recovery_state,
+        reassigned=reassigned,
     )
 
 

@@ -250,7 +250,7 @@ def grow_topic(state: ControllerState, topic: CreatePartitionsRequest.Topic) -> 
     additional = topic.count - have
     if additional > PARTITIONS_IN_A_REQUEST_MAX:
         raise KafkaError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
-    replication_factor = len(existing.partitions[0].replicas)
+    replication_factor = len(existing.partitions[0].target)
     if topic.assignments is None:
         partitions = placed(state, have, additional, replication_factor)
     elif len(topic.assignments) != additional:

@@ -35,19 +35,18 @@ from minikafka.handlers.list_offsets import list_offsets
 from minikafka.handlers.log_dirs import describe_log_dirs
 from minikafka.handlers.metadata import metadata
 from minikafka.handlers.nothing_there import (
-    alter_partition_reassignments,
     consumer_group_heartbeat,
     create_acls,
     delete_acls,
     describe_acls,
     describe_client_quotas,
     describe_user_scram_credentials,
-    list_partition_reassignments,
 )
 from minikafka.handlers.offsets import offset_commit, offset_delete, offset_fetch
 from minikafka.handlers.produce import produce
 from minikafka.handlers.producer_ids import init_producer_id
 from minikafka.handlers.producers import describe_producers
+from minikafka.handlers.reassignments import alter_partition_reassignments, list_partition_reassignments
 from minikafka.handlers.topic_partitions import describe_topic_partitions
 from minikafka.handlers.transaction_states import describe_transactions, list_transactions
 from minikafka.handlers.transactions import (

@@ -1,17 +1,15 @@
-"""Requests about ACLs, logins, quotas, reassignments and the groups of KIP-848.  minikafka has none of these.
+"""Requests about ACLs, logins, quotas and the groups of KIP-848.  minikafka has none of these.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
     DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
-    ListPartitionReassignments       no replica is being moved
-    AlterPartitionReassignments      INVALID_REPLICA_ASSIGNMENT, with the reason
     ConsumerGroupHeartbeat           UNSUPPORTED_VERSION, with the setting that the consumer needs
 
-Tools and user interfaces send the first four along with others, and give up if an API is not offered.  An Apache Kafka
-without an authorizer and without quotas gives the same responses.  The last two are offered so that the user gets an
+Tools and user interfaces send the first three along with others, and give up if an API is not offered.  An Apache Kafka
+without an authorizer and without quotas gives the same responses.  The last one is offered so that the user gets an
 error: librdkafka would wait in silence for a broker that has the API.
 
-Source: Kafka `AclApis`, `KafkaApis`, `ReplicationControlManager.listPartitionReassignments`.
+Source: Kafka `AclApis`, `KafkaApis`.
 """
 
 from __future__ import annotations
@@ -20,6 +18,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from minikafka.handlers.reassignments import list_partition_reassignments as list_partition_reassignments
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
@@ -33,12 +32,6 @@ from minikafka.wire.messages.security import (
     DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 )
-from minikafka.wire.messages.topics import (
-    AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse,
-    ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse,
-)
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -47,10 +40,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka")
 
 NO_AUTHORIZER = "No Authorizer is configured"
-NO_REASSIGNMENT = (
-    "minikafka cannot move replicas: create a topic with the replicas that you want, and copy the records.  "
-    "Throttles have no effect; kafka-reassign-partitions --verify removes them."
-)
 ONLY_CLASSIC_GROUPS = "minikafka has no consumer groups of KIP-848: set group.protocol=classic in the consumer."
 
 
@@ -110,36 +99,6 @@ def describe_client_quotas(
 ) -> None:
     """Answer that no client has a quota."""
     reply(DescribeClientQuotasResponse(error_message=None, entries=[]))
-
-
-def list_partition_reassignments(
-    broker: Broker,
-    request: ListPartitionReassignmentsRequest,
-    context: RequestContext,
-    reply: Callable[[ListPartitionReassignmentsResponse], None],
-) -> None:
-    """Answer that no replica is being moved."""
-    reply(ListPartitionReassignmentsResponse(error_message=None, topics=[]))
-
-
-def alter_partition_reassignments(
-    broker: Broker,
-    request: AlterPartitionReassignmentsRequest,
-    context: RequestContext,
-    reply: Callable[[AlterPartitionReassignmentsResponse], None],
-) -> None:
-    """Refuse each move with INVALID_REPLICA_ASSIGNMENT, and each cancellation with NO_REASSIGNMENT_IN_PROGRESS."""
-    Topic = AlterPartitionReassignmentsResponse.Topic
-
-    def refused(
-        asked: AlterPartitionReassignmentsRequest.Topic.Partition,
-    ) -> AlterPartitionReassignmentsResponse.Topic.Partition:
-        cancels = asked.replicas is None
-        error = ErrorCode.NO_REASSIGNMENT_IN_PROGRESS if cancels else ErrorCode.INVALID_REPLICA_ASSIGNMENT
-        return Topic.Partition(partition_index=asked.partition_index, error_code=error, error_message=NO_REASSIGNMENT)
-
-    topics = [Topic(name=topic.name, partitions=list(map(refused, topic.partitions))) for topic in request.topics]
-    reply(AlterPartitionReassignmentsResponse(responses=topics))
 
 
 def consumer_group_heartbeat(

@@ -98,7 +98,8 @@ class Session:
             for asked in topic.partitions:
                 key = topic.topic_id, asked.partition
                 followed = self.partitions.get(key)
-                if followed is None or followed.partition is None:
+                # A replica that does not lead may have moved away, and a new one may have come back.
+                if followed is None or followed.partition is None or not followed.partition.leading:
                     followed = self._follow(key, find(*key))
                 followed.ask(asked)
                 self.news[key] = None

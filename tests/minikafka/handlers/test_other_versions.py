@@ -3,9 +3,7 @@
 import confluent_kafka
 
 from minikafka.wire.apis import BY_NAME
-from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.fetch import FetchRequest
-from minikafka.wire.messages.topics import AlterPartitionReassignmentsRequest
 from tests.golden.stories.fetch import fetch
 from tests.lab.waiting import until
 from tests.minikafka.simulated_nodes import in_world
@@ -25,19 +23,6 @@ def test_the_fetch_of_the_replica_verification_tool_is_served():
 
 def test_followers_fetch_in_a_version_that_the_released_brokers_serve():
     assert BY_NAME["Fetch"].newest == 17
-
-
-def test_a_reassignment_is_refused_with_the_reason():
-    Topic = AlterPartitionReassignmentsRequest.Topic
-    asked = [Topic.Partition(partition_index=0, replicas=[2]), Topic.Partition(partition_index=1, replicas=None)]
-
-    async def story(nodes):
-        request = AlterPartitionReassignmentsRequest(topics=[Topic(name="t", partitions=asked)])
-        return (await (await nodes.connect()).ask(request, 1)).responses[0].partitions
-
-    move, cancel = in_world(story)
-    assert move.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT and "cannot move replicas" in move.error_message
-    assert cancel.error_code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
 
 
 def test_a_consumer_with_the_group_protocol_of_kip_848_gets_an_error(kafka):

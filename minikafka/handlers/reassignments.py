@@ -1,0 +1,50 @@
+"""Requests to move partitions and to list the moves.  The controller decides them: see controller/reassignments.py.
+
+Until minikafka.version is finalized, the broker answers by itself, because the active controller may be an older node that
+does not know these requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from minikafka.controller.features import MINIKAFKA_VERSION
+from minikafka.controller.reassignments import answer_each
+from minikafka.handlers.admin import forward
+from minikafka.wire.messages.topics import (
+    AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+)
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+    from minikafka.server import RequestContext
+
+
+def alter_partition_reassignments(
+    broker: Broker,
+    request: AlterPartitionReassignmentsRequest,
+    context: RequestContext,
+    reply: Callable[[AlterPartitionReassignmentsResponse], None],
+) -> None:
+    """Forward the request, or refuse each partition with UNSUPPORTED_VERSION while the feature is not finalized."""
+    if MINIKAFKA_VERSION in broker.image.features:
+        forward(broker, request, context, reply)
+    else:
+        reply(answer_each(broker.image, request, lambda name, index, target: None))
+
+
+def list_partition_reassignments(
+    broker: Broker,
+    request: ListPartitionReassignmentsRequest,
+    context: RequestContext,
+    reply: Callable[[ListPartitionReassignmentsResponse], None],
+) -> None:
+    """Forward the request, or answer that nothing moves while the feature is not finalized."""
+    if MINIKAFKA_VERSION in broker.image.features:
+        forward(broker, request, context, reply)
+    else:
+        reply(ListPartitionReassignmentsResponse(error_message=None, topics=[]))
