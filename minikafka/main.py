@@ -9,6 +9,8 @@ import re
 import socket
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
@@ -18,6 +20,7 @@ from minikafka.addresses import name_this_machine, parse_address
 from minikafka.compaction.child import clean_in_child
 from minikafka.log.full_disk import RESERVE_BYTES
 from minikafka.node import Node
+from minikafka.settings import image_variables as images
 from minikafka.settings.broker_options import OF_A_LISTENER, refuse_if_lacking
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.options import OPTIONS
@@ -30,7 +33,7 @@ from serving.logs import LEVELS
 from serving.open_files import allow_many_files
 from serving.program import Process, Program, StartError
 from serving.program import main as run
-from serving.readers import Include, read_environment, read_properties
+from serving.readers import SERVICE_VARIABLE, Include, read_environment, read_properties
 
 if TYPE_CHECKING:
     from serving.admin import Admin
@@ -42,6 +45,9 @@ in a file, in the environment (MINI_KAFKA_NODE_ID=2) or here; the last one wins.
 By default it is a cluster of one: clients on 127.0.0.1:9092, data in
 ./data/kafka.  `mini kafka cluster` starts three.  With `--port 19092` it
 listens there for clients, and on the next port for controllers.
+
+With --image-variables it also reads the variables of Kafka's container images,
+such as KAFKA_NODE_ID and KAFKA_CFG_NODE_ID.  They win only over the file.
 
 """
 
@@ -61,7 +67,10 @@ def known(given: Iterable[Given]) -> Iterator[Given]:
     for each in given:
         value = trimmed(" ".join(each.words))
         if match := DIAL.fullmatch(each.name):
-            dial[int(match[1])] = parse_address(value, each.name)
+            try:
+                dial[int(match[1])] = parse_address(value, each.name)
+            except SettingError as error:
+                raise SettingError(each.name, value, each.where, error.reason) from None
         elif each.name == PROVIDERS and value:
             reason = "minikafka has no config providers: write the values themselves, and leave config.providers out"
             raise SettingError(each.name, value, each.where, reason)
@@ -109,6 +118,24 @@ def refuse_protection_at_end(unknown: Given) -> None:
                 raise SettingError(unknown.name, "", unknown.where, option.lacking or NO_LIMIT) from None
 
 
+def with_image_variables(from_files: Iterable[Given], _: Mapping[str, str]) -> list[Given]:
+    """Return the settings of the file, followed by those of the images' variables.  Raises SettingError."""
+    environment = {name: value for name, value in os.environ.items() if not SERVICE_VARIABLE.search(f"{name}={value}")}
+    variables = images.image_variables(environment, OPTIONS, lambda path: Path(path).read_text())
+    try:
+        return images.completed([*from_files, *known(variables)])
+    except SettingError as error:
+        raise images.without_value(error) from None
+
+
+def build_and_name_the_flag(process: Process) -> Node:
+    """Create the node, and log one line if variables of the images name properties but are not read."""
+    unread = [name for name in images.variables_of(os.environ) if OPTIONS.find(images.property_of(name, OPTIONS))]
+    if unread := [name for name in unread if name != "CLUSTER_ID"]:
+        logger.warning("Not read without the flag %s: %s", images.FLAG, ", ".join(unread))
+    return build(process)
+
+
 def build(process: Process) -> Node:
     """Create the node of this process.  Raises StartError."""
     raise_file_limit()
@@ -124,7 +151,7 @@ def build(process: Process) -> Node:
             reserve_bytes=RESERVE_BYTES,
         )
     except SettingError as error:
-        raise StartError(str(error)) from None
+        raise StartError(str(images.without_value(error))) from None
     node.request_stop = process.request_stop
     node.clean_apart = clean_in_child
     node.on_ready = begin_collecting
@@ -187,12 +214,14 @@ def main(argv: Sequence[str]) -> int:
     gc.disable()  # until the node is up: the start creates long-lived objects, and scanning them blocks the loop
     try:
         environment = known_variables(os.environ)
-        words = arguments_of(argv)
+        words = arguments_of([word for word in argv if word != images.FLAG])
     except SettingError as error:
         print(f"minikafka: {error}", file=sys.stderr)
         return 1
     try:
-        return run(PROGRAM, words, environment)
+        if images.FLAG in argv:
+            return run(replace(PROGRAM, complete=with_image_variables), words, environment)
+        return run(replace(PROGRAM, build=build_and_name_the_flag), words, environment)
     finally:
         gc.enable()
 

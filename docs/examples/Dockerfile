@@ -1,7 +1,7 @@
 # From the top of the repository: docker build -f docs/examples/Dockerfile -t mini .
 FROM python:3.11-slim
 RUN --mount=target=/source pip install --no-cache-dir /source \
-    && useradd --create-home mini && install -d -o mini /data
+    && useradd --create-home mini && install -d -o mini /data /var/lib/kafka/data
 USER mini
 WORKDIR /data
 ENTRYPOINT ["mini"]

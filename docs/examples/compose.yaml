@@ -13,11 +13,12 @@ services:
   # The host connects to 127.0.0.1:9092, and other containers to kafka:19092.
   kafka:
     <<: *mini
-    command: kafka start
-      --override listeners=HOST://0.0.0.0:9092,INSIDE://0.0.0.0:19092,CONTROLLER://127.0.0.1:9093
-      --override advertised.listeners=HOST://127.0.0.1:9092,INSIDE://kafka:19092
-      --override listener.security.protocol.map=HOST:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
-      --override inter.broker.listener.name=HOST
+    command: kafka start --image-variables
+    environment:
+      KAFKA_LISTENERS: HOST://0.0.0.0:9092,INSIDE://0.0.0.0:19092,CONTROLLER://127.0.0.1:9093
+      KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:9092,INSIDE://kafka:19092
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
+      KAFKA_INTER_BROKER_LISTENER_NAME: HOST
     ports: ["127.0.0.1:9092:9092"]
     volumes: ["kafka:/data"]
 

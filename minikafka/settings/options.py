@@ -29,6 +29,7 @@ from typing import Any
 
 from minikafka.addresses import check_addresses
 from minikafka.settings.feature_options import FEATURE_OPTIONS
+from minikafka.settings.image_variables import without_value
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
 from minikafka.settings.security_options import SECURITY_OPTIONS
@@ -246,10 +247,13 @@ class KafkaTable(Table):
 
     def load(self, *sources: Iterable[Given]) -> Settings:
         """Apply `sources` in order, and return the checked settings.  Raises SettingError, which names file and line."""
-        settings = super().load(*(map(without_blanks, source) for source in sources))
-        one_node_id(settings)
-        check_rules(settings)
-        check_addresses(settings)
+        try:
+            settings = super().load(*(map(without_blanks, source) for source in sources))
+            one_node_id(settings)
+            check_rules(settings)
+            check_addresses(settings)
+        except SettingError as error:
+            raise without_value(error) from None
         return settings
 
 

@@ -110,6 +110,9 @@ def test_the_commands_of_the_compose_file_serve_clients(tmp_path, monkeypatch, s
     written = re.findall(r"\d{4,5}", command)
     ports = dict(zip(written, distinct_ports(len(written)), strict=True))
     command = re.sub(r"\d{4,5}", lambda port: str(ports[port[0]]), command).replace("0.0.0.0", "127.0.0.1")
+    command, _, environment = command.partition("environment:")
+    for name, value in re.findall(r"(\w+): (\S+)", environment):
+        monkeypatch.setenv(name, value)
     child = Child(service, our_program("cli.main", *command.split()), tmp_path / "log")
     child.start()
     try:
