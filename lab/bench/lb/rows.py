@@ -42,11 +42,15 @@ class Row:
     path: str = "/small"
     mode: str = "http"
     tls: bool = False
+    options: tuple[str, ...] = ()  # for wrk
 
 
+BROWSERS = ("-s", str(Path(__file__).with_name("browsers.lua")))
 ROWS = {
     "small": Row("small responses"),
     "varied": Row("small, no two heads alike", "/varied"),
+    "browsers": Row("browsers, no two heads alike", "/pages", options=BROWSERS),
+    "connections": Row("a connection for each request", options=("-H", "Connection: close")),
     "tls": Row("small responses over TLS", tls=True),
     "large": Row("responses of 100 KB", "/large"),
     "tcp": Row("L4, small responses", mode="tcp"),
@@ -54,6 +58,8 @@ ROWS = {
 NAMES = (*ROWS, "slow", "crowd")
 ORIGIN = """server {{ {listen} root .; sendfile on;
     location /small {{ return 200 "hello, world\\n"; }}
+    location /pages {{ add_header ETag '"$request_id"'; add_header Cache-Control "private, max-age=$request_length";
+        add_header Vary Accept-Encoding; add_header X-Content-Type-Options nosniff; return 200 "hello $http_cookie\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
 VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
 """Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for responses."""
@@ -155,7 +161,7 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
 
 def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> Line:
     """Start the proxies for one row, measure them, and return the line of the table."""
-    options = ("-s", str(folder / "varying.lua")) if row.path == "/varied" else ()
+    options = ("-s", str(folder / "varying.lua")) if row.path == "/varied" else row.options
 
     def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
         url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
