@@ -74,14 +74,17 @@ class BackendConnection(Leg):
 
     # From calls to bytes
 
-    def request_head(self, forward: Forward, head: RequestHead, fields: Fields, body: Body | None, now: float) -> None:
-        """Begin to carry the request of `forward`."""
+    def request_head(
+        self, forward: Forward, head: RequestHead, fields: Fields, body: Body | None, now: float, block: bytes = b""
+    ) -> None:
+        """Begin to carry the request of `forward`.  Its head gets the lines of `block`, and then `fields`."""
         self._forward, self._head, self._sending = forward, head, body is None
         if head.length != 0 and head.method in (b"GET", b"HEAD"):
             self.reusable = False  # some backends do not expect this body, and would answer it as a further request
         if not forward.settings.timeouts.keep_alive and not head.upgrade:
             self.reusable, fields = False, (*fields, (b"Connection", b"close"))
-        self.post(encode_request(head, fields) + body if body else encode_request(head, fields))
+        data = encode_request(head, fields, block)
+        self.post(data + body if body else data)
         self._progressed(forward, now)
 
     def request_data(self, data: bytes) -> None:

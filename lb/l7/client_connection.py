@@ -199,10 +199,10 @@ class ClientConnection(ClientLeg):
 
     # From calls to bytes
 
-    def _encode(self, head: AnswerHead, fields: Fields) -> bytes:
+    def _encode(self, head: AnswerHead, fields: Fields, block: bytes = b"") -> bytes:
         """Return the bytes of a response's head that have not been sent early."""
         early, self._sent_early = self._sent_early, b""
-        return encode_answer(head, fields)[len(early) :]
+        return encode_answer(head, fields, block)[len(early) :]
 
     def send_interim(self, head: AnswerHead) -> None:
         if self._head.version == b"1.1" and (head.status != 100 or self._head.expects_continue):
@@ -213,7 +213,7 @@ class ClientConnection(ClientLeg):
         self.early, self._reader.buffer = self._reader.buffer, b""
         self.join(upstream, timeouts)
 
-    def send_head(self, head: AnswerHead, fields: Fields, body: Body | None) -> None:
+    def send_head(self, head: AnswerHead, fields: Fields, body: Body | None, block: bytes = b"") -> None:
         request = self._head
         if body is None:  # an HTTP/1.0 client knows no chunks, so the end of the connection must end the body
             self._chunked = head.length is None and request.version == b"1.1"
@@ -226,9 +226,9 @@ class ClientConnection(ClientLeg):
             fields += (KEEP_ALIVE,)
         if body is None:
             self._streaming = True
-            self._stream(self._encode(head, fields))
+            self._stream(self._encode(head, fields, block))
             return
-        data = self._encode(head, fields) if self._sent_early else encode_answer(head, fields)
+        data = self._encode(head, fields, block) if self._sent_early else encode_answer(head, fields, block)
         if type(body) is bytes or self.tls is not None:
             self.post(data + body)
         else:

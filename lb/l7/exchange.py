@@ -18,7 +18,7 @@ from ..config.values import KeySource
 from ..frontend import Frontend
 from ..leg import Leg
 from ..sticky import CookieSessions
-from ..wire.heads import AnswerHead, Body, Fields, RequestHead, without
+from ..wire.heads import AnswerHead, Body, Fields, RequestHead, fields_in, without
 from . import limits, own_answers, routes
 from .edits import edited, without_edited, without_names
 from .forward import Forward
@@ -34,30 +34,60 @@ class Exchange:
     """The first step of a request.  Its downstream side is the client's connection, which is called `face`.
 
     client    the client's address, as reported by trusted proxies if there are any
-    fields    the fields that the backend gets
+    block     the field lines that the backend gets, if the head is usual and no step has used `fields`; otherwise empty
     added     fields that the response gets
     waiting   a task, while the request waits for a rate limit
     """
 
     __slots__ = (
-        "_began", "_downstream", "_forward", "_id", "_next", "_sent", "_status", "added", "body", "caller", "client",
-        "fields", "frontend", "handling", "head", "waiting",
+        "_began",
+        "_downstream",
+        "_fields",
+        "_forward",
+        "_id",
+        "_next",
+        "_sent",
+        "_status",
+        "added",
+        "block",
+        "body",
+        "caller",
+        "client",
+        "frontend",
+        "handling",
+        "head",
+        "waiting",
     )  # fmt: skip
 
     def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None) -> None:
         self._downstream, self.frontend, self.caller = face, frontend, caller
         self.head, self.body = head, body
         self._began = frontend.now()
-        self.client, self.fields = caller.forwarding(head, frontend)
         self.handling: Handling = frontend.settings
         self.waiting: asyncio.Task[None] | None = None
         self._next: Answerer | None = None
         self._forward: Forward | None = None
         self._status = self._sent = 0
-        self._id = head.values.get(b"x-request-id") or next(frontend.shared.request_ids)
+        if head.block is None:
+            self._id = head.values.get(b"x-request-id") or next(frontend.shared.request_ids)
+            self.client, self.fields = caller.forwarding(head, frontend)
+            if b"x-request-id" not in head.values:
+                self.fields += ((b"X-Request-Id", self._id),)
+        else:  # a usual head brings no id, and does not claim who the client is
+            self._id, self.client = next(frontend.shared.request_ids), caller.address
+            self.block = b"".join((head.block, caller.block(head, frontend), b"X-Request-Id: ", self._id, b"\r\n"))
         self.added: Fields = ((b"X-Request-Id", self._id),)
-        if b"x-request-id" not in head.values:
-            self.fields += self.added
+
+    @property
+    def fields(self) -> Fields:
+        """The fields that the backend gets."""
+        if self.block:
+            self.fields = fields_in(self.block)
+        return self._fields
+
+    @fields.setter
+    def fields(self, fields: Fields) -> None:
+        self._fields, self.block = fields, b""
 
     def value_of(self, source: KeySource) -> bytes | None:
         """Return the part of the request that `source` names, or None if it has no such part."""
@@ -85,7 +115,7 @@ class Exchange:
                 self.answer_abort(Failure(400, "the route depends on how dots or escaped slashes in the path are read"))
                 return
         handling = self.handling
-        if handling.pool is None or (b"max-forwards" in head.values and not self._count_hop()):
+        if handling.pool is None or (head.block is None and b"max-forwards" in head.values and not self._count_hop()):
             self.answer(*own_answers.in_place_of_a_backend(self))
             return
 
@@ -177,11 +207,16 @@ class Exchange:
         self._downstream.send_upgrade(head, self._fields_of(head), upstream, timeouts)
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
-        self._status, fields = head.status, self._fields_of(head)
+        self._status, forward = head.status, self._forward
+        edits = self.frontend.settings.response_headers or self.handling.response_headers
+        if head.block is None or edits or (forward is not None and forward.pool.sessions is not None):
+            block, fields = b"", self._fields_of(head)
+        else:  # a usual head has a Date and no id, so nothing but `added` is left of `_fields_of`
+            block, fields = head.block, self.added
         if body is not None:
             self._sent = len(body)
             self._finish("")
-        self._downstream.send_head(head, fields, body)
+        self._downstream.send_head(head, fields, body, block)
 
     def answer_data(self, data: bytes) -> None:
         self._sent += len(data)

@@ -35,6 +35,12 @@ RECENT_SECONDS = 1.0
 CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE)
 
 
+def _logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
+    """Return whether a request with these fields logs in its connection."""
+    credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
+    return CONNECTION_LOGIN.search(credentials) is not None
+
+
 class Forward(Dispatch[BackendConnection]):
     """The attempts of one request.  `sent` tells whether any backend may have seen it."""
 
@@ -77,14 +83,15 @@ class Forward(Dispatch[BackendConnection]):
     def connected(self, connection: BackendConnection, now: float) -> None:
         exchange, sessions = self._exchange, self.pool.sessions
         self._connection, self.sent = connection, True
-        fields, values = exchange.fields, exchange.head.values
-        if b"authorization" in values or b"proxy-authorization" in values:
-            credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
-            if CONNECTION_LOGIN.search(credentials):
-                connection.owner = exchange.caller
+        head, block = exchange.head, exchange.block
+        if head.block is None and _logs_in_on_connection(head.values):
+            connection.owner = exchange.caller
         if type(sessions) is CookieSessions:
-            fields = without_cookie(fields, sessions.source.name)
-        connection.request_head(self, exchange.head, fields, exchange.body, now)
+            connection.request_head(
+                self, head, without_cookie(exchange.fields, sessions.source.name), exchange.body, now
+            )
+        else:
+            connection.request_head(self, head, () if block else exchange.fields, exchange.body, now, block)
         if exchange.body is None:
             # Send again what an earlier attempt has sent, and then ask for the rest.
             if self._kept:

@@ -12,32 +12,47 @@ Sources: RFC 7239; RFC 9110 §7.6.3 (Via).
 from ..client_leg import is_among
 from ..config.values import Address
 from ..frontend import Frontend
-from ..wire.heads import CLAIMS, Fields, RequestHead, without
+from ..wire.heads import CLAIMS, Fields, RequestHead, fields_in, without
 from ..wire.proxy_protocol import Endpoints
 
 CHAINS = (b"x-forwarded-for", b"forwarded")
+LINES = (
+    b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
+    b'Forwarded: for=%b;proto=%b;host="%b"\r\nVia: %b mini-lb\r\n'
+)
 
 
 class Caller:
     """The peer of one connection.  The fields that describe it are made once, and not for every request."""
 
-    __slots__ = ("_authority", "_fields", "_frontend", "_trusted", "address", "endpoints", "secure")
+    __slots__ = ("_authority", "_block", "_fields", "_frontend", "_trusted", "address", "endpoints", "secure")
 
     def __init__(self, endpoints: Endpoints, secure: bool) -> None:
         self.endpoints, self.secure, self.address = endpoints, secure, endpoints[0][0].encode()
         self._frontend: Frontend | None = None
         self._authority, self._trusted = b"", False
-        self._fields: Fields = ()
+        self._block = b""
+        self._fields: Fields = ()  # of `_block`, once they have been needed
 
     @property
     def own_authority(self) -> bytes:
         """The address that the client has connected to, for a request that names no host."""
         return str(Address(*self.endpoints[1])).encode()
 
+    def block(self, head: RequestHead, frontend: Frontend) -> bytes:
+        """Return the lines that describe this peer, for a request that does not claim who the client is."""
+        if frontend is not self._frontend or head.authority != self._authority:
+            self._frontend, self._authority = frontend, head.authority
+            self._trusted = is_among(self.endpoints[0][0], frontend.settings.trusted_proxies)
+            scheme, host = b"https" if self.secure else b"http", head.authority or self.own_authority
+            node = b'"[%b]"' % self.address if b":" in self.address else self.address
+            self._block, self._fields = LINES % (self.address, scheme, host, node, scheme, host, head.version), ()
+        return self._block
+
     def forwarding(self, head: RequestHead, frontend: Frontend) -> tuple[bytes, Fields]:
         """Return the address of the client behind all trusted proxies, and the fields of `head` for a backend."""
-        if frontend is not self._frontend or head.authority != self._authority:
-            self._describe(head, frontend)
+        block = self.block(head, frontend)
+        self._fields = self._fields or fields_in(block)
         if not head.values or not CLAIMS.search(b"\n" + b"\n".join(head.values)):
             return self.address, head.fields + self._fields
         if not self._trusted:
@@ -56,21 +71,8 @@ class Caller:
         """Return the field `name` of `head`.  A forwarding field that is dropped has the value that the balancer writes."""
         if self._trusted or not CLAIMS.match(b"\n" + name):
             return head.values.get(name)
-        return next((value for own, value in self._fields if own.lower() == name), None)
+        return next((value for own, value in fields_in(self._block) if own.lower() == name), None)
 
     def believable(self, fields: Fields) -> Fields:
         """Return `fields` without those that claim who the client is, unless the peer is trusted."""
         return tuple(field for field in fields if self._trusted or not CLAIMS.match(b"\n" + field[0].lower()))
-
-    def _describe(self, head: RequestHead, frontend: Frontend) -> None:
-        self._frontend, self._authority = frontend, head.authority
-        self._trusted = is_among(self.endpoints[0][0], frontend.settings.trusted_proxies)
-        scheme, host = b"https" if self.secure else b"http", head.authority or self.own_authority
-        node = b'"[%b]"' % self.address if b":" in self.address else self.address
-        self._fields = (
-            (b"X-Forwarded-For", self.address),
-            (b"X-Forwarded-Proto", scheme),
-            (b"X-Forwarded-Host", host),
-            (b"Forwarded", b'for=%b;proto=%b;host="%b"' % (node, scheme, host)),
-            (b"Via", head.version + b" mini-lb"),
-        )

@@ -10,7 +10,7 @@ Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 """
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 Field = tuple[bytes, bytes]
 Fields = tuple[Field, ...]
@@ -22,6 +22,7 @@ RESERVED = HOP_BY_HOP | {b"content-length", b"host"}
 """Fields that decide where a message ends or where it goes.  No trailer and no edit of the configuration may add one."""
 CLAIMS = re.compile(rb"\n(x[-_]forwarded[-_].*|x[-_]real[-_]ip$|forwarded$)", re.MULTILINE)
 """Finds, among lines, the names of fields that claim who the client is.  WSGI and CGI read an underscore as a dash."""
+FIELD_LINE = re.compile(rb"([^:]+): ([^\r]*)\r\n")
 
 
 class BadMessage(Exception):
@@ -47,6 +48,7 @@ class RequestHead:
     keep_alive: bool = True
     upgrade: bytes = b""  # the protocols to which the client wants to switch
     takes_trailers: bool = False
+    block: bytes | None = field(default=None, init=False)  # `fields` as lines, if the head is usual: see usual_heads.py
 
     @property
     def expects_continue(self) -> bool:
@@ -66,6 +68,12 @@ class AnswerHead:
     chunked: bool = False  # a body that has neither a length nor chunks ends with its connection
     keep_alive: bool = True
     upgrade: bytes = b""
+    block: bytes | None = field(default=None, init=False)
+
+
+def fields_in(block: bytes) -> Fields:
+    """Return the fields of a block.  Each line of a block is a name, a colon, a space, a value and CR LF."""
+    return tuple(FIELD_LINE.findall(block))
 
 
 def without(fields: Fields, names: frozenset[bytes] | set[bytes]) -> Fields:

@@ -2,7 +2,7 @@
 
 Request smuggling works if a proxy and a backend disagree about where a request ends.  The defence has two parts.  Whatever
 can be read in two ways is refused: httptools does most of that, and this file checks what httptools lets pass.  And no head
-is passed on as it came: it is written again from what was understood.
+is passed on as it came: it is written again from what was understood.  usual_heads.py has a shorter way to the same bytes.
 
 Source: RFC 9112 §3 (request line), §6 (length of a body), §11.2 (smuggling).  Next: reader.py finds heads in a stream.
 """
@@ -161,21 +161,29 @@ def parse_answer(data: bytes) -> AnswerHead:
     return AnswerHead(status, reason, fields, section.values, length, chunked, keep_alive, upgrade)
 
 
-def encode_request(head: RequestHead, fields: Fields) -> bytes:
-    """Return a request's head for a backend, with `fields` in place of the fields that it came with."""
+def encode_fields(fields: Fields) -> bytes:
+    """Return a line for each field."""
+    return b"\r\n".join(map(b": ".join, fields)) + b"\r\n" if fields else b""
+
+
+def encode_request(head: RequestHead, fields: Fields, block: bytes = b"") -> bytes:
+    """Return a request's head for a backend, with the lines of `block` and then `fields` in place of its own fields."""
     if head.length is None:
         fields += (CHUNKED,)
     if head.upgrade:
         fields += ((b"Connection", b"Upgrade"), (b"Upgrade", head.upgrade))
     elif head.takes_trailers:
         fields += ((b"Connection", b"TE"), (b"TE", b"trailers"))
-    start = b"%b %b HTTP/1.1\r\nHost: %b" % (head.method, head.target, head.authority)
-    return b"\r\n".join([start, *map(b": ".join, fields), b"\r\n"])
+    if fields:
+        block += encode_fields(fields)
+    return b"".join((head.method, b" ", head.target, b" HTTP/1.1\r\nHost: ", head.authority, b"\r\n", block, b"\r\n"))
 
 
-def encode_answer(head: AnswerHead, fields: Fields) -> bytes:
-    """Return a response's head for a client, with `fields` in place of the fields that it came with."""
-    return b"\r\n".join([b"HTTP/1.1 %d %b" % (head.status, head.reason), *map(b": ".join, fields), b"\r\n"])
+def encode_answer(head: AnswerHead, fields: Fields, block: bytes = b"") -> bytes:
+    """Return a response's head for a client, with the lines of `block` and then `fields` in place of its own fields."""
+    if fields:
+        block += encode_fields(fields)
+    return b"HTTP/1.1 %d %b\r\n%b\r\n" % (head.status, head.reason, block)
 
 
 def encode_chunk(data: bytes) -> bytes:
@@ -185,4 +193,4 @@ def encode_chunk(data: bytes) -> bytes:
 
 def encode_last_chunk(trailers: Fields) -> bytes:
     """Return the end of a chunked body."""
-    return b"\r\n".join([b"0", *map(b": ".join, trailers), b"\r\n"])
+    return b"0\r\n%b\r\n" % encode_fields(trailers)

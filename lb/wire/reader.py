@@ -18,6 +18,7 @@ import httptools
 
 from .heads import RESERVED, AnswerHead, BadMessage, Body, Field, Fields, RequestHead, without
 from .http1 import parse_answer, parse_request
+from .usual_heads import usual_answer, usual_request
 
 Head = TypeVar("Head", RequestHead, AnswerHead)
 
@@ -29,7 +30,7 @@ ENDS_PER_PIECE = 1000
 VIEW_BYTES = 16 * 1024
 """From this size on, copying a body costs more than making a view of it."""
 CACHED_BYTES_MAX = 2048
-"""Heads repeat themselves: clients poll, and responses differ only by their Date.  Heads up to this size are cached."""
+"""Clients poll, and so repeat their heads.  If a head is not usual, it is cached up to this size."""
 
 _cached_request, _cached_response = lru_cache(256)(parse_request), lru_cache(256)(parse_answer)
 
@@ -37,9 +38,15 @@ _cached_request, _cached_response = lru_cache(256)(parse_request), lru_cache(256
 class Reader(Generic[Head]):
     """One direction of one connection.  Its owner appends what arrives to `buffer`."""
 
-    __slots__ = ("_cached", "_chunks", "_head_bytes", "_missing", "_parse", "_searched", "buffer", "trailers")
+    __slots__ = ("_cached", "_chunks", "_head_bytes", "_missing", "_parse", "_searched", "_usual", "buffer", "trailers")
 
-    def __init__(self, parse: Callable[[bytes], Head], cached: Callable[[bytes], Head]) -> None:
+    def __init__(
+        self,
+        parse: Callable[[bytes], Head],
+        cached: Callable[[bytes], Head],
+        usual: Callable[[bytes], Head | None] = lambda _: None,
+    ) -> None:
+        self._usual: Callable[[bytes], Head | None] = usual
         self._parse: Callable[[bytes], Head] = parse
         self._cached: Callable[[bytes], Head] = cached
         self.buffer = b""
@@ -55,7 +62,8 @@ class Reader(Generic[Head]):
         end = buffer.find(EMPTY_LINE, self._searched, bytes_max) + 4
         if end > 3:
             self.buffer, self._head_bytes, self._searched = buffer, end, 0
-            return self._cached(buffer[:end]) if end <= CACHED_BYTES_MAX else self._parse(buffer[:end])
+            data = buffer[:end]
+            return self._usual(data) or (self._cached(data) if end <= CACHED_BYTES_MAX else self._parse(data))
         if buffer and (not buffer[:1].isalpha() or buffer.find(b"\n\n", self._searched, bytes_max) >= 0):
             raise BadMessage(400, "this is not HTTP with lines that end in CR LF")
         if len(buffer) >= bytes_max:
@@ -102,12 +110,12 @@ class Reader(Generic[Head]):
 
 def request_reader() -> Reader[RequestHead]:
     """Return a reader of what a client sends."""
-    return Reader(parse_request, _cached_request)
+    return Reader(parse_request, _cached_request, usual_request)
 
 
 def answer_reader() -> Reader[AnswerHead]:
     """Return a reader of what a backend sends."""
-    return Reader(parse_answer, _cached_response)
+    return Reader(parse_answer, _cached_response, usual_answer)
 
 
 class ChunkedBody:
