@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from cli.words import Group, suggestion
 from lab.faults import campaign
+from lab.faults.discovery import simulated as simulated_discovery
 from lab.faults.idempotency import simulated as simulated_idempotency
 from lab.faults.kafka import simulated as simulated_kafka
 from lab.faults.kv import simulated as simulated_kv
@@ -163,6 +164,9 @@ kv = command(
 lb = command(
     "lb", simulated_lb.judge_lb, simulated_lb.UNTIL_S,
     help="Backends that slow down, die, freeze, flap and misbehave, behind every algorithm.")
+discovery = command(
+    "discovery", simulated_discovery.judge_discovery, simulated_discovery.UNTIL_S,
+    help="Backends register with a Redis or the key-value store, and die, while that registry fails too.")
 ratelimit = command(
     "ratelimit", simulated_ratelimit.judge_ratelimit, simulated_ratelimit.UNTIL_S, APPENDFSYNC,
     help="Limiters and their store crash, freeze and lose each other.  They must never admit more than is allowed.")

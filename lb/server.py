@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
 from random import Random
 from typing import TYPE_CHECKING
 
-from ratelimit.config.watched_file import SETTLE_MS
 from ratelimit.stores.memory import MemoryStore
 from serving.background import Background
 from serving.config import Settings
@@ -32,7 +32,7 @@ from .access_log import AccessLog
 from .backend import Backend
 from .config.configuration import ConfigError, Configuration, Files
 from .config.pools import BackendSettings, Check, PoolSettings
-from .discovery import BackendsFile
+from .discovery.following import Discovery
 from .frontend import Frontend, Shared
 from .health.probes import keep_checking
 from .listening import Listening
@@ -90,7 +90,7 @@ class Server:
         self.trouble: str | None = None  # why the last reload was refused
         self.warnings: tuple[str, ...] = ()  # about the configuration that is in use
         self._probes: dict[tuple[Backend, Check], asyncio.Task[None]] = {}
-        self._followers: list[asyncio.Task[None]] = []
+        self.discovery = Discovery(self.shared, machine.files, machine.random, self._discovered)
         self._changing = asyncio.Lock()
 
     def addresses(self) -> list[tuple[str, int]]:
@@ -152,11 +152,14 @@ class Server:
         """Put `configuration` in place of the current one.  Raises ListenError, and has then changed nothing."""
         # New pools are filled now, since a new listener may get its first client while the next one is being opened.
         pools: dict[str, tuple[Pool, PoolSettings]] = {}
+        discovered = defaultdict(tuple, configuration.discovered)
         for name, settings in configuration.pools.items():
-            pool, discovered = self.pools.get(name) or self._new_pool(name), configuration.discovered.get(name, ())
-            await _in_turns(pool.lay_out(settings, discovered))
+            pool = self.pools.get(name) or self._new_pool(name)
+            if settings.registry is not None:
+                discovered[name] = await self.discovery.registered(name, settings.registry)
+            await _in_turns(pool.lay_out(settings, discovered[name]))
             if name not in self.pools:
-                pool.configure(settings, discovered, self.shared.now())
+                pool.configure(settings, discovered[name], self.shared.now())
             pools[name] = pool, settings
         frontends = [Frontend(config, pools, self.shared) for config in configuration.listeners]
         listeners = await self._listen(frontends)
@@ -165,7 +168,7 @@ class Server:
         now = self.shared.now()
         for name, pool in self.pools.items():
             if name in pools:
-                pool.configure(configuration.pools[name], configuration.discovered.get(name, ()), now)
+                pool.configure(configuration.pools[name], discovered[name], now)
         self.pools = {name: pool for name, (pool, _) in pools.items()}
         for listening, frontend in zip(listeners, frontends, strict=True):
             listening.switch(frontend)
@@ -179,7 +182,7 @@ class Server:
                 listening.close()
         self.listeners = listeners
         self._update_probes()
-        self._update_followers()
+        self.discovery.follow(self.pools.values())
         if isinstance(store := self.shared.stores.limits, MemoryStore):
             rules = [listener.rules for listener in configuration.listeners if listener.rules is not None]
             store.keep_only({policy.limit for each in rules for policy in each.policies()})
@@ -227,31 +230,14 @@ class Server:
                 checking = keep_checking(pool, backend, check, self.shared.now)
                 self._probes[backend, check] = self.shared.background.start(checking, f"checking {backend.name}")
 
-    def _update_followers(self) -> None:
-        for task in self._followers:
-            task.cancel()
-        self._followers = [
-            self.shared.background.start(self._follow(pool, path), f"following {path}")
-            for pool in self.pools.values()
-            if (path := pool.settings.backends_file) is not None
-        ]
-
-    async def _follow(self, pool: Pool, path: str) -> None:
-        versions: list[Sequence[BackendSettings]] = []
-        file = BackendsFile(path, self._machine.files, self._steady_ms, versions.append)
-        while True:
-            await asyncio.sleep(max(file.wait_ms, SETTLE_MS) / 1000)
-            file.follow()
-            if versions:
-                await _in_turns(pool.lay_out(pool.settings, versions[-1]))
-                self._discovered(pool, versions.pop())
-
-    def _discovered(self, pool: Pool, backends: Sequence[BackendSettings]) -> None:
+    async def _discovered(self, pool: Pool, backends: Sequence[BackendSettings]) -> None:
+        await _in_turns(pool.lay_out(pool.settings, backends))
         before = list(pool.backends)
         pool.configure(pool.settings, backends, self.shared.now())
         self._update_probes()
         if list(pool.backends) != before:
-            logger.info("The pool %s now has %s", pool.name, ", ".join(pool.backends))
+            names = ", ".join(pool.backends) or "no backend"
+            logger.info("The pool %s now has %s", pool.name, names, extra={"event": "discovered"})
 
 
 async def _in_turns(steps: Iterable[None]) -> None:

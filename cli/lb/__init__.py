@@ -24,6 +24,7 @@ WORDS = {
     "example": Word("cli.lb", "example", "print a file to start from"),
     "settings": Word("cli.lb", "settings", "list every key of the file"),
     "demo": Word("cli.lb", "demo", "run backends that say who answered"),
+    "register": Word("cli.lb.register", "register", "keep a backend listed in a registry"),
     "status": Word("cli.lb.admin", "status", "show the backends of a running balancer"),
     "reload": Word("cli.lb.admin", "reload", "make it read its file again"),
     "drain": Word("cli.lb.admin", "drain", "give a backend nothing new but its sticky sessions"),

@@ -61,6 +61,8 @@ def show(found: Status) -> None:
     for pool in found["pools"]:
         counts = f"{pool['queued']} queued, {pool['retries']} retried{', failed over' * pool['failed_over']}"
         click.echo(printable(f"{pool['name']}: {pool['algorithm']}, {counts}"))
+        if pool.get("registry_error"):
+            click.echo(printable(f"Its registry is down, so no backend is removed: {pool['registry_error']}"))
         backends = [each | {"state": each["state"] + ", standby" * each["standby"]} for each in pool["backends"]]
         rows = [(*(each[column] for column in COLUMNS), f"{each['share']:.0%}") for each in backends]
         click.echo(table((*COLUMNS, "share"), rows))

@@ -48,6 +48,11 @@ PROMISES = {
         "A request failed only where the settings allowed no successful retry.",
         "Every message that looked complete was complete.",
     ),
+    "discovery": (
+        "No backend that sent heartbeats was removed, and every dead one was.",
+        "Nobody was removed while the registry was down, or for two leases after.",
+        "Every request was answered while a backend lived.",
+    ),
     "ratelimit": (
         "No key was admitted more often than its algorithm allows.",
         "Without their store, limiters decided in time, as their rules say.",

@@ -20,11 +20,11 @@ def status_of(server: Server) -> dict[str, Any]:
         "reloads": server.reloads,
         "reload_error": server.trouble,
         "warnings": list(server.warnings),
-        "pools": [_pool(pool, now) for pool in server.pools.values()],
+        "pools": [_pool(pool, server.discovery.troubles.get(name), now) for name, pool in server.pools.items()],
     }
 
 
-def _pool(pool: Pool, now: float) -> dict[str, Any]:
+def _pool(pool: Pool, registry_error: str | None, now: float) -> dict[str, Any]:
     serving = set(pool.tier((), now))
     return {
         "name": pool.name,
@@ -32,6 +32,7 @@ def _pool(pool: Pool, now: float) -> dict[str, Any]:
         "failed_over": pool.failed_over,
         "queued": len(pool.queue.waiters),
         "retries": pool.retries,
+        "registry_error": registry_error,
         "backends": [_backend(backend, backend in serving, now) for backend in pool.backends.values()],
     }
 

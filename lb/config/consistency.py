@@ -20,6 +20,7 @@ from .values import KeySource
 
 Mistakes = Iterator[tuple[Place, str]]
 Pools = Mapping[str, PoolSettings]
+POOL_NAME = r"[A-Za-z0-9_-]{1,64}"
 THIS_MACHINE = {"127.0.0.1", "localhost", "0.0.0.0"}
 
 
@@ -89,12 +90,14 @@ def _unknown_pool(key_path: Place, name: str | None, pools: Pools) -> Mistakes:
 
 def _of_pool(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> Mistakes:
     pool, key_path = pools[name], ("pools", name)
-    if not re.fullmatch(r"[A-Za-z0-9_-]{1,64}", name):
+    if not re.fullmatch(POOL_NAME, name):
         yield key_path, "a name has 1 to 64 letters, digits, dashes and underscores"
 
     # The backends.
-    if (not pool.backends and pool.backends_file is None) or len(pool.backends) > BACKENDS_MAX:
-        yield key_path, f"give 1 to {BACKENDS_MAX} backends, or a backends_file"
+    if not (pool.backends or pool.backends_file is not None or pool.registry) or len(pool.backends) > BACKENDS_MAX:
+        yield key_path, f"give 1 to {BACKENDS_MAX} backends, or a backends_file, or a registry"
+    if pool.backends_file is not None and pool.registry is not None:
+        yield (*key_path, "registry"), "give either backends_file or registry"
     for address, count in Counter(backend.address for backend in pool.backends if backend.address).items():
         if count > 1:
             yield (*key_path, "backends"), f"{address} is listed twice; give it a weight instead"

@@ -23,7 +23,7 @@ def explain(configuration: Configuration) -> Iterator[str]:
         yield from (f"  {line}" for line in _listener(listener))
     for name, pool in configuration.pools.items():
         backends = (*pool.backends, *configuration.discovered.get(name, ()))
-        yield f"The pool {name} has {', '.join(map(_backend, backends))}."
+        yield f"The pool {name} has {', '.join(map(_backend, backends)) or 'no backends of its own'}."
         yield from (f"  {line}" for line in _pool(pool, backends))
         if name not in used:
             yield "  No listener uses this pool."
@@ -84,6 +84,8 @@ def _backend(backend: BackendSettings) -> str:
 def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[str]:
     if pool.backends_file:
         yield f"Changes of {pool.backends_file} are followed."
+    if pool.registry:
+        yield f"It gets the backends that register at {pool.registry}."
     weights = {backend.weight for backend in backends if backend.weight}
     algorithm = ALGORITHMS[algorithm_of(pool, weights)]
     yield f"{algorithm.__doc__}" + (f"  The key is {pool.hash_by}." if algorithm.keyed else "")

@@ -9,6 +9,7 @@ from .declaring import HTTP, REQUIRED, STREAMS, key
 from .values import (
     Address,
     KeySource,
+    RegistryUrl,
     authority,
     backend_address,
     duration,
@@ -17,6 +18,7 @@ from .values import (
     key_source,
     matching,
     real,
+    registry_url,
     statuses,
     timeout,
     utf8,
@@ -122,6 +124,7 @@ class PoolSettings:
 
     backends: tuple[BackendSettings, ...] = key(BackendSettings, [], "A list of addresses, or of tables.")
     backends_file: str | None = key(text, None, "A watched file with further backends, one on each line.")
+    registry: RegistryUrl | None = key(registry_url, None, "Where further backends register: redis://... or kv://...")
     algorithm: str | None = key(choice(*ALGORITHMS), None, "Round robin by weight, or: " + ", ".join(ALGORITHMS) + ".")
     hash_by: KeySource = key(REQUEST_PART, "source", "source, path, header:NAME, cookie:NAME or query:NAME.")
     load_factor: float = key(real(0, 100), 1.25, "The bound of ring_hash, in fair shares; 0 for no bound.")

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from ratelimit.config.toml_reading import Reader, one_or_more, text
 from ratelimit.limit import Limit
 from ratelimit.matching.who import pack
+from ratelimit.stores.redis_address import RedisAddress
 
 from ..wire.heads import RESERVED, Fields
 from ..wire.http1 import AUTHORITY
@@ -35,6 +36,16 @@ class EveryAddress(Address):
     """The address `*:port`.  It is shown as 0.0.0.0, but a TCP listener also takes the addresses of IPv6."""
 
     __slots__ = ()
+
+
+class RegistryUrl(NamedTuple):
+    """Where a registry is: at one Redis, or at some nodes of the key-value store."""
+
+    nodes: tuple[RedisAddress, ...]
+    is_kv: bool
+
+    def __str__(self) -> str:
+        return f"{'kv' if self.is_kv else 'redis'}://{','.join(map(str, self.nodes))}"
 
 
 class KeySource(NamedTuple):
@@ -121,6 +132,20 @@ def backend_address(value: Any) -> Address:
     if not address.port:
         raise ValueError("a backend cannot have the port 0")
     return address
+
+
+def registry_url(value: Any) -> RegistryUrl:
+    """Read the URL of a Redis, or `kv://` and the ports for Redis clients of some nodes.  No error shows a password."""
+    if not isinstance(value, str) or not value.startswith(("redis://", "rediss://", "unix://", "kv://")):
+        raise ValueError("expected redis://HOST:PORT, or kv://HOST:PORT,HOST:PORT for the key-value store")
+    if not value.startswith("kv://"):
+        address = RedisAddress.parse(value)
+        address.check()
+        return RegistryUrl((address,), is_kv=False)
+    if "@" in value:
+        raise ValueError("the key-value store has no passwords")
+    nodes = map(listen_address, value.removeprefix("kv://").removesuffix("/").split(","))
+    return RegistryUrl(tuple(RedisAddress(node.host, node.port) for node in nodes), is_kv=True)
 
 
 def key_source(*kinds: str) -> Reader:

@@ -6,7 +6,7 @@ invariants.py looks into the balancer at each of its choices.
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from random import Random
 from typing import Any, NoReturn
@@ -47,6 +47,13 @@ def _no_file(*names: object) -> NoReturn:
     raise FileNotFoundError(f"the simulated balancer has no files: {names}")
 
 
+def balancer_on(host: Host, content: Callable[[], str]) -> Server:
+    """Return a balancer with the clocks of `host`.  `content` returns the text of its lb.toml."""
+    files = Files(_no_file, _no_file, _no_file)
+    machine = Machine(asyncio.get_running_loop().time, host.clock.now_ms, host.random, b"secret", files, None)
+    return Server(OPTIONS.load(), lambda: read_configuration(content(), files), machine, Background())
+
+
 class SimulatedStage(Stage):
     """The balancer on the host "lb", and each backend on a host of its name."""
 
@@ -62,9 +69,7 @@ class SimulatedStage(Stage):
         world.start("lb", self._balance)
 
     async def _balance(self, host: Host) -> None:
-        files = Files(_no_file, _no_file, _no_file)
-        machine = Machine(asyncio.get_running_loop().time, host.clock.now_ms, host.random, b"secret", files, None)
-        self._server = Server(OPTIONS.load(), lambda: read_configuration(self._content, files), machine, Background())
+        self._server = balancer_on(host, lambda: self._content)
         await self._server.start()
         self.watcher = Watcher(self._server)
         await self.watcher.watch_memory()

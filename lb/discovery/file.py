@@ -14,10 +14,10 @@ from collections.abc import Callable
 from ratelimit.config.watched_file import WatchedFile
 from serving.encodings import decode_utf8
 
-from .config.configuration import Files
-from .config.declaring import keys_of
-from .config.pools import BACKENDS_MAX, BackendSettings
-from .config.values import backend_address
+from ..config.configuration import Files
+from ..config.declaring import keys_of
+from ..config.pools import BACKENDS_MAX, BackendSettings
+from ..config.values import backend_address
 
 logger = logging.getLogger("lb")
 
@@ -30,7 +30,7 @@ def read_backends(data: bytes) -> Backends:
     for number, line in enumerate(decode_utf8(data).splitlines(), 1):
         if words := line.partition("#")[0].split():
             try:
-                backends.append(_backend(*words))
+                backends.append(read_backend(*words))
             except ValueError as error:
                 raise ValueError(f"line {number}: {error}") from None
     if not 1 <= len(backends) <= BACKENDS_MAX:
@@ -38,7 +38,8 @@ def read_backends(data: bytes) -> Backends:
     return tuple(backends)
 
 
-def _backend(address: str, *options: str) -> BackendSettings:
+def read_backend(address: str, *options: str) -> BackendSettings:
+    """Return the backend that the words of one line describe.  Raises ValueError."""
     weight = 1
     for option in options:
         name, _, digits = option.partition("=")

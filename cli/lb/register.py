@@ -1,0 +1,62 @@
+"""`mini lb register`: the program that runs beside a backend, and sends its heartbeats."""
+
+import asyncio
+import logging
+import re
+import signal
+from contextlib import aclosing
+from random import Random
+
+import click
+
+from lb.config.consistency import POOL_NAME
+from lb.config.pools import BackendSettings
+from lb.config.values import RegistryUrl, registry_url
+from lb.discovery.entries import LEASE_SECONDS, LEASE_SECONDS_MAX, LEASE_SECONDS_MIN, registered_backend
+from lb.discovery.heartbeats import keep_listed
+from lb.discovery.registry import registry_at
+
+
+@click.command()
+@click.argument("pool")
+@click.argument("address")
+@click.option(
+    "--registry",
+    "url",
+    required=True,
+    type=registry_url,
+    metavar="URL",
+    envvar="MINI_LB_REGISTRY",
+    show_envvar=True,
+    help="redis://HOST:PORT, or kv://HOST:PORT,HOST:PORT for nodes of the key-value store.",
+)
+@click.option(
+    "--lease",
+    default=LEASE_SECONDS,
+    show_default=True,
+    type=click.IntRange(LEASE_SECONDS_MIN, LEASE_SECONDS_MAX),
+    help="The backend is removed after this many seconds without a heartbeat.",
+)
+@click.option("--weight", default=1, show_default=True, type=click.IntRange(0, 256), help="Its relative share.")
+@click.option("--standby", is_flag=True, help="It gets traffic only if no primary can.")
+def register(pool: str, address: str, url: RegistryUrl, lease: int, weight: int, standby: bool) -> None:
+    """Keep the backend at ADDRESS listed in POOL, until Ctrl-C or SIGTERM takes it off the list.
+
+    ADDRESS is HOST:PORT as the balancer reaches it, or a port on loopback.
+    """
+    if not re.fullmatch(POOL_NAME, pool):
+        raise click.BadParameter("a name has 1 to 64 letters, digits, dashes and underscores", param_hint="POOL")
+    try:
+        backend = registered_backend(address, f"weight={weight}", *["standby"] * standby)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="ADDRESS") from None
+    logging.basicConfig(format="%(message)s", level=logging.INFO)
+    asyncio.run(_until_a_signal(url, pool, backend, lease))
+
+
+async def _until_a_signal(url: RegistryUrl, pool: str, backend: BackendSettings, lease_seconds: int) -> None:
+    stop = asyncio.Event()
+    for number in signal.SIGINT, signal.SIGTERM:
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    async with aclosing(registry_at(url, pool, Random())) as registry:
+        await keep_listed(registry, backend, lease_seconds, stop)

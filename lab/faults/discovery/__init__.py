@@ -1,0 +1,1 @@
+"""Service discovery under faults: backends come and go, while their registry fails too."""

@@ -1,0 +1,95 @@
+"""The balancer's side of discovery: a task for each pool looks at its file or its registry, and reports each change."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import aclosing
+from random import Random
+
+from ratelimit.config.watched_file import SETTLE_MS
+
+from ..config.configuration import Files
+from ..config.values import RegistryUrl
+from ..frontend import Shared
+from ..pool import Pool
+from .file import Backends, BackendsFile
+from .leases import Leases
+from .registry import Registry, RegistryDown, registry_at
+
+logger = logging.getLogger("lb")
+
+POLL_SECONDS = 0.5
+
+
+class Discovery:
+    """Follows the lists of backends of all pools.  `found` puts a new list into a pool."""
+
+    def __init__(
+        self, shared: Shared, files: Files, random: Random, found: Callable[[Pool, Backends], Awaitable[None]]
+    ) -> None:
+        self._shared, self._files, self._random, self._found = shared, files, random, found
+        self._leases: dict[str, Leases] = {}  # by the names of the pools; they outlive a reload
+        self._tasks: list[asyncio.Task[None]] = []
+        self.troubles: dict[str, str] = {}  # why the registry of a pool counts as down
+
+    async def registered(self, name: str, url: RegistryUrl) -> Backends:
+        """Return the backends that have registered for a pool.  The registry is asked only if the pool is new."""
+        if name not in self._leases:
+            self._leases[name] = Leases()
+            async with aclosing(registry_at(url, name, self._random)) as registry:
+                await self._poll(name, registry)
+        return self._leases[name].backends()
+
+    def follow(self, pools: Iterable[Pool]) -> None:
+        """Follow the lists of exactly these pools from now on, as their settings say."""
+        for task in self._tasks:
+            task.cancel()
+        start = self._shared.background.start
+        self._tasks, with_registry = [], set()
+        for pool in pools:
+            if (url := pool.settings.registry) is not None:
+                self._tasks.append(start(self._follow_registry(pool, url), f"following {url}"))
+                with_registry.add(pool.name)
+            elif (path := pool.settings.backends_file) is not None:
+                self._tasks.append(start(self._follow_file(pool, path), f"following {path}"))
+        for name in self._leases.keys() - with_registry:
+            del self._leases[name]
+            self.troubles.pop(name, None)
+
+    async def _follow_file(self, pool: Pool, path: str) -> None:
+        versions: list[Backends] = []
+        file = BackendsFile(path, self._files, lambda: int(self._shared.now() * 1000), versions.append)
+        while True:
+            await asyncio.sleep(max(file.wait_ms, SETTLE_MS) / 1000)
+            file.follow()
+            if versions:
+                await self._found(pool, versions.pop())
+
+    async def _follow_registry(self, pool: Pool, url: RegistryUrl) -> None:
+        reported: Backends | None = None
+        async with aclosing(registry_at(url, pool.name, self._random)) as registry:
+            while True:
+                await self._poll(pool.name, registry)
+                if (backends := self._leases[pool.name].backends()) != reported:
+                    await self._found(pool, reported := backends)
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def _poll(self, name: str, registry: Registry) -> None:
+        """Read the registry once, and tell the leases of the pool what it holds, or that it is down."""
+        leases, asked_at = self._leases[name], self._shared.now()
+        try:
+            entries = await registry.read()
+            # A registry that can be read but not written looks as if all backends had died.  So the balancer writes too.
+            await registry.delete(leases.obsolete(entries, asked_at))
+        except RegistryDown as error:
+            leases.registry_failed()
+            if name not in self.troubles:
+                text = "The registry of %s is down, so no backend is removed: %s"
+                logger.warning(text, name, error, extra={"event": "registry"})
+            self.troubles[name] = str(error)
+            return
+        if self.troubles.pop(name, None) is not None:
+            logger.info("The registry of %s is back", name, extra={"event": "registry"})
+        if registry.has_reconnected():
+            leases.registry_failed()
+        leases.update(entries, asked_at, self._shared.now())

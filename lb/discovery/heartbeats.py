@@ -1,0 +1,46 @@
+"""The backend's side of a registry: `mini lb register` keeps one backend listed, and takes it off the list at its end."""
+
+import asyncio
+import logging
+from contextlib import suppress
+
+from ..config.pools import BackendSettings
+from .entries import Entry
+from .registry import Registry, RegistryDown
+
+logger = logging.getLogger("lb")
+
+BEATS_PER_LEASE = 4
+RETRY_SECONDS = 0.2
+
+
+async def keep_listed(registry: Registry, backend: BackendSettings, lease_seconds: int, stop: asyncio.Event) -> None:
+    """Send heartbeats until `stop` is set, and then a last one that ends the lease.  A registry that is down is awaited."""
+    address = str(backend.address)
+    counter: int | None = None
+    is_listed: bool | None = None
+    while not stop.is_set():
+        try:
+            if counter is None:  # go on from the counter of an earlier run, since the higher one wins a merge
+                earlier = (await registry.read()).get(address)
+                counter = earlier.counter if earlier else 0
+            counter += 1
+            await registry.put(address, Entry(backend, counter, lease_seconds))
+        except RegistryDown as error:
+            if is_listed is not False:
+                logger.warning("The registry is down, and is tried again until it answers: %s", error)
+            is_listed = False
+        else:
+            if not is_listed:
+                logger.info("%s is listed in %s at %s", address, registry.key, registry.url)
+            is_listed = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(lease_seconds / BEATS_PER_LEASE if is_listed else RETRY_SECONDS):
+                await stop.wait()
+
+    if counter is not None:
+        try:
+            await registry.put(address, Entry(backend, counter + 1, 0))
+            logger.info("%s has left", address)
+        except RegistryDown as error:
+            logger.warning("%s stays listed until its lease ends, since the registry is down: %s", address, error)

@@ -1,0 +1,85 @@
+"""Which backends of a registry are alive.  There is no socket and no clock here.
+
+A backend stays in the pool for one lease after its counter was last seen to change.  That time is measured by the
+balancer's own clock, so no other clock matters.
+
+    heartbeats    ● ● ● ✝                          ● ● ●           ● ● ● ●
+    registry      ────────────────────             ────── down ──────────────────────
+    in the pool   ━━━━━━━━━━━━━━┫                  ━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━━
+                      └ 1 lease ┘                                  └ 2 leases ┘ nobody is removed
+
+Silence proves nothing while the registry is down, and soon after it has returned.  Nor does a missing entry, because a
+registry may restart without its data.
+
+Source: van Renesse, Minsky and Hayden, "A Gossip-Style Failure Detection Service" (1998), for the heartbeat counters.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from math import inf
+
+from ..config.pools import BACKENDS_MAX
+from .entries import Entry
+from .file import Backends
+
+GRACE_LEASES = 2
+KEEP_SECONDS = 60.0
+"""The entry of a removed backend stays in the registry for this time, so that other balancers see its last heartbeat."""
+
+
+@dataclass(slots=True)
+class Lease:
+    """What the balancer knows about one entry."""
+
+    entry: Entry  # as it was last seen
+    seconds: int  # the last lease that was not 0
+    ends_at: float
+    listed: bool = True
+
+
+class Leases:
+    """The leases of one pool, by the addresses in the registry."""
+
+    def __init__(self) -> None:
+        self._leases: dict[str, Lease] = {}
+        self._is_down = False
+        self._back_at = -inf
+
+    def backends(self) -> Backends:
+        """Return the backends that belong in the pool, the oldest first."""
+        return tuple(lease.entry.backend for lease in self._leases.values() if lease.listed)[:BACKENDS_MAX]
+
+    def registry_failed(self) -> None:
+        """Note that heartbeats may not be reaching the registry."""
+        self._is_down = True
+
+    def update(self, entries: Mapping[str, Entry], asked_at: float, now: float) -> None:
+        """Take the `entries` that the registry held at some moment between `asked_at` and `now`."""
+        if self._is_down:
+            self._is_down, self._back_at = False, now
+        for address, entry in entries.items():
+            self._renew(address, entry, now)
+
+        # The balancer may have been frozen since it asked, so `now` could make every lease look expired.
+        for address, lease in list(self._leases.items()):
+            if asked_at >= max(lease.ends_at, self._back_at + GRACE_LEASES * lease.seconds):
+                lease.listed = False
+            if not lease.listed and address not in entries and now > lease.ends_at + 2 * KEEP_SECONDS:
+                del self._leases[address]
+
+    def _renew(self, address: str, entry: Entry, now: float) -> None:
+        """Begin a new lease if `entry` is a new heartbeat, or end the lease if it says that the backend leaves."""
+        lease = self._leases.get(address)
+        if lease is None:
+            self._leases[address] = Lease(
+                entry, entry.lease_seconds, now + entry.lease_seconds, entry.lease_seconds > 0
+            )
+        elif entry.lease_seconds and entry.counter != lease.entry.counter:  # it is lower if the registry has lost data
+            self._leases[address] = Lease(entry, entry.lease_seconds, now + entry.lease_seconds)
+        elif not entry.lease_seconds and entry.counter > lease.entry.counter:
+            lease.entry, lease.ends_at = entry, min(lease.ends_at, now)
+
+    def obsolete(self, entries: Mapping[str, Entry], now: float) -> list[str]:
+        """Return the addresses among `entries` that may be deleted from the registry."""
+        removed = (address for address, lease in self._leases.items() if not lease.listed and address in entries)
+        return [address for address in removed if now > self._leases[address].ends_at + KEEP_SECONDS]
