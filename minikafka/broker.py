@@ -361,6 +361,9 @@ class Broker:
 
     async def _settings_changed(self, delta: Delta, settings: TopicSettings, turns: Turns) -> None:
         effective = self.effective()
+        with contextlib.suppress(ValueError):  # an older version may have stored a rate that is no number
+            self.sessions.throttle.set_rate(effective.broker_value("leader.replication.throttled.rate"))
+            self.fetchers.throttle.set_rate(effective.broker_value("follower.replication.throttled.rate"))
         for resource, name in sorted((ResourceType(kind), name) for kind, name in delta.configs):
             if names := effective.without_effect(resource, name):
                 logger.info("Without effect here, for the %s %r: %r", resource.name.lower(), name, ", ".join(names))

@@ -44,7 +44,7 @@ def broker_metrics(node: Node) -> list[Metric]:
         Metric("partitions", "gauge", "Replicas held here.", lambda: len(partitions())),
         Metric("leaders", "gauge", "Partitions led here.", leading(lambda _: True)),
         Metric("under_replicated_partitions", "gauge", "Partitions led here that have replicas out of sync.",
-               leading(lambda each: len(each.isr) < len(each.replicas))),
+               leading(lambda each: len(each.isr) < len(each.replicas) - len(each.adding))),
         Metric("under_min_isr_partitions", "gauge", "Partitions led here with too few replicas in sync for acks=all.",
                leading(lambda each: each.under_min_isr)),
         Metric("offline_partitions", "gauge", "Partitions without a leader.", total(lambda each: each.leader < 0)),

@@ -17,7 +17,7 @@ logger = logging.getLogger("minikafka.controller")
 
 
 def tell(delta: Delta, image: MetadataImage) -> None:
-    """Log the changes of brokers, leaders and in-sync sets.  `image` is the state after `delta`."""
+    """Log the changes of brokers, replicas, leaders and in-sync sets.  `image` is the state after `delta`."""
     if not logger.isEnabledFor(logging.INFO):
         return
     for broker, before in delta.brokers.items():
@@ -26,7 +26,7 @@ def tell(delta: Delta, image: MetadataImage) -> None:
 
     # Sort the partitions by what has happened to them, and by the broker that it concerns.
     elected, left, joined = (defaultdict[int, list[str]](list) for _ in range(3))
-    leaderless = []
+    leaderless, began, ended = [], [], []
     for (topic_id, index), old in delta.partitions.items():
         if old is None:
             continue
@@ -36,10 +36,18 @@ def tell(delta: Delta, image: MetadataImage) -> None:
             leaderless.append(name)
         elif new.leader != old.leader:
             elected[new.leader].append(f"{name} (epoch {new.leader_epoch})")
-        for broker in old.replicas:
+        if new.moving and new.target != old.target:
+            began.append(f"{name} (to {list(new.target)})")
+        elif not new.moving and (old.moving or new.replicas != old.replicas):
+            ended.append(f"{name} (on {list(new.replicas)})")
+        for broker in new.replicas:
             if (broker in old.isr) != (broker in new.isr):
                 (left if broker in old.isr else joined)[broker].append(name)
 
+    if began:
+        logger.info("A move has begun for %s", some_of(began), extra={"event": "move began"})
+    if ended:
+        logger.info("A move has ended for %s", some_of(ended), extra={"event": "move ended"})
     for broker, names in sorted(elected.items()):
         logger.info("Broker %d now leads %s", broker, some_of(names), extra={"event": "leader elected"})
     if leaderless:

@@ -286,8 +286,10 @@ class FollowerFetch:
         if self.attempt(new_session or bool(errors) or self.request.max_wait_ms <= 0):
             return
         self.session.attempt = self.attempt
-        deadlines = self.broker.deadlines
-        self.deadline = deadlines.add(self.broker.now_ms() + self.request.max_wait_ms, self.last_chance)
+        now_ms, wait_ms = self.broker.now_ms(), self.request.max_wait_ms
+        if self.session.withheld:
+            wait_ms = min(wait_ms, self.session.throttle.wait_ms(now_ms))
+        self.deadline = self.broker.deadlines.add(now_ms + wait_ms, self.last_chance)
 
     def last_chance(self) -> None:
         """Answer with whatever there is, because the deadline has come."""
@@ -295,7 +297,10 @@ class FollowerFetch:
 
     def attempt(self, last: bool) -> bool:
         """Answer if enough has changed, or if this is the `last` attempt.  Return whether the fetch was answered."""
-        responses, total = self.session.read_news(self.request.max_bytes)
+        throttle = self.session.throttle
+        counted = throttle.total
+        responses, total = self.session.read_news(self.request.max_bytes, self.broker.now_ms())
+        last = last or throttle.total > counted  # records that have used up the throttle must be sent
         worth = total >= min(self.request.min_bytes, self.request.max_bytes) or any(
             response.error_code for _, response in responses
         )

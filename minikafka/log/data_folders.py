@@ -5,6 +5,7 @@ refuse all requests.  The next heartbeat informs the controller, which elects ot
 
 The logs on the disk do not always match the metadata:
 
+    the partition has moved away while this broker was down   its log is deleted
     the partition does not exist, or has no replica here      its log is set aside
     a log belongs to an earlier topic with the same name      it is set aside
     two log directories hold a log of one partition           the metadata says which is used; the other is set aside
@@ -130,6 +131,9 @@ class DataFolders(LogRemoval, DamagedLogs, FullDisks, LogFlushing):
 
         Their topics may have been deleted while this broker was down.  But a log may also have been copied here by
         hand, or the metadata may belong to another cluster.  Deleted records could not be brought back.
+
+        A log is deleted only if its partition has moved away: it has the topic's id, and another broker leads in a later
+        leader epoch than any in the log.  Each removal of a replica raises the epoch.
         """
         for log_dir in self.folders:
             for (topic, index), log in list(log_dir.logs.items()):
@@ -138,7 +142,12 @@ class DataFolders(LogRemoval, DamagedLogs, FullDisks, LogFlushing):
                 if registration is None:
                     self.set_aside(log, "the cluster has no such partition")
                 elif self.settings.node_id not in registration.replicas:
-                    self.set_aside(log, "the partition has no replica on this broker")
+                    led_since = registration.leader >= 0 and registration.leader_epoch > max(0, log.epochs.latest)
+                    if led_since and self._topic_ids[log] is not None:
+                        logger.info("%s is deleted: the partition has moved to other brokers", log.folder)
+                        self.delete(log)
+                    else:
+                        self.set_aside(log, "the partition has no replica on this broker")
         for (topic, index), damage in list(self.damaged.items()):
             registration = image.partition(image.topic_ids.get(topic, b""), index)
             if registration is None or self.settings.node_id not in registration.replicas:

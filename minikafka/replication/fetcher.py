@@ -9,7 +9,7 @@ The request is the acknowledgement: its offsets say what this broker has.  So th
 
 If the leader answers with an error, the partition backs off: it is requested again after a pause.  A new leader or epoch
 comes with the metadata.  If the leader's log and ours diverge, the response names the epoch and the offset (KIP-595).
-Our log is truncated there before the next fetch.
+Our log is truncated there before the next fetch.  A throttled partition backs off too, while the rate is exceeded.
 
 This module uses no socket and no clock.  fetchers.py sends and receives.
 
@@ -24,6 +24,7 @@ from dataclasses import dataclass
 
 from minikafka.records.batch import PREFIX
 from minikafka.replication.partition import Partition
+from minikafka.replication.throttle import Throttle
 from minikafka.topic_names import some_of
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
@@ -46,6 +47,8 @@ METADATA_LATE_MS = 50
 """The pause if a new leader has not read of its election yet.  It is short, because acks=all waits for this follower.
 (Kafka pauses for a second, as after any error.)
 """
+PAUSE_MS_MAX = 500
+"""A throttled partition asks its throttle again after this time, because the rate may have been raised."""
 
 
 @dataclass(frozen=True)
@@ -65,13 +68,15 @@ class Copied:
     asked             the leader epoch and offset that were last sent to the leader.  If the partition's own differ
                       by now, the response is stale: the leader has changed, or our log was truncated
     resting_until_ms  the end of the backoff after an error
+    behind            our log ended below the leader's high watermark at the last response, or none has come yet
     """
 
-    __slots__ = ("asked", "last_error", "partition", "resting_until_ms")
+    __slots__ = ("asked", "behind", "last_error", "partition", "resting_until_ms")
 
     def __init__(self, partition: Partition) -> None:
         self.partition = partition
         self.asked: tuple[int, int] | None = None
+        self.behind = True
         self.resting_until_ms = 0
         self.last_error = ErrorCode.NONE
 
@@ -82,6 +87,7 @@ class Fetcher:
     broker_epoch()             returns this broker's epoch; a leader refuses a fetch from an earlier run
     failed(partition, error)   is called if the log raises an error, for example because its disk has failed
     truncated(partition)       is called after the log was truncated, before anything is appended
+    throttle                   the broker's limit as a follower, which all fetchers share
     """
 
     def __init__(
@@ -92,12 +98,15 @@ class Fetcher:
         settings: FetchSettings,
         failed: Callable[[Partition, KafkaError], None],
         truncated: Callable[[Partition], None],
+        throttle: Throttle | None = None,
     ) -> None:
         self.me, self.leader = me, leader
         self.broker_epoch = broker_epoch
         self.settings = settings
         self.failed = failed
         self.truncated = truncated
+        self.throttle = throttle or Throttle()
+        self._throttled: dict[Key, None] = {}  # the partitions that the throttle applied to at the last request
         self._shortened: list[str] = []  # the logs that the current response has truncated, for one line in the log
         self.partitions: dict[Key, Copied] = {}
         self._changed: dict[Key, None] = {}  # the next request must name these
@@ -146,11 +155,15 @@ class Fetcher:
         for key in [key for key in self._backing_off if self.partitions[key].resting_until_ms <= now_ms]:
             del self._backing_off[key]
             self._changed[key] = None
+        settings = self.settings
+        max_wait_ms = settings.max_wait_ms
+        if self.throttle.rate is not None or self._throttled:
+            max_wait_ms = min(max_wait_ms, self._pause_throttled(now_ms) or max_wait_ms)
         # The leader remembers the session, so only changed and removed partitions are named.
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
         for key in self._changed:
             if key not in self._backing_off:
-                asked.setdefault(key[0], []).append(self._asked(self.partitions[key]))
+                asked.setdefault(key[0], []).append(self._asked(key, self.partitions[key]))
         self._changed.clear()
         forgotten: dict[bytes, list[int]] = {}
         for topic_id, index in self._forgotten:
@@ -158,9 +171,8 @@ class Fetcher:
         self._forgotten.clear()
         if not self._session_id and not asked:
             return None  # all partitions are backing off
-        settings = self.settings
         return FetchRequest(
-            max_wait_ms=settings.max_wait_ms,
+            max_wait_ms=max_wait_ms,
             min_bytes=settings.min_bytes,
             max_bytes=settings.max_bytes,
             isolation_level=0,
@@ -174,7 +186,27 @@ class Fetcher:
             replica_state=FetchRequest.ReplicaState(replica_id=self.me, replica_epoch=self.broker_epoch()),
         )
 
-    def _asked(self, copied: Copied) -> FetchRequest.Topic.Partition:
+    def _pause_throttled(self, now_ms: int) -> int:
+        """Take the throttled partitions out of the session if the rate is exceeded.  Return for how long, or 0."""
+        self._throttled = {key: None for key in (*self._throttled, *self._changed) if self._is_throttled(key)}
+        pause_ms = min(self.throttle.wait_ms(now_ms), PAUSE_MS_MAX) if self._throttled else 0
+        for key in self._throttled if pause_ms else ():
+            if key not in self._backing_off:
+                self.partitions[key].resting_until_ms = now_ms + pause_ms
+                self._backing_off[key] = self._forgotten[key] = None
+        return pause_ms
+
+    def _is_throttled(self, key: Key) -> bool:
+        """Return whether the throttle applies to a partition.  It ends when we reach the leader's high watermark."""
+        copied = self.partitions.get(key)
+        if copied is None or not copied.behind or self.me in copied.partition.isr:
+            return False
+        return self.throttle.covers(copied.partition.settings.throttled_followers, copied.partition.index, self.me)
+
+    def _asked(self, key: Key, copied: Copied) -> FetchRequest.Topic.Partition:
+        max_bytes = self.settings.partition_max_bytes
+        if key in self._throttled:
+            max_bytes = min(max_bytes, max(1, self.throttle.portion() // len(self._throttled)))
         partition = copied.partition
         log = partition.log
         copied.asked = partition.leader_epoch, log.log_end_offset
@@ -184,7 +216,7 @@ class Fetcher:
             fetch_offset=log.log_end_offset,
             last_fetched_epoch=log.epochs.latest,
             log_start_offset=log.log_start_offset,
-            partition_max_bytes=self.settings.partition_max_bytes,
+            partition_max_bytes=max_bytes,
         )
 
     def receive(self, response: FetchResponse, now_ms: int, wall_ms: int) -> None:
@@ -245,6 +277,9 @@ class Fetcher:
                     self._begin_with_whole_batch(partition, PREFIX.unpack_from(records)[0])
                 partition.append_from_leader(records, wall_ms)
                 self._changed[key] = None
+                if key in self._throttled:
+                    self.throttle.count(records, now_ms)
+            copied.behind = partition.log.log_end_offset < response.high_watermark
             start = partition.log.log_start_offset
             partition.hear_of_watermark(response.high_watermark, response.log_start_offset)
             if partition.log.log_start_offset > start:

@@ -19,6 +19,7 @@ from random import Random
 from minikafka.peer_link import PeerLink, connect
 from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.partition import Partition
+from minikafka.replication.throttle import Throttle
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.fetch import FetchResponse
 from serving.background import Background
@@ -38,7 +39,13 @@ class LeaderLink:
         self.owner = fetchers
         self.leader = leader
         self.fetcher = Fetcher(
-            fetchers.me, leader, fetchers.broker_epoch, fetchers.settings, fetchers.failed, fetchers.truncated
+            fetchers.me,
+            leader,
+            fetchers.broker_epoch,
+            fetchers.settings,
+            fetchers.failed,
+            fetchers.truncated,
+            fetchers.throttle,
         )
         self.link: PeerLink | None = None
         self._loop = asyncio.get_running_loop()
@@ -172,6 +179,7 @@ class Fetchers:
         self.truncated = truncated
         self.flush = flush
         self.flush_counts = flush_counts
+        self.throttle = Throttle()
         self.links: dict[int, LeaderLink] = {}
         self._leader_of: dict[tuple[bytes, int], int] = {}
 

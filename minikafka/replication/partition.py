@@ -157,6 +157,7 @@ class Partition:
         self.leader_epoch = NOT_KNOWN
         self.partition_epoch = NOT_KNOWN
         self.replicas: tuple[int, ...] = ()
+        self.adding: tuple[int, ...] = ()  # the replicas that a move is adding
         self.isr: tuple[int, ...] = ()
         self.proposal: Proposal | None = None
         self.leading = False
@@ -184,7 +185,7 @@ class Partition:
             return
         new_epoch = registration.leader_epoch > self.leader_epoch
         self.leader, self.leader_epoch = registration.leader, registration.leader_epoch
-        self.replicas = tuple(registration.replicas)
+        self.replicas, self.adding = tuple(registration.replicas), registration.adding
         self._set_isr(registration.isr)
         moved_on = registration.partition_epoch > self.partition_epoch
         self.partition_epoch = registration.partition_epoch
@@ -364,6 +365,18 @@ class Partition:
                 watcher.committed(self)
         if self.on_commit is not None:
             self.on_commit(self)
+
+    def waits_for(self, broker: int, now_ms: int) -> bool:
+        """Return whether the high watermark waits for the follower on `broker`: it is in sync, or about to be."""
+        if broker in self.isr or (self.proposal is not None and broker in self.proposal.isr):
+            return True
+        return broker in self.followers and self._joins_soon(broker, self.followers[broker], now_ms)
+
+    def follower_paused(self, broker: int, now_ms: int) -> None:
+        """Note that `broker` has stopped fetching for now.  If it is not in sync, it is no longer about to be."""
+        if broker in self.followers:
+            self.followers[broker].keeps_up = False
+            self.advance_high_watermark(now_ms)
 
     def _joins_soon(self, broker: int, follower: Follower, now_ms: int) -> bool:
         return (

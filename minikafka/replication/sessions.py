@@ -23,6 +23,7 @@ from random import Random
 from minikafka.replication.consumer_session import PARTITIONS_MAX, ConsumerSession
 from minikafka.replication.partition import Partition
 from minikafka.replication.reading import Answer, failed, find_divergence, read
+from minikafka.replication.throttle import Throttle
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
@@ -64,9 +65,13 @@ class Session:
 
     news      the partitions to read for the next response, in the order in which they changed
     attempt   tries to answer the waiting fetch, and returns whether it did; None if no fetch waits
+    throttle  the broker's limit as a leader, which all sessions share
+    withheld  whether the throttle held records back when the news were last read
     """
 
-    def __init__(self, broker: int, broker_epoch: int) -> None:
+    def __init__(self, broker: int, broker_epoch: int, throttle: Throttle | None = None) -> None:
+        self.throttle = throttle or Throttle()
+        self.withheld = False
         self.session_id = NO_SESSION
         self.broker, self.broker_epoch = broker, broker_epoch
         self.epoch = 1  # the session epoch that the next fetch must have
@@ -94,6 +99,8 @@ class Session:
         for forgotten in request.forgotten_topics_data:
             for index in forgotten.partitions:
                 self._forget((forgotten.topic_id, index))
+                if (partition := find(forgotten.topic_id, index)) is not None:
+                    partition.follower_paused(self.broker, now_ms)  # it may be waiting for its own throttle
         for topic in request.topics:
             for asked in topic.partitions:
                 key = topic.topic_id, asked.partition
@@ -146,14 +153,14 @@ class Session:
             self._forget(key)
         self.attempt = None
 
-    def read_news(self, max_bytes: int) -> tuple[list[tuple[bytes, Answer]], int]:
+    def read_news(self, max_bytes: int, now_ms: int = 0) -> tuple[list[tuple[bytes, Answer]], int]:
         """Return the responses of the partitions that have changed, and how many bytes of records they hold.
 
         A partition whose records no longer fit stays on the list, and is the first next time.
         """
         responses: list[tuple[bytes, Answer]] = []
         total = 0
-        waiting, self.news = self.news, {}
+        waiting, self.news, self.withheld = self.news, {}, False
         for key in waiting:
             if total >= max_bytes:
                 self.news[key] = None
@@ -161,7 +168,10 @@ class Session:
             followed = self.partitions.get(key)
             if followed is None:
                 continue
-            response = self._read(key, followed, max_bytes - total, not total)
+            if self.throttle.rate is not None and self._is_throttled(followed.partition, now_ms):
+                response = self._read_throttled(key, followed, max_bytes - total, not total, now_ms)
+            else:
+                response = self._read(key, followed, max_bytes - total, not total)
             size = len(response.records or b"")
             if not size and self._holds_back(followed, response):
                 self.news[key] = None
@@ -174,6 +184,22 @@ class Session:
                 responses.append((key[0], response))
                 total += size
         return responses, total
+
+    def _is_throttled(self, partition: Partition | None, now_ms: int) -> bool:
+        return (
+            partition is not None
+            and self.throttle.covers(partition.settings.throttled_leaders, partition.index, partition.me)
+            and not partition.waits_for(self.broker, now_ms)
+        )
+
+    def _read_throttled(self, key: Key, followed: Followed, room: int, at_least_one: bool, now_ms: int) -> Answer:
+        """Read one portion of a partition, or no records at all while the rate is exceeded."""
+        if self.throttle.wait_ms(now_ms):
+            self.withheld = True
+            return self._read(key, followed, 0, False)
+        response = self._read(key, followed, min(room, self.throttle.portion()), at_least_one)
+        self.throttle.count(response.records or b"", now_ms)
+        return response
 
     @staticmethod
     def _holds_back(followed: Followed, response: Answer) -> bool:
@@ -220,6 +246,7 @@ class Sessions:
     def __init__(self, random: Random, maximum: int = 1000) -> None:
         self._random = random
         self.maximum = maximum
+        self.throttle = Throttle()
         self._open: dict[int, Session | ConsumerSession] = {}
 
     def __len__(self) -> int:
@@ -236,7 +263,7 @@ class Sessions:
         """
         if request.session_epoch == 0:
             self.close(request.session_id)
-            session = Session(broker, broker_epoch)
+            session = Session(broker, broker_epoch, self.throttle)
             if len(self._open) >= self.maximum:
                 self.close(self._least_used_consumer() or next(iter(self._open), NO_SESSION))
             self._enter(session)

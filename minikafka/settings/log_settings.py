@@ -25,15 +25,18 @@ CODECS = {
 
 @dataclass(frozen=True)
 class PartitionSettings:
-    """The settings that decide when a partition commits records and flushes its log.
+    """The settings that decide when a partition commits records and flushes its log, and whether it is throttled.
 
     min_isr                    min.insync.replicas
     flush_messages, flush_ms   records and milliseconds after which the log is fsynced
+    throttled_leaders, throttled_followers   the words of leader. and follower.replication.throttled.replicas
     """
 
     min_isr: int
     flush_messages: int
     flush_ms: int
+    throttled_leaders: frozenset[str] = frozenset()
+    throttled_followers: frozenset[str] = frozenset()
 
 
 def log_settings_of(effective: Effective, topic: str) -> LogSettings:
@@ -75,6 +78,8 @@ def partition_settings_of(effective: Effective, topic: str) -> PartitionSettings
         min_isr=int(effective.topic_value(topic, "min.insync.replicas")),
         flush_messages=int(effective.topic_value(topic, "flush.messages")),
         flush_ms=int(effective.topic_value(topic, "flush.ms")),
+        throttled_leaders=frozenset(effective.topic_value(topic, "leader.replication.throttled.replicas")),
+        throttled_followers=frozenset(effective.topic_value(topic, "follower.replication.throttled.replicas")),
     )
 
 

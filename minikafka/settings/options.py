@@ -201,6 +201,17 @@ REPLICATION = [
     fixed("replica.fetch.min.bytes", Int, 1, "Bytes for which a follower's fetch waits."),
     fixed("replica.fetch.wait.max.ms", Int, 500, "How long a follower's fetch waits."),
     fixed("replica.fetch.backoff.ms", Int, 1000, "Pause of a partition that cannot be fetched.", minimum=0),
+    dynamic(
+        "leader.replication.throttled.rate", Or(Long), None, "Bytes a second sent for a move.", minimum=0, hidden=True
+    ),
+    dynamic(
+        "follower.replication.throttled.rate",
+        Or(Long),
+        None,
+        "Bytes a second fetched for a move.",
+        minimum=0,
+        hidden=True,
+    ),
     fixed("replica.high.watermark.checkpoint.interval.ms", Long, 5000, "How often high watermarks are saved."),
     fixed("auto.leader.rebalance.enable", Boolean, "true", "Whether leaders go back to the preferred replica."),
     fixed("leader.imbalance.check.interval.seconds", Long, 300, "How often preferred leaders are checked.", minimum=1),

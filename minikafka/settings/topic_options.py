@@ -298,9 +298,7 @@ TOPIC_OPTIONS = OptionTable("topic", [
 WITHOUT_EFFECT = frozenset(
     name
     for name in TOPIC_OPTIONS.options
-    if name == "preallocate"
-    or name.startswith(("local.", "remote."))
-    or name.endswith((".level", ".throttled.replicas"))
+    if name == "preallocate" or name.startswith(("local.", "remote.")) or name.endswith(".level")
 )
 """A topic may have these settings, but they change nothing here.  The broker's log names them."""
 

@@ -29,6 +29,10 @@ def leader_election(kafka: Kafka, *arguments: str) -> list[str]:
     return _lines(kafka, f"{TOOLS}.LeaderElectionCommand", *arguments)
 
 
+def reassign_partitions(kafka: Kafka, *arguments: str) -> list[str]:
+    return _lines(kafka, f"{TOOLS}.reassign.ReassignPartitionsCommand", *arguments)
+
+
 def log_dirs(kafka: Kafka, *arguments: str) -> list[str]:
     return _lines(kafka, f"{TOOLS}.LogDirsCommand", *arguments)
 

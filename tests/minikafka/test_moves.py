@@ -1,35 +1,117 @@
 """Partitions move between whole nodes, in virtual time."""
 
-from minikafka.wire.messages.topics import AlterPartitionReassignmentsRequest
+import asyncio
+
+import pytest
+
+from minikafka.controller.features import MINIKAFKA_VERSION
+from minikafka.wire.errors import ErrorCode
+from tests.golden.stories.moves import listing, reassign, set_on_brokers
 from tests.minikafka.simulated_nodes import Client, Nodes, in_world
 
-
-async def move(client: Client, target: list[int] | None, topic: str = "t", index: int = 0) -> int:
-    """Ask for a move, or with None for its cancellation.  Return the error code."""
-    Topic = AlterPartitionReassignmentsRequest.Topic
-    asked = Topic(name=topic, partitions=[Topic.Partition(partition_index=index, replicas=target)])
-    response = await client.ask(AlterPartitionReassignmentsRequest(topics=[asked]), 1)
-    return response.responses[0].partitions[0].error_code
+LEADER_RATE, FOLLOWER_RATE = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+THROTTLED = {"leader_replication_throttled_replicas": "*", "follower_replication_throttled_replicas": "*"}
 
 
-def holders(nodes: Nodes, topic: str = "t") -> list[int]:
-    """Return the running brokers that hold a replica of `topic`."""
+def holders(nodes: Nodes, index: int = 0) -> list[int]:
+    """Return the running brokers that hold a replica of a partition of the topic t."""
     brokers = [nodes.node[id].broker for id in nodes.ids if nodes.running(id)]
-    return [broker.me for broker in brokers if any(each.topic == topic for each in broker.partitions.values())]
+    return [broker.me for broker in brokers if (broker.image.topic_ids.get("t"), index) in broker.partitions]
 
 
-async def moved(nodes: Nodes, client: Client, target: list[int], topic: str = "t") -> None:
-    assert await move(client, target, topic) == 0
-    await nodes.until(lambda: holders(nodes, topic) == sorted(target))
+async def move(nodes: Nodes, client: Client, target: list[int], partitions: int = 1) -> float:
+    """Move partitions of the topic t, and return after how many seconds they had arrived."""
+    now = asyncio.get_running_loop().time
+    began = now()
+    await client.ask(reassign(*(("t", index, target) for index in range(partitions))), 1)
+    while (await client.ask(listing(), 0)).topics:  # noqa: ASYNC110 — asked over the network
+        await asyncio.sleep(0.05)
+    await nodes.until(lambda: all(holders(nodes, index) == sorted(target) for index in range(partitions)))
+    return now() - began
 
 
-def test_the_only_replica_moves_with_its_records_and_comes_back():
+async def filled(nodes: Nodes, partitions: int, batches: int, size: int, **configs: str) -> Client:
+    """Create the topic t on broker 1, with `batches` of `size` bytes in each partition."""
+    client = await nodes.connect()
+    await client.create("t", partitions, **configs)
+    await move(nodes, client, [1], partitions)
+    for index in list(range(partitions)) * batches:
+        assert (await client.produce("t", bytes(size), index=index)).error_code == 0
+    return client
+
+
+def test_the_only_replica_moves_with_its_records_and_comes_back_before_its_old_log_is_removed():
     async def story(nodes):
-        client = await nodes.connect()
-        await client.create("t")
-        for offset, broker in enumerate([1, 2, 3, 1]):
-            await moved(nodes, client, [broker])
+        client = await filled(nodes, 1, 1, 10)
+        for offset, broker in enumerate([2, 3, 1, 2], start=1):
+            await move(nodes, client, [broker])
             answer = await (await nodes.connect(broker)).produce("t", b"value")
             assert (answer.error_code, answer.base_offset) == (0, offset)
 
     in_world(story, 3)
+
+
+def test_a_broker_that_was_down_while_its_replica_moved_away_deletes_the_log():
+    async def story(nodes):
+        client = await filled(nodes, 1, 1, 10)
+        await move(nodes, client, [1, 2])
+        await nodes.kill(2)
+        await move(nodes, client, [1, 3])
+        assert "t-0" in nodes.disk(2).listdir("data")
+        nodes.start(2)
+        await nodes.up(2)
+        return [name.rpartition("-")[2] for name in nodes.disk(2).listdir("data") if name.startswith("t-0")]
+
+    assert in_world(story, 3) == ["delete"]
+
+
+@pytest.mark.parametrize("rates", [[LEADER_RATE], [FOLLOWER_RATE], [LEADER_RATE, FOLLOWER_RATE]])
+@pytest.mark.parametrize(("partitions", "batches", "size"), [(1, 100, 6000), (20, 10, 3000), (5, 4, 30_000)])
+def test_a_throttle_is_kept_within_a_fifth(rates, partitions, batches, size):
+    async def story(nodes):
+        client = await filled(nodes, partitions, batches, size, **THROTTLED)
+        for rate in rates:
+            await client.ask(set_on_brokers(rate, "150000"), 1)
+        return await move(nodes, client, [2], partitions)
+
+    assert partitions * batches * size / in_world(story, 2) == pytest.approx(150_000, rel=0.2)
+
+
+def test_the_rate_of_a_leader_is_shared_by_its_followers_and_spares_replicas_that_are_not_listed():
+    async def story(nodes):
+        client = await filled(nodes, 2, 30, 10_000, leader_replication_throttled_replicas="0:1,1:2")
+        await client.ask(set_on_brokers(LEADER_RATE, "150000"), 1)
+        return await move(nodes, client, [2, 3], 2)
+
+    assert 2 * 300_000 / in_world(story, 3) == pytest.approx(150_000, rel=0.2)
+
+
+@pytest.mark.parametrize("rate", [LEADER_RATE, FOLLOWER_RATE])
+def test_a_replica_in_sync_is_never_throttled_and_a_higher_rate_takes_effect_at_once(rate):
+    async def story(nodes):
+        client = await filled(nodes, 1, 10, 10_000, **THROTTLED)
+        await move(nodes, client, [1, 2])
+        await client.ask(set_on_brokers(rate, "1"), 1)
+        await client.ask(reassign(("t", 0, [1, 2, 3])), 1)
+        async with asyncio.timeout(2):
+            for _ in range(50):
+                assert (await client.produce("t", bytes(10_000))).error_code == 0
+        await asyncio.sleep(5)
+        assert (await client.ask(listing(), 0)).topics
+        await client.ask(set_on_brokers(rate, "10000000"), 1)
+        assert await move(nodes, client, [1, 2, 3]) < 2
+
+    in_world(story, 3)
+
+
+def test_a_broker_refuses_moves_by_itself_until_the_feature_is_finalized():
+    async def story(nodes):
+        client = await filled(nodes, 1, 0, 0)
+        del nodes.node[1].broker.image.features[MINIKAFKA_VERSION]
+        assert (await client.ask(listing(), 0)).topics == []
+        return (await client.ask(reassign(("t", 0, [1])), 1)).responses[0].partitions[0]
+
+    refusal = in_world(story)
+    assert (
+        refusal.error_code == ErrorCode.UNSUPPORTED_VERSION and "mini kafka features upgrade" in refusal.error_message
+    )

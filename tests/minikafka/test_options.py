@@ -22,6 +22,8 @@ OTHERWISE = {
 }
 """Defaults that are not Kafka's."""
 NOT_IN_ITS_TABLE = {
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
     "zookeeper.connect",  # Kafka 4 has removed this and the next two
     "auto.include.jmx.reporter",
     "leader.imbalance.per.broker.percentage",

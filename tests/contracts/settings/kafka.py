@@ -101,7 +101,7 @@ DYNAMIC = [
     if option.mutable and not option.lacking
     if not option.name.startswith("ssl.") and option.name != "min.insync.replicas"  # Kafka refuses these for one broker
 ]
-UNKNOWN = ("leader.replication.throttled.rate", "LOG.RETENTION.BYTES", "listener.name.plaintext.ssl.protocol")
+UNKNOWN = ("no.such.setting", "LOG.RETENTION.BYTES", "listener.name.plaintext.ssl.protocol")
 OF_TOPICS = {
     **{"cleanup.policy": "compact", "compression.type": "zstd", "message.timestamp.type": "LogAppendTime"},
     "compression.gzip.level": "1",

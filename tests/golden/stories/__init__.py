@@ -6,6 +6,7 @@ from tests.golden.stories import (
     configs,
     fetch,
     groups,
+    moves,
     offsets,
     pipelined,
     produce,
@@ -15,6 +16,6 @@ from tests.golden.stories import (
     versions,
 )
 
-MODULES = versions, produce, fetch, topics, configs, groups, offsets, transactions, pipelined, unusual, cluster
+MODULES = versions, produce, fetch, topics, configs, groups, offsets, transactions, pipelined, unusual, cluster, moves
 
 THEMES: dict[str, Theme] = {module.theme.name: module.theme for module in MODULES}
