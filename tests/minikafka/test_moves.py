@@ -59,10 +59,10 @@ def test_a_broker_that_was_down_while_its_replica_moved_away_deletes_the_log():
         await move(nodes, client, [1, 3])
         assert "t-0" in nodes.disk(2).listdir("data")
         nodes.start(2)
-        await nodes.up(2)
-        return [name.rpartition("-")[2] for name in nodes.disk(2).listdir("data") if name.startswith("t-0")]
+        await nodes.until(lambda: "t-0" not in nodes.disk(2).listdir("data"))
+        return {name.rpartition("-")[2] for name in nodes.disk(2).listdir("data") if name.startswith("t-0")}
 
-    assert in_world(story, 3) == ["delete"]
+    assert in_world(story, 3) == {"delete"}
 
 
 @pytest.mark.parametrize("rates", [[LEADER_RATE], [FOLLOWER_RATE], [LEADER_RATE, FOLLOWER_RATE]])

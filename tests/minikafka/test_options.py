@@ -22,19 +22,18 @@ OTHERWISE = {
 }
 """Defaults that are not Kafka's."""
 NOT_IN_ITS_TABLE = {
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
     "zookeeper.connect",  # Kafka 4 has removed this and the next two
     "auto.include.jmx.reporter",
     "leader.imbalance.per.broker.percentage",
     "super.users",  # this and the next belong to Kafka's authorizer
     "allow.everyone.if.no.acl.found",
 }
+ONLY_DYNAMIC_IN_KAFKA = {"leader.replication.throttled.rate", "follower.replication.throttled.rate"}
 
 
 def test_every_setting_of_kafkas_is_known_and_no_other():
     assert set(KAFKAS) - set(OURS) == set()
-    assert set(OURS) - set(KAFKAS) == NOT_IN_ITS_TABLE
+    assert set(OURS) - set(KAFKAS) == NOT_IN_ITS_TABLE | ONLY_DYNAMIC_IN_KAFKA
     assert {name for name in NOT_IN_ITS_TABLE if not OURS[name].hidden or OURS[name].effect} == set()
 
 

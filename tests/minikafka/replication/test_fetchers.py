@@ -7,6 +7,7 @@ import pytest
 
 from minikafka.replication.fetcher import FetchSettings
 from minikafka.replication.fetchers import LeaderLink
+from minikafka.replication.throttle import Throttle
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from tests.minikafka.replication.replicas import TOPIC_ID, append, batch, registration, replica
 
@@ -17,6 +18,7 @@ class Owner:
 
     me: int = 2
     settings: FetchSettings = field(default_factory=FetchSettings)
+    throttle: Throttle = field(default_factory=Throttle)
     flush_counts: bool = True
     flushing: list[Any] = field(default_factory=list)
 
