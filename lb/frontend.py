@@ -20,6 +20,7 @@ from serving.background import Background
 from serving.open_connections import OpenConnections
 
 from .access_log import AccessLog
+from .cache.caches import Caches
 from .config.configuration import ListenerConfig
 from .config.pools import PoolSettings
 from .pool import Pool
@@ -41,16 +42,18 @@ class Shared:
     request_ids: Iterator[bytes]
     statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many responses have had each status
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
+    caches: Caches = field(default_factory=Caches)
 
 
 class Frontend:
     """One listener in one configuration, with each pool and the settings that the pool has in that configuration."""
 
-    __slots__ = ("config", "now", "pools", "proxies", "settings", "shared")
+    __slots__ = ("caches", "config", "now", "pools", "proxies", "settings", "shared")
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
         self.config, self.settings, self.pools = config, config.settings, pools
         self.shared, self.now = shared, shared.now
+        self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
 
 

@@ -145,6 +145,7 @@ class Server:
             else:
                 self.trouble = None
                 logger.info("Reloaded; listening on %s", ", ".join(map(str, self.addresses())))
+            self.shared.caches.keep_only(each.port.frontend.caches for each in self.listeners)
             self.reloads["refused" if self.trouble else "done"] += 1
             return self.trouble
 

@@ -27,6 +27,7 @@ WORDS = {
     "register": Word("cli.lb.register", "register", "keep a backend listed in a registry"),
     "status": Word("cli.lb.admin", "status", "show the backends of a running balancer"),
     "reload": Word("cli.lb.admin", "reload", "make it read its file again"),
+    "purge": Word("cli.lb.admin", "purge", "remove responses from its caches"),
     "drain": Word("cli.lb.admin", "drain", "give a backend nothing new but its sticky sessions"),
     "disable": Word("cli.lb.admin", "disable", "give a backend nothing new at all"),
     "enable": Word("cli.lb.admin", "enable", "put a backend into service again"),

@@ -40,13 +40,13 @@ def admin_options(function: Callable[..., None]) -> Callable[..., None]:
     return address(password(function))
 
 
-def ask(method: str, *path: str, admin: str, password: str) -> Status:
+def ask(method: str, *path: str, admin: str, password: str, query: str = "") -> Status:
     """Call the admin API, and return the balancer's status after the call.  Raises ClickException."""
     address = f"127.0.0.1:{admin}" if admin.isdecimal() else admin.removeprefix("http://").rstrip("/")
     below = "/".join(quote(part, safe="") for part in path)
     try:
         return with_shares(
-            json_api.ask(address, f"/api/{below}", ANSWER_S, method, login=password and f"admin:{password}")
+            json_api.ask(address, f"/api/{below}{query}", ANSWER_S, method, login=password and f"admin:{password}")
         )
     except json_api.Refused as refusal:
         raise click.ClickException(str(refusal)) from None
@@ -66,6 +66,9 @@ def show(found: Status) -> None:
         backends = [each | {"state": each["state"] + ", standby" * each["standby"]} for each in pool["backends"]]
         rows = [(*(each[column] for column in COLUMNS), f"{each['share']:.0%}") for each in backends]
         click.echo(table((*COLUMNS, "share"), rows))
+    if cache := found.get("cache"):
+        counts = ", ".join(f"{cache[name]} {name}" for name in ("hits", "misses", "stale", "revalidated", "objects"))
+        click.echo(f"cache: {counts}, {cache['bytes'] / 2**20:.1f} of {cache['size'] / 2**20:.1f} MB")
 
 
 @click.command()
@@ -85,6 +88,19 @@ def reload(**admin: str) -> None:
     for warning in found.get("warnings", ()):
         click.echo(f"warning: {warning}", err=True)
     click.echo(f"reloaded {source}" if source else "this balancer was started without a file, so nothing has changed")
+
+
+@click.command()
+@click.argument("url")
+@admin_options
+def purge(url: str, admin: str, password: str) -> None:
+    """Remove the responses for URL from all caches.
+
+    URL may also be a path, on any host.  If it ends with *, all that begins like it is removed, and '*' is everything.
+    """
+    query = f"?url={quote(url, safe='', errors='surrogateescape')}"
+    purged = ask("POST", "cache", "purge", admin=admin, password=password, query=query)["purged"]
+    click.echo(f"purged {purged} response{'s' * (purged != 1)}")
 
 
 def backend_command(name: str, doc: str) -> click.Command:

@@ -17,6 +17,7 @@ def metrics_of(server: Server) -> list[Metric]:
     """Return the table.  Its figures are read when Prometheus asks."""
     shared = server.shared
 
+    # The kinds of rows.
     def counted(name: str, label: str, doc: str, read: Callable[[], Iterable[tuple[object, int]]]) -> Metric:
         return Metric(name, "counter", doc, lambda: {(str(key),): count for key, count in read() if count}, (label,))
 
@@ -32,6 +33,9 @@ def metrics_of(server: Server) -> list[Metric]:
 
         return Metric(f"backend_{name}", kind, doc, read_all, ("pool", "backend"))
 
+    def of_caches(name: str, kind: Kind, doc: str) -> Metric:
+        return Metric(f"cache_{name}", kind, doc, lambda: (shared.caches.totals() or {}).get(name, 0))
+
     def times(backend: Backend) -> Histogram:
         return Histogram(BOUNDS, backend.times.counts, backend.times.total)
 
@@ -41,6 +45,11 @@ def metrics_of(server: Server) -> list[Metric]:
         counted("refusals", "reason", "Clients turned away before any request.", shared.refusals.items),
         counted("reloads", "outcome", "Reloads of the configuration.", server.reloads.items),
         Metric("access_log_lost", "counter", "Lines that could not be written.", lambda: shared.log.lost),
+        counted("cache_requests", "outcome", "Requests that a cache may answer.", shared.caches.counts.items),
+        of_caches("evictions", "counter", "Responses that had to make room for others."),
+        of_caches("objects", "gauge", "Stored responses."),
+        of_caches("bytes", "gauge", "The memory in use, with the bodies that are being fetched or sent."),
+        of_caches("size", "gauge", "The bytes that the caches may use."),
         of_pools("requests", "counter", "Requests, connections and sessions.", lambda each: each.requests),
         of_pools("queued", "gauge", "Requests that wait for room.", lambda each: len(each.queue.waiters)),
         of_pools("retries", "counter", "Requests sent to a further backend.", lambda each: each.retries),

@@ -4,6 +4,7 @@
     GET    /api/status                                        all that the page shows, as JSON
     POST   /api/pools/{pool}/backends/{address}/{command}     drain, disable, enable
     POST   /api/pools/{pool}/{command}                        failover, failback
+    POST   /api/cache/purge?url={pattern}                     a URL or a path, which may end with *
     POST   /api/reload
     GET    /metrics, /health
 
@@ -51,6 +52,7 @@ class AdminSite:
             ("GET", "/api/status", self._get_status),
             ("POST", "/api/pools/{pool}/backends/{address}/{command:drain|disable|enable}", self._post_backend),
             ("POST", "/api/pools/{pool}/{command:failover|failback}", self._post_pool),
+            ("POST", "/api/cache/purge", self._post_purge),
             ("POST", "/api/reload", self._post_reload),
         ]
         # `_guard` is stricter, but lets every client ask for /health.
@@ -121,6 +123,16 @@ class AdminSite:
             )
         pool.fail_over(to_standbys, now)
         return await self._get_status(request)
+
+    async def _post_purge(self, request: web.Request) -> web.Response:
+        caches = self._server.shared.caches
+        if caches.totals() is None:
+            raise web.HTTPConflict(text="No listener or route has a cache.")
+        try:
+            purged = caches.purge(request.query.get("url", "").encode())
+        except ValueError as error:
+            raise web.HTTPBadRequest(text=f"The url cannot be purged: {error}.") from None
+        return web.json_response({"source": self._source, "purged": purged, **status_of(self._server)})
 
     async def _post_reload(self, request: web.Request) -> web.Response:
         if (trouble := await self._server.reloaded()) is not None:

@@ -17,6 +17,7 @@ def status_of(server: Server) -> dict[str, Any]:
         "connections": len(shared.clients),
         "answers": {str(status): count for status, count in enumerate(shared.statuses) if count},
         "refusals": dict(shared.refusals),
+        "cache": shared.caches.totals(),
         "reloads": server.reloads,
         "reload_error": server.trouble,
         "warnings": list(server.warnings),

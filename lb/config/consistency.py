@@ -77,6 +77,11 @@ def _of_handling(key_path: Place, handling: Handling, pools: Pools, needed: bool
     if handling.redirect_status in (304, 305, 306):
         yield (*key_path, "redirect_status"), "expected 301, 302, 303, 307 or 308"
     yield from _unknown_pool((*key_path, "pool"), handling.pool, pools)
+    if (cache := handling.cache) is not None:
+        if (cache.max_object or 0) > cache.size:
+            yield (*key_path, "cache"), "max_object is larger than size"
+        if needed and handling.pool is None and actions:
+            yield (*key_path, "cache"), "only the answers of a pool are cached"
     if handling.split is not None:
         yield from _unknown_pool((*key_path, "split", "pool"), handling.split.pool, pools)
         if handling.pool is None:

@@ -69,6 +69,9 @@ def _handling(handling: Handling, listener: ListenerSettings) -> str:
     words = f"goes to the pool {handling.pool}"
     if split := handling.split:
         words += f", but {split.percent:g} % by {split.by} to the pool {split.pool}"
+    if cache := handling.cache or listener.cache:
+        whose = "the listener's" if cache is listener.cache else "its own"
+        words += f", through {whose} cache of {cache.size / 2**20:g} MB"
     if handling.idempotency or listener.idempotency:
         words += ", once for each Idempotency-Key"
     if any(each.request_headers or each.response_headers or each.backend_host for each in (handling, listener)):

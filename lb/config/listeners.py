@@ -33,6 +33,7 @@ from .values import (
 HOSTS, NETWORKS = one_or_more(host_pattern), one_or_more(rules_schema.network)
 PATHS, METHODS = one_or_more(rules_schema.path), one_or_more(rules_schema.method)
 OWNER = key_source("header:NAME", "cookie:NAME", "source", "anyone")
+CACHE_NAME = matching(r"[A-Za-z][\w.-]{0,63}", "a letter, and then letters, digits, dots and dashes")
 PAGES = pairs(matching(r"[45]\d\d", "a status from 400 to 599"))
 
 
@@ -64,6 +65,15 @@ class Idempotency:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CacheSettings:
+    """A shared cache in memory: cache/README.md."""
+
+    max_object: int | None = key(size, None, "A longer body is not stored.  By default it is an eighth of size.")
+    name: str = key(CACHE_NAME, "mini-lb", "What the cache calls itself in Cache-Status.")
+    size: int = key(size, "64MB", "The memory for all responses, with their heads and keys.")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Certificate:
     """One certificate of a listener."""
 
@@ -83,6 +93,7 @@ class Handling:
     answer: FixedAnswer | None = key(FixedAnswer, None, "A fixed answer in place of a pool.", HTTP)
     split: Split | None = key(Split, None, "Sends a share of the users to another pool.", HTTP)
     idempotency: Idempotency | None = key(Idempotency, None, "Executes a request once for each Idempotency-Key.", HTTP)
+    cache: CacheSettings | None = key(CacheSettings, None, "Stores responses.  Routes share their listener's.", HTTP)
     request_headers: Edits | None = key(Edits, None, "Edits of requests: the listener's, then the route's.", HTTP)
     response_headers: Edits | None = key(Edits, None, "Edits of answers, in the same order.", HTTP)
 

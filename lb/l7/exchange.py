@@ -1,7 +1,7 @@
 """One request and its response, from the head to the line in the access log.
 
-    log ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ sticky or choose ─▶ retry ─▶ backend
-           └── here ─────┘    idempotency.py   here    pool.py            forward.py
+    log ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ cache ─▶ sticky or choose ─▶ retry ─▶ backend
+           └── here ─────┘    idempotency.py   here     cache/   pool.py            forward.py
 
 The order is fixed.  Everything is logged, so the log is outermost.  A limit must be cheap, so it comes before all other work.
 A stored response must not depend on which pool a repetition would reach, so idempotency comes before the split.
@@ -12,6 +12,9 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from ..cache.bypass import Bypass, is_cacheable
+from ..cache.caches import Cache
+from ..cache.step import CachedRequest
 from ..config.listeners import Handling
 from ..config.pools import Timeouts
 from ..config.values import KeySource
@@ -49,6 +52,7 @@ class Exchange:
         "_sent",
         "_status",
         "added",
+        "asked",
         "block",
         "body",
         "caller",
@@ -61,7 +65,8 @@ class Exchange:
 
     def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None) -> None:
         self._downstream, self.frontend, self.caller = face, frontend, caller
-        self.head, self.body = head, body
+        self.asked = self.head = head
+        self.body = body
         self._began = frontend.now()
         self.handling: Handling = frontend.settings
         self.waiting: asyncio.Task[None] | None = None
@@ -129,15 +134,36 @@ class Exchange:
         if idempotency is not None and IdempotentRequest.applies(head, idempotency):
             self._next = step = IdempotentRequest(self, idempotency, head.authority)
             step.start()
+        elif self.frontend.caches is not None:
+            self.ask_cache(self.frontend.caches.get(id(handling)))
         else:
             self._next = forward = self.forward(self)
             forward.seek(self._began if self.waiting is None else self.frontend.now())
+
+    def ask_cache(self, cache: Cache | None) -> None:
+        """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
+        if cache is not None and is_cacheable(self.asked):
+            self._next = step = CachedRequest(self, cache, self.handling.split is not None and self._is_in_share())
+            step.start()
+        else:
+            self._next = forward = self.forward(Bypass(self, self, cache))
+            forward.seek(self.frontend.now())
+
+    def may_share(self, forward: Forward) -> bool:
+        """Return whether a cache may keep what `forward` has brought.  A fallback pool only stands in for the real one."""
+        split = self.handling.split
+        return forward.pool.name == (split.pool if split and self._is_in_share() else self.handling.pool)
+
+    def _is_in_share(self) -> bool:
+        split = self.handling.split
+        assert split is not None
+        return routes.is_in_share(split, self.value_of(split.by) or self.client)
 
     def forward(self, asker: Asker) -> Forward:
         """Choose the pool, and return the step that gets a response from it for `asker`."""
         pool, split = self.handling.pool, self.handling.split
         assert pool is not None
-        if split is not None and routes.is_in_share(split, self.value_of(split.by) or self.client):
+        if split is not None and self._is_in_share():
             pool = split.pool
         self._forward = Forward(self, asker, pool, self._began)
         return self._forward
@@ -251,7 +277,7 @@ class Exchange:
             fields += (own_answers.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
             fields = edited(fields, listener.response_headers, self.handling.response_headers)
-        if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions:
+        if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions and forward.tried:
             if b"set-cookie" in head.values:
                 sessions.look_for_clash(head.fields)
             session_id = self.value_of(sessions.source)

@@ -85,7 +85,7 @@ class Forward(Dispatch[BackendConnection]):
         self._connection, self.sent = connection, True
         head, block = exchange.head, exchange.block
         if head.block is None and _logs_in_on_connection(head.values):
-            connection.owner = exchange.caller
+            connection.owner, exchange.caller.logged_in = exchange.caller, True
         if type(sessions) is CookieSessions:
             connection.request_head(
                 self, head, without_cookie(exchange.fields, sessions.source.name), exchange.body, now

@@ -25,10 +25,21 @@ LINES = (
 class Caller:
     """The peer of one connection.  The fields that describe it are made once, and not for every request."""
 
-    __slots__ = ("_authority", "_block", "_fields", "_frontend", "_trusted", "address", "endpoints", "secure")
+    __slots__ = (
+        "_authority",
+        "_block",
+        "_fields",
+        "_frontend",
+        "_trusted",
+        "address",
+        "endpoints",
+        "logged_in",
+        "secure",
+    )
 
     def __init__(self, endpoints: Endpoints, secure: bool) -> None:
         self.endpoints, self.secure, self.address = endpoints, secure, endpoints[0][0].encode()
+        self.logged_in = False  # whether a backend may know the user by the connection alone: see forward.py
         self._frontend: Frontend | None = None
         self._authority, self._trusted = b"", False
         self._block = b""

@@ -18,6 +18,7 @@ from ratelimit.idempotency.answer import Answer
 from ratelimit.idempotency.field import Request
 from ratelimit.idempotency.handler import Execution
 
+from ..cache.bypass import Bypass
 from ..config.listeners import Idempotency
 from ..config.pools import Timeouts
 from ..leg import Leg
@@ -113,7 +114,7 @@ class IdempotentRequest:
 
     async def _execute(self, execution: Execution) -> None:
         exchange = self._exchange
-        self._forward = forward = exchange.forward(self)
+        self._forward = forward = exchange.forward(Bypass(exchange, self, None) if exchange.frontend.caches else self)
         forward.seek(exchange.frontend.now())
         await self._enough.wait()
 

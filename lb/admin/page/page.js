@@ -11,9 +11,13 @@ function ask(path, method = "GET") {
   return fetch(new URL(path, location.origin + location.pathname), { method, signal: AbortSignal.timeout(10000) });
 }
 
-async function command(...parts) {
+function command(...parts) {
+  return post(`api/${parts.map(encodeURIComponent).join("/")}`);
+}
+
+async function post(path) {
   try {
-    const answer = await ask(`api/${parts.map(encodeURIComponent).join("/")}`, "POST");
+    const answer = await ask(path, "POST");
     refusal = answer.ok ? "" : await answer.text();
   } catch {
     refusal = "The command did not reach the balancer.";
@@ -74,7 +78,16 @@ function showPool(section, pool) {
   pool.backends.forEach((backend, index) => showBackend(section.querySelector("tbody").rows[index], backend));
 }
 
+function showCache(cache) {
+  const line = document.getElementById("cache"), megabytes = bytes => (bytes / 2 ** 20).toFixed(1);
+  line.hidden = document.getElementById("purge").hidden = !cache;
+  if (!cache) return;
+  const counts = ["hits", "misses", "stale", "revalidated", "objects"].map(name => `${cache[name].toLocaleString("en")} ${name}`);
+  line.textContent = `Cache: ${counts.join(" · ")} · ${megabytes(cache.bytes)} of ${megabytes(cache.size)} MB`;
+}
+
 function show(status) {
+  showCache(status.cache);
   const wanted = JSON.stringify(status.pools.map(pool => [pool.name, pool.backends.map(backend => backend.address)]));
   if (wanted !== layout) build(status.pools);
   layout = wanted;
@@ -96,6 +109,7 @@ async function refresh() {
   trouble.hidden = !trouble.textContent;
 }
 
+document.getElementById("purge").onclick = () => post("api/cache/purge?url=*");
 document.getElementById("reload").onclick = () => command("reload");
 for (;;) {
   await refresh();

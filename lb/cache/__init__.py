@@ -1,0 +1,1 @@
+"""A shared HTTP cache in memory (RFC 9111).  README.md is its tour."""

@@ -1,0 +1,84 @@
+"""Requests that no cache may answer.  If one may have changed a resource, the responses stored for it are invalidated.
+
+Source: RFC 9111 §4.4 (invalidating stored responses), §4.3.2 (conditions that only the backend can judge).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+from urllib.parse import urljoin
+
+from ..config.pools import Timeouts
+from ..l7.sides import Asker, Failure
+from ..leg import Leg
+from ..wire.heads import AnswerHead, Body, Fields, RequestHead
+from ..wire.http1 import ABSOLUTE_TARGET
+from .caches import Cache
+from .variants import url_of
+
+if TYPE_CHECKING:
+    from ..l7.exchange import Exchange
+
+SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
+
+
+def is_cacheable(head: RequestHead) -> bool:
+    """Return whether a cache may answer a request.  A body could change the response, and is not part of the key."""
+    plain = head.method in (b"GET", b"HEAD") and head.length == 0 and not head.upgrade
+    return plain and b"if-match" not in head.values and b"if-unmodified-since" not in head.values
+
+
+def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[bytes, bytes]) -> Iterator[bytes]:
+    """Yield the URL of an unsafe request, and those that its response names, unless they belong to another origin."""
+    yield url_of(authority, target, secure)
+    base = b"%b://%b%b" % (b"https" if secure else b"http", authority, target)
+    for reference in filter(None, (response.get(b"location"), response.get(b"content-location"))):
+        with suppress(ValueError):
+            absolute = urljoin(base.decode("latin-1"), reference.decode("latin-1")).encode("latin-1").partition(b"#")[0]
+            match, same_scheme = ABSOLUTE_TARGET.fullmatch(absolute), absolute.lower().startswith(b"https") == secure
+            if match and same_scheme and url_of(match[1], b"", secure) == url_of(authority, b"", secure):
+                yield url_of(authority, b"/" + match[2], secure)
+
+
+class Bypass:
+    """Stands before `asker`, and looks at the response on its way.  `cache` is that of the request's route, if it has one."""
+
+    def __init__(self, exchange: Exchange, asker: Asker, cache: Cache | None) -> None:
+        self._exchange, self._asker, self._cache = exchange, asker, cache
+
+    def answer_head(self, head: AnswerHead, body: Body | None) -> None:
+        request, caller = self._exchange.asked, self._exchange.caller
+        if request.method not in SAFE_METHODS and head.status < 400:
+            secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS
+            authority = request.authority or caller.own_authority
+            for each in {secure, caller.secure}:
+                for url in changed_urls(authority, request.target, each, head.values):
+                    self._exchange.frontend.shared.caches.invalidate(url)
+        if self._cache is not None:
+            outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
+            head = replace(head, fields=(*head.fields, self._cache.status(outcome)))
+        self._asker.answer_head(head, body)
+
+    def answer_interim(self, head: AnswerHead) -> None:
+        self._asker.answer_interim(head)
+
+    def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
+        self._asker.answer_upgrade(head, upstream, timeouts)
+
+    def answer_data(self, data: bytes) -> None:
+        self._asker.answer_data(data)
+
+    def answer_end(self, trailers: Fields) -> None:
+        self._asker.answer_end(trailers)
+
+    def answer_abort(self, failure: Failure) -> None:
+        self._asker.answer_abort(failure)
+
+    def pause_request(self) -> None:
+        self._asker.pause_request()
+
+    def resume_request(self) -> None:
+        self._asker.resume_request()

@@ -1,0 +1,122 @@
+"""All caches of a balancer: which route uses which, what a reload keeps, and purging.
+
+Each `cache` table of the configuration is one store.  The listener's store serves the routes that have no table of their own.
+A reload keeps a store if its listener's own keys are the same.  A route that has changed gets a new number, and that number
+is part of every key.  So it never finds what was fetched under its old settings.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, replace
+from itertools import count
+
+from ..config.listeners import Handling, ListenerSettings
+from ..wire.heads import Field
+from .store import Store
+from .variants import url_of
+
+OUTCOMES = ("hits", "misses", "stale", "revalidated")
+"""Each request that a cache may answer is counted as one of these."""
+PATTERN = re.compile(rb"(?:(https?://)?([^/?#*\s]+))?(/[^#\s]*?)?(\*?)", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Cache:
+    """A store as one route uses it."""
+
+    store: Store
+    route: int  # stands for the route's settings
+    name: bytes
+    counts: Counter[str]
+    has_edits: bool  # of requests
+    names_client: bool  # an edit tells the backend who the client is
+    trusts_proxies: bool
+    is_cdn: bool  # the cache works for the backends, and not for the clients
+
+    def status(self, outcome: bytes) -> Field:
+        """Return the Cache-Status field that reports `outcome`."""
+        return b"Cache-Status", b"%b; %b" % (self.name, outcome)
+
+
+class Caches:
+    """The caches of all listeners.  This object outlives every reload."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        self._stores: dict[Hashable, Store] = {}  # by the settings of the listener, and of the route that has the table
+        self._routes: dict[Hashable, Cache] = {}  # by the settings of the listener, and of the route that uses it
+        self._numbers = count()
+
+    def of_listener(self, listener: ListenerSettings) -> dict[int, Cache] | None:
+        """Return the caches of a listener and its routes, by the `id` of their settings, or None if it has none."""
+        users = [each for each in (listener, *listener.routes) if each.cache or listener.cache]
+        return {id(each): self._of_route(listener, None if each is listener else each) for each in users} or None
+
+    def _of_route(self, listener: ListenerSettings, route: Handling | None) -> Cache:
+        own_keys, owner = replace(listener, routes=()), route if route and route.cache else None
+        if (own_keys, route) not in self._routes:
+            settings = (owner or listener).cache
+            assert settings is not None
+            new = Store(settings.size, settings.max_object or settings.size // 8)
+            edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
+            self._routes[own_keys, route] = Cache(
+                store=self._stores.setdefault((own_keys, owner), new),
+                route=next(self._numbers),
+                name=settings.name.encode(),
+                counts=self.counts,
+                has_edits=bool(edits),
+                names_client=False,
+                trusts_proxies=bool(listener.trusted_proxies),
+                is_cdn=True,
+            )
+        return self._routes[own_keys, route]
+
+    def keep_only(self, listeners: Iterable[dict[int, Cache] | None]) -> None:
+        """Drop what none of the `listeners` uses any more.  Requests that began before the reload then store nothing."""
+        numbers = {cache.route for caches in listeners if caches for cache in caches.values()}
+        self._routes = {key: cache for key, cache in self._routes.items() if cache.route in numbers}
+        for key, store in list(self._stores.items()):
+            if not any(cache.store is store for cache in self._routes.values()):
+                for url in [*store.entries, *store.fetches]:
+                    store.invalidate(url)
+                store.size = 0
+                del self._stores[key]
+
+    def invalidate(self, url: bytes) -> None:
+        """Forget the responses for `url` in all caches."""
+        for store in self._stores.values():
+            store.invalidate(url)
+
+    def purge(self, pattern: bytes) -> int:
+        """Forget the responses whose URLs match `pattern`, and return their number.  Raises ValueError.
+
+        A pattern is a URL, or a path on any host.  If it ends with `*`, it matches all that begins like it.
+        """
+        if not pattern or (match := PATTERN.fullmatch(pattern)) is None:
+            raise ValueError("expected a URL or a path, which may end with *, or * alone for everything")
+        scheme, authority, target, is_prefix = match.groups(b"")
+        host = url_of(authority, b"", scheme.lower() == b"https://")
+        hosts = re.escape(host) if host else rb"[^/]*"
+        wanted = re.compile(hosts + re.escape(target or b"/") + (b".*" if is_prefix else b""), re.DOTALL)
+        return sum(
+            store.invalidate(url)
+            for store in self._stores.values()
+            for url in [*store.entries, *store.fetches]
+            if wanted.fullmatch(url)
+        )
+
+    def totals(self) -> dict[str, int] | None:
+        """Return the figures of all caches together, or None if there is no cache."""
+        stores = self._stores.values()
+        if not stores:
+            return None
+        return {
+            **{outcome: self.counts[outcome] for outcome in OUTCOMES},
+            "evictions": sum(store.evictions for store in stores),
+            "objects": sum(map(len, stores)),
+            "bytes": sum(store.used for store in stores),
+            "size": sum(store.size for store in stores),
+        }

@@ -1,0 +1,83 @@
+"""Sending a body that is large, or still arriving, to one client at that client's pace.
+
+Each client has its own position in the one copy of the body.  So a slow client holds up neither the fetch nor the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ..l7.sides import Failure
+from ..wire.heads import Fields
+from .store import Content, Store
+
+if TYPE_CHECKING:
+    from ..l7.exchange import Exchange
+
+PIECE_BYTES = 64 * 1024
+
+
+class Delivery:
+    """The rest of one response whose head has been sent.  `part` holds the offsets that are wanted, or is None for all."""
+
+    def __init__(self, exchange: Exchange, store: Store, content: Content, part: range | None) -> None:
+        self._exchange, self._store, self._content = exchange, store, content
+        self._position, self._stop = (0, content.length) if part is None else (part.start, part.stop)
+        self._paused = False
+        self._timer: asyncio.TimerHandle | None = None
+        self.trailers: Fields = ()
+        self.caught_up: Callable[[], None] | None = None  # takes the response over once all of `content` is sent
+        self.is_open = True
+        content.users += 1
+
+    def send(self) -> None:
+        """Send what is there, for as long as the client keeps up, and end the response after its last byte."""
+        content, exchange = self._content, self._exchange
+        while self.is_open and not self._paused:
+            there = len(content.data) if self._stop is None else min(len(content.data), self._stop)
+            if self._position < there:
+                start, self._position = self._position, min(self._position + PIECE_BYTES, there)
+                exchange.answer_data(bytes(content.data[start : self._position]))
+            elif content.is_whole or self._position == self._stop:
+                self.close()
+                exchange.answer_end(self.trailers)
+            elif (caught_up := self.caught_up) is not None:
+                self.close()
+                caught_up()
+            else:
+                break
+
+    def pause(self) -> None:
+        """Send nothing until `resume`.  A client that then reads nothing for a whole `idle_timeout` is cut off."""
+        self._paused = True
+        if self._timer is None and self.is_open:
+            seconds = self._exchange.frontend.settings.idle_timeout
+            self._timer = asyncio.get_running_loop().call_later(seconds, self._check_client)
+
+    def resume(self) -> None:
+        """Go on sending."""
+        self._paused = False
+        self.send()
+
+    def _check_client(self) -> None:
+        self._timer = None
+        if self._paused and self._exchange.client_is_reading():
+            self.pause()
+        elif self._paused:
+            self._exchange.refuse(Failure(408, "the client does not read the answer"))
+
+    def fail(self, failure: Failure) -> None:
+        """Break the response off, since the rest of its body will not come."""
+        if self.is_open:
+            self.close()
+            self._exchange.answer_abort(failure)
+
+    def close(self) -> None:
+        """Let go of the body.  A second call does nothing."""
+        if self.is_open:
+            self.is_open, self.caught_up = False, None
+            self._store.let_go(self._content)
+            if self._timer is not None:
+                self._timer.cancel()

@@ -1,0 +1,280 @@
+"""One request of the cache to a backend.  Several clients may wait for it, and it goes on if they leave.
+
+                    ┌─ an error ────────────▶ a stale copy if that is allowed, or else the error
+    ask ──▶ head ───┼─ 304 ─────────────────▶ the stored response gets the new fields
+                    ├─ it may be stored ────▶ the body is gathered, clients read along, and it is stored at its end
+                    └─ it may not ──────────▶ it goes to the first client alone, and the others ask for themselves
+
+The *leader* is the request whose fields the backend sees.  A *waiter* gets nothing from the fetch that it could not also
+get from the store a moment later.
+
+Source: RFC 9111 §3.3 (incomplete responses), §4 (collapsing requests), §4.3.3 (responses to a validation).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..config.pools import Timeouts
+from ..l7.own_answers import date_field
+from ..l7.sides import Failure
+from ..leg import Leg
+from ..wire.heads import AnswerHead, Body, Fields, without
+from . import freshness, ranges, syntax, validation
+from .delivery import Delivery
+from .store import Content, Entry
+from .variants import varying_names
+
+if TYPE_CHECKING:
+    from .step import CachedRequest
+
+ERRORS = (500, 502, 503, 504)
+"""The statuses in whose place stale-if-error allows a stale response (RFC 5861 §4)."""
+ORPHANS_MAX = 256
+"""The most fetches of one cache that go on without any client.  No limit on connections bounds them."""
+
+
+class Fetch:
+    """The downstream neighbour of the step that reaches a backend.
+
+    stored      the response that the request validates or replaces, if there is one
+    validates   the request has the cache's conditions, so a 304 speaks of `stored`
+    is_shared   other requests may wait for it
+    entry       the new response, while its body is arriving
+    readers     the requests that are being sent that body
+    """
+
+    def __init__(self, request: CachedRequest, stored: Entry | None, validates: bool, is_shared: bool) -> None:
+        self.request, self._store, self._exchange = request, request.store, request.exchange
+        self._stored, self._validates, self.is_shared = stored, validates, is_shared
+        self.entry: Entry | None = None
+        self.leader: CachedRequest | None = None
+        self.waiters: dict[CachedRequest, None] = {}
+        self.readers: dict[CachedRequest, Delivery] = {}
+        self._asked_at = self._exchange.frontend.now()
+        self._has_outgrown = self._is_over = False
+        self._upstream = self._exchange.forward(self)
+        if stored is not None:
+            stored.content.users += 1  # it may be evicted meanwhile
+
+    def start(self, leader: CachedRequest | None) -> None:
+        """Send the request.  Without a `leader`, the fetch refreshes the cache in the background."""
+        self.leader = leader
+        self._store.fetches.setdefault(self.request.url, {})[self] = None
+        self._check_clients()
+        if not self._is_over:
+            self._upstream.seek(self._asked_at)
+
+    def leave(self, request: CachedRequest) -> None:
+        """Go on without `request`, which has led the fetch, waited for it, or read along."""
+        if request is self.leader:
+            self.leader = None
+        self.waiters.pop(request, None)
+        self.readers.pop(request, None)
+        self._check_clients()
+
+    def _check_clients(self) -> None:
+        """Give the fetch up if its last client has left, unless it is likely to fill the cache."""
+        if self.leader or self.waiters or self.readers or self._is_over:
+            return
+        orphans = self._store.orphans
+        if (self.is_shared or self.entry) and self._may_fill() and (self in orphans or len(orphans) < ORPHANS_MAX):
+            orphans.add(self)
+        else:
+            self._upstream.request_abort()
+            self._finish()
+
+    def _may_fill(self) -> bool:
+        """Return whether the response may still be stored.  An invalidation or a purge may have overtaken it."""
+        return self in self._store.fetches.get(self.request.url, ())
+
+    # The head
+
+    def answer_head(self, head: AnswerHead, body: Body | None) -> None:
+        stored, leader = self._stored, self.leader
+        if head.status in ERRORS and (leader is None or leader.may_fall_back()):
+            self._upstream.request_abort()
+            self.answer_abort(Failure(head.status, "the backend has answered with an error"))
+        elif stored is not None and self._keeps_body(stored, head):
+            self._refresh(stored, head)
+        else:
+            if stored is not None and head.status < 500 and head.status not in freshness.NEVER_STORED - {206}:
+                self._store.remove(stored)  # the backend has something else now
+            whole, content = ranges.as_whole(head), Content(bytearray(), head.length)
+            knows_end = head.length is not None or head.chunked  # otherwise a crash would look like the end
+            entry = self._entry_for(whole, content) if knows_end and not self.request.is_head else None
+            if entry is not None and self._store.grow(content, head.length or 0):
+                self._gather(entry, whole, head.status, body)
+            else:
+                self._pass_on(head, body)
+
+    def _keeps_body(self, stored: Entry, head: AnswerHead) -> bool:
+        """Return whether a response says that the stored body is still good."""
+        if head.status == 304:
+            return self._validates
+        return self.request.is_head and validation.confirms(head, stored.head)
+
+    def _entry_for(self, head: AnswerHead, content: Content) -> Entry | None:
+        """Return the entry for a response that has just arrived, or None if it must not be stored."""
+        request, frontend = self.request, self._exchange.frontend
+        if not self._may_fill() or request.demands.no_store or not self._exchange.may_share(self._upstream):
+            return None
+        now, wall = frontend.now(), frontend.shared.wall_ms() / 1000
+        said, names = freshness.directives_of(head.values, request.cache.is_cdn), varying_names(head.values)
+        date = syntax.date(head.values.get(b"date"), wall) or int(wall)
+        allowed = freshness.freshness_of(head, said, date)
+        if b"*" in names or not freshness.may_store(
+            head, said, allowed, request.is_authorized(), request.is_personal()
+        ):
+            return None
+
+        # `private` and `no-cache` may name single fields, which only the leader gets.
+        withheld = set(syntax.members(b"%b,%b" % (said.get(b"private", b""), said.get(b"no-cache", b""))))
+        if withheld & validation.VITAL:
+            return None
+        fields = without(head.fields, validation.NOT_STORED | withheld)
+        if b"date" not in head.values:
+            fields += (date_field(date),)
+        kept = validation.head_with(head.status, head.reason, fields, head.length)
+        age, variant = freshness.initial_age(head.values, date, wall, now - self._asked_at), request.variant(names)
+        return Entry(
+            request.url, request.scope, names, variant, kept, content, allowed, date, self._asked_at, now - age, wall - age
+        )  # fmt: skip
+
+    def _refresh(self, stored: Entry, new: AnswerHead) -> None:
+        """Serve the stored body, which the backend has declared good, with the fields that it has sent now."""
+        head, entry = stored.head, None
+        if validation.confirms(new, stored.head):
+            head = validation.updated(stored.head, new)
+            if (entry := self._entry_for(head, stored.content)) is None:
+                self._store.remove(stored)
+            else:
+                self._store.add(entry, self._exchange.fields)
+        self._leave_store(entry)
+        if self.leader is not None:
+            self.leader.fetched(head, stored.content, new.status, is_stored=entry is not None, is_validated=True)
+        self._wake(entry)
+        self._finish()
+
+    def _pass_on(self, head: AnswerHead, body: Body | None) -> None:
+        """Connect the leader directly to a response that is not stored."""
+        if self._may_fill() and head.status < 500 and self.waiters:
+            self._store.stop_sharing(self.request.url)
+        self._finish()
+        if self.leader is None:
+            self._upstream.request_abort()
+        else:
+            self.leader.pass_on(self._upstream, head, body)
+        self._wake(None)
+
+    # The body
+
+    def _gather(self, entry: Entry, head: AnswerHead, status: int, body: Body | None) -> None:
+        """Begin to keep the body of a response.  The leader gets `head`, which still has all its fields."""
+        self.entry = entry
+        if body is not None:
+            entry.content.data = bytes(body)
+            self._complete(entry)
+        if self.leader is not None:
+            self.leader.fetched(head, entry.content, status, is_stored=True, is_validated=False)
+        if entry.content.length is not None:  # otherwise it may outgrow the cache, and only one client could go on
+            self._wake(entry)
+        if body is not None:
+            self._finish()
+        self._check_clients()
+
+    def answer_data(self, data: bytes) -> None:
+        assert self.entry is not None
+        content = self.entry.content
+        content.data += data
+        if content.length is None and not self._has_outgrown and not self._store.grow(content, len(content.data)):
+            self._outgrow()
+        for delivery in list(self.readers.values()):
+            delivery.send()
+
+    def _outgrow(self) -> None:
+        """Give up storing a body that has become too long.  The leader gets what was gathered, and then the rest directly."""
+        self._has_outgrown = True
+        self._leave_store(None)
+        self._store.stop_sharing(self.request.url)
+        self._upstream.pause_answer()
+        for delivery in self.readers.values():
+            delivery.caught_up = self._hand_over
+        self._wake(None)
+        self._check_clients()
+
+    def _hand_over(self) -> None:
+        self._finish()
+        self.request.take_over(self._upstream)
+        self._upstream.resume_answer()
+
+    def answer_end(self, trailers: Fields) -> None:
+        assert self.entry is not None
+        self._complete(self.entry)
+        for reader, delivery in list(self.readers.items()):
+            delivery.trailers = trailers if reader is self.request else ()  # they are not stored (§3.1)
+            delivery.send()
+        self._wake(None if self._has_outgrown else self.entry)
+        self._finish()
+
+    def _complete(self, entry: Entry) -> None:
+        """Store a response, now that it is known to be whole."""
+        content, head = entry.content, entry.head
+        content.data, content.length, content.is_whole = bytes(content.data), len(content.data), True
+        if head.length is None:
+            fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
+            entry.head = validation.head_with(head.status, head.reason, fields, content.length)
+        if self._may_fill():
+            self._store.add(entry, self._exchange.fields)
+        self._leave_store(entry)
+
+    # The ends
+
+    def answer_abort(self, failure: Failure) -> None:
+        self._finish()
+        for delivery in list(self.readers.values()):
+            delivery.fail(failure)
+        if self.leader is not None:
+            self.leader.failed(failure)
+        self._wake(None, has_failed=True)
+
+    def _wake(self, entry: Entry | None, has_failed: bool = False) -> None:
+        """Let the waiters go on: with `entry` if it suits them, and otherwise by themselves."""
+        waiters, self.waiters = self.waiters, {}
+        for waiter in waiters:
+            waiter.woken(entry, has_failed)
+
+    def _leave_store(self, entry: Entry | None) -> None:
+        """Take no further waiters.  `entry` is the outcome, which shows whether waiting for this URL is worth it."""
+        store, url = self._store, self.request.url
+        if entry is not None and entry.freshness.lifetime > self._exchange.frontend.now() - entry.born:
+            store.unshared.pop(hash(url), None)
+        elif entry is not None and self.waiters:
+            store.stop_sharing(url)
+        if self._may_fill():
+            del store.fetches[url][self]
+            if not store.fetches[url]:
+                del store.fetches[url]
+
+    def _finish(self) -> None:
+        """Give back all that the fetch holds.  A second call does nothing."""
+        if not self._is_over:
+            self._is_over = True
+            self._leave_store(None)
+            self._store.orphans.discard(self)
+            for entry in filter(None, (self._stored, self.entry)):
+                self._store.let_go(entry.content)
+
+    # What needs no decision
+
+    def answer_interim(self, head: AnswerHead) -> None:
+        if self.leader is not None:
+            self._exchange.answer_interim(head)
+
+    def answer_upgrade(self, head: AnswerHead, upstream: Leg, timeouts: Timeouts) -> None:
+        raise AssertionError("a request with an Upgrade field goes past the cache")
+
+    def pause_request(self) -> None:
+        """Do nothing, since the request has no body."""
+
+    resume_request = pause_request

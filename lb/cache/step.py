@@ -1,0 +1,292 @@
+"""The cache's step for a GET or HEAD: answer it from the store, wait for another request's fetch, or begin a fetch.
+
+    Exchange ──▶ CachedRequest ──▶ Fetch ──▶ Forward ──▶ backend
+                  │     ▲           │
+                  ▼     └ waiters ──┤
+                Store ◀─────────────┘
+
+Each response says in Cache-Status what the cache has done, such as `mini-lb; hit; ttl=58` or `mini-lb; fwd=uri-miss; stored`.
+
+Sources: RFC 9111 §4 (constructing responses from caches); RFC 9211 (Cache-Status).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from itertools import islice
+from math import floor
+from typing import TYPE_CHECKING
+
+from ..l7.sides import Answerer, Failure
+from ..wire.heads import AnswerHead, Body, Fields, without
+from . import ranges, validation
+from .caches import Cache
+from .delivery import PIECE_BYTES, Delivery
+from .fetch import Fetch
+from .freshness import NO_DEMANDS, demands_of
+from .store import VARIANTS_MAX, Content, Entry
+from .variants import Variant, reported_origin, url_of, variant_of
+
+if TYPE_CHECKING:
+    from ..l7.exchange import Exchange
+    from ..l7.forward import Forward
+
+NARROWING = validation.CONDITIONS | {b"range", b"if-range"}
+"""With these fields, a request may get less than the whole response."""
+WAITS_MAX = 2
+"""A request waits for any fetch of its URL.  If that brings another variant, it waits once more, for its own."""
+PATIENCE_SECONDS = 5.0
+"""For how long a request waits at a time for the end of a body of unknown length, which may be an endless stream."""
+
+
+class CachedRequest:
+    """One request that a cache may answer.  `side` tells whether a split sends it to the other pool."""
+
+    __slots__ = (
+        "_delivery", "_fetch", "_stored", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
+        "exchange", "is_head", "scope", "store", "url",
+    )  # fmt: skip
+
+    def __init__(self, exchange: Exchange, cache: Cache, side: bool) -> None:
+        head, caller = exchange.asked, exchange.caller
+        self.exchange, self.cache, self.store, self.is_head = exchange, cache, cache.store, head.method == b"HEAD"
+        self.url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
+        self.scope = cache.route, side, caller.secure, cache.trusts_proxies and reported_origin(exchange.fields)
+        self._values = values = validation.values_of(exchange.fields) if cache.has_edits else head.values
+        self.demands = demands_of(values) if b"cache-control" in values or b"pragma" in values else NO_DEMANDS
+        self._fetch: Fetch | None = None  # which the request leads, waits for, or reads along with
+        self._delivery: Delivery | None = None
+        self._upstream: Answerer | None = None  # of a response that is passed on directly
+        self._timer: asyncio.TimerHandle | None = None
+        self._waits = 0
+
+    def is_authorized(self) -> bool:
+        """Return whether the request has credentials, or comes from a client whose connection has logged in."""
+        exchange = self.exchange
+        return (
+            b"authorization" in self._values or b"authorization" in exchange.asked.values or exchange.caller.logged_in
+        )
+
+    def is_personal(self) -> bool:
+        """Return whether the backend may answer the request for its user alone."""
+        return b"cookie" in self._values or self.cache.names_client or self.is_authorized()
+
+    def variant(self, names: frozenset[bytes]) -> Variant:
+        """Return the request's values of the fields that a response varies by."""
+        return variant_of(self.exchange.fields, names)
+
+    # Looking for a response
+
+    def start(self, varies_by: frozenset[bytes] = frozenset()) -> None:
+        """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
+        exchange, demands = self.exchange, self.demands
+        entry = self.store.find(self.url, self.scope, exchange.fields)
+        if entry is not None and not self._may_get(entry):
+            entry = None
+        if entry is not None:
+            age = self._age(entry)
+            if entry.freshness.satisfies(age, demands):
+                self._hit(entry, age)
+                return
+            if entry.freshness.serves_while_revalidating(age, demands) and not self.is_head:
+                self._hit(entry, age)
+                if self._shared_fetch(entry.varies_by) is None:
+                    self._begin_fetch(entry, leader=None)
+                return
+        if demands.only_if_cached:
+            self.cache.counts["misses"] += 1
+            exchange.answer_abort(Failure(504, "the cache has no such response, and the request says only-if-cached"))
+            return
+
+        # A backend has to be asked.  Perhaps another request is doing that already.
+        others = self.store.entries.get(self.url)
+        if entry is None:
+            self._why = b"vary-miss" if others else b"uri-miss"
+        else:
+            self._why = b"request" if age < entry.freshness.lifetime else b"stale"
+        may_wait = self._waits < WAITS_MAX and demands.max_age > 0 and hash(self.url) not in self.store.unshared
+        self._stored = entry
+        if may_wait and (fetch := self._shared_fetch(others[0].varies_by if others else varies_by)) is not None:
+            self._wait_for(fetch)
+        else:
+            self._begin_fetch(entry, leader=self)
+
+    def _may_get(self, entry: Entry) -> bool:
+        return not (entry.freshness.is_heuristic and self.is_personal())
+
+    def _age(self, entry: Entry) -> float:
+        shared = self.exchange.frontend.shared
+        return entry.age(shared.now(), shared.wall_ms() / 1000)
+
+    def _begin_fetch(self, stored: Entry | None, leader: CachedRequest | None) -> None:
+        """Ask a backend, with the validators of `stored` in place of the client's."""
+        exchange = self.exchange
+        conditions = () if stored is None or self.demands.no_store else validation.conditions_for(stored.head)
+        replaced = NARROWING if leader is None else validation.CONDITIONS if conditions else frozenset()
+        exchange.fields = without(exchange.fields, replaced) + conditions
+        gets_whole = not self.is_head and (NARROWING - replaced).isdisjoint(self._values)
+        is_wanted = leader is None or (not self.demands.no_store and hash(self.url) not in self.store.unshared)
+        fetch = Fetch(self, stored, validates=bool(conditions), is_shared=gets_whole and is_wanted)
+        if leader is not None:
+            self._fetch = fetch
+        fetch.start(leader)
+
+    # Waiting for another request's fetch
+
+    def _shared_fetch(self, varies_by: frozenset[bytes]) -> Fetch | None:
+        """Return a running fetch that is likely to bring the response for this request."""
+        for fetch in islice(self.store.fetches.get(self.url, ()), VARIANTS_MAX):
+            names, other = varies_by if fetch.entry is None else fetch.entry.varies_by, fetch.request
+            if fetch.is_shared and other.scope == self.scope and other.variant(names) == self.variant(names):
+                return fetch
+        return None
+
+    def _wait_for(self, fetch: Fetch) -> None:
+        self._fetch = fetch
+        self._waits += 1
+        if fetch.entry is not None and fetch.entry.content.length is not None:
+            self.woken(fetch.entry, has_failed=False)
+        else:
+            fetch.waiters[self] = None
+            self._timer = asyncio.get_running_loop().call_later(PATIENCE_SECONDS, self._check_patience, fetch)
+
+    def _check_patience(self, fetch: Fetch) -> None:
+        if fetch.entry is None:  # the pool's timeouts bound the wait for the head
+            self._timer = asyncio.get_running_loop().call_later(PATIENCE_SECONDS, self._check_patience, fetch)
+        else:
+            fetch.leave(self)
+            self.woken(None, has_failed=False)
+
+    def woken(self, entry: Entry | None, has_failed: bool) -> None:
+        """Go on after waiting.  `entry` is what the fetch has brought, if that may be shared."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._fetch is None:  # the client has left while other waiters were served
+            return
+        if entry is not None and not entry.matches(self.scope, self.exchange.fields):
+            self._fetch = None
+            self.start(entry.varies_by)
+            return
+        if entry is not None and self._may_get(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
+            self._serve(entry, b"collapsed")
+            return
+        self._fetch, self._waits = None, WAITS_MAX
+        if not (has_failed and self._fall_back()):
+            self.start()
+
+    # What the request's own fetch has brought
+
+    def fetched(self, head: AnswerHead, content: Content, status: int, is_stored: bool, is_validated: bool) -> None:
+        """Send a response whose body the cache holds or gathers.  `status` is what the backend has answered."""
+        assert self._fetch is not None
+        self._fetch.leader = None
+        self.cache.counts["revalidated" if is_validated else "misses"] += 1
+        outcome = b"fwd=%b; fwd-status=%d%b" % (self._why, status, b"; stored" * is_stored)
+        self._send(replace(head, fields=(*head.fields, self.cache.status(outcome))), content)
+
+    def pass_on(self, upstream: Forward, head: AnswerHead, body: Body | None) -> None:
+        """Send a response that the cache does not keep."""
+        self.take_over(upstream)
+        self.cache.counts["misses"] += 1
+        self.exchange.answer_head(replace(head, fields=(*head.fields, self.cache.status(b"fwd=" + self._why))), body)
+
+    def take_over(self, upstream: Forward) -> None:
+        """Let the rest of the response go from `upstream` to the client directly."""
+        self._fetch, self._delivery, self._upstream, upstream.asker = None, None, upstream, self.exchange
+
+    def may_fall_back(self) -> bool:
+        """Return whether a stored response may be sent in place of an error."""
+        entry = self._stored
+        if entry is None or entry not in self.store.entries.get(self.url, ()):  # it may have been purged meanwhile
+            return False
+        return entry.freshness.serves_on_error(self._age(entry), self.demands)
+
+    def _fall_back(self) -> bool:
+        if self._stored is None or not self.may_fall_back():
+            return False
+        self._serve(self._stored, b"detail=stale-if-error")
+        return True
+
+    def failed(self, failure: Failure) -> None:
+        """Answer although the fetch has brought no response."""
+        self._fetch = None
+        if not self._fall_back():
+            self.cache.counts["misses"] += 1
+            if self._stored is not None and self._stored.freshness.must_revalidate:  # §5.2.2.2
+                failure = failure._replace(status=504)
+            self.exchange.answer_abort(failure)
+
+    # Sending
+
+    def _hit(self, entry: Entry, age: float) -> None:
+        """Send a stored response.  Most requests take this path, so its head is made only once a second."""
+        if entry.hit is None or entry.hit[0] != int(age):
+            entry.hit = int(age), self._aged(entry, age, b"hit")
+        self.cache.counts["hits" if age < entry.freshness.lifetime else "stale"] += 1
+        self._send(entry.hit[1], entry.content)
+
+    def _serve(self, entry: Entry, why: bytes) -> None:
+        """Send a stored response to a request that has led a fetch or waited for one."""
+        age, outcome = self._age(entry), b"fwd=%b; %b" % (self._why, why)
+        self.cache.counts["hits" if age < entry.freshness.lifetime else "stale"] += 1
+        self._send(self._aged(entry, age, outcome), entry.content)
+
+    def _aged(self, entry: Entry, age: float, outcome: bytes) -> AnswerHead:
+        """Return the head of a stored response with its Age (§5.1) and its Cache-Status."""
+        status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(entry.freshness.lifetime) - int(age)))
+        return replace(entry.head, fields=(*entry.head.fields, (b"Age", b"%d" % age), status))
+
+    def _send(self, head: AnswerHead, content: Content) -> None:
+        """Send a response, or as much of it as the conditions and the range of the request ask for."""
+        exchange, values, part = self.exchange, self._values, None
+        if b"if-none-match" in values or b"if-modified-since" in values or b"range" in values:
+            wall = exchange.frontend.shared.wall_ms() / 1000
+            if validation.is_not_modified(values, head, wall):
+                head, part = validation.not_modified(head), range(0)
+            elif content.length is not None and not self.is_head:
+                part = ranges.wanted_range(values, head, content.length, wall)
+                head = head if part is None else ranges.partial(head, part, content.length)
+        if self.is_head or (part is not None and not part):
+            self._fetch = None
+            exchange.answer_head(head, b"")
+        elif content.is_whole and len(content.data if part is None else part) <= PIECE_BYTES:
+            self._fetch = None
+            exchange.answer_head(head, bytes(content.data if part is None else content.data[part.start : part.stop]))
+        else:
+            self._delivery = delivery = Delivery(exchange, self.store, content, part)
+            if self._fetch is not None:
+                self._fetch.readers[self] = delivery
+            exchange.answer_head(head, None)
+            delivery.send()
+
+    # Calls from the client's side
+
+    def request_abort(self) -> None:
+        fetch, self._fetch = self._fetch, None
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._upstream is not None:
+            self._upstream.request_abort()
+        if self._delivery is not None:
+            self._delivery.close()
+        if fetch is not None:
+            fetch.leave(self)
+
+    def pause_answer(self) -> None:
+        if self._upstream is not None:
+            self._upstream.pause_answer()
+        elif self._delivery is not None:
+            self._delivery.pause()
+
+    def resume_answer(self) -> None:
+        if self._upstream is not None:
+            self._upstream.resume_answer()
+        elif self._delivery is not None:
+            self._delivery.resume()
+
+    def request_data(self, data: bytes) -> None:
+        raise AssertionError("a request with a body goes past the cache")
+
+    def request_end(self, trailers: Fields) -> None:
+        raise AssertionError("a request with a body goes past the cache")

@@ -1,0 +1,169 @@
+"""The stored responses, and the count of their memory.  If room is needed, the least recently used one is evicted.
+
+A body uses memory from the first byte that is fetched until the last byte is sent to a slow client, which may be long after
+its eviction.  So a body counts its users, and its bytes are given back only when the last one lets go.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..wire.heads import AnswerHead, Fields
+from .freshness import Freshness
+from .variants import Variant, variant_of
+
+if TYPE_CHECKING:
+    from .fetch import Fetch
+
+ENTRY_BYTES, FIELD_BYTES = 1600, 260
+"""What Python's objects need for an entry and for each of its fields, beyond the text.  A test measures both."""
+VARIANTS_MAX = 32
+"""The most responses that are kept for one URL, since a request is compared with each."""
+UNSHARED_MAX = 1024
+
+
+@dataclass(slots=True, eq=False)
+class Content:
+    """The body of a response, which may still be arriving."""
+
+    data: bytes | bytearray
+    length: int | None  # None until the end, if the backend has not announced it
+    is_whole: bool = False
+    counted: int = 0  # bytes of the store's size that belong to it
+    users: int = 1  # its fetch, its entries, and the deliveries that read it
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """One response, and the requests that it belongs to.  variants.py explains the first four attributes."""
+
+    url: bytes
+    scope: Hashable
+    varies_by: frozenset[bytes]
+    variant: Variant
+    head: AnswerHead
+    content: Content
+    freshness: Freshness
+    date: int
+    asked_at: float  # when its fetch began, by the steady clock
+    born: float  # when its age was 0, by the steady clock
+    born_wall: float  # the same moment by the wall clock
+    counted: int = 0
+    hit: tuple[int, AnswerHead] | None = None  # the age and the head of the last hit, which serves for a whole second
+
+    def age(self, now: float, wall: float) -> float:
+        """Return the age in seconds.  The wall clock can be set back, and the steady clock stops while a laptop sleeps."""
+        steady, by_wall = now - self.born, wall - self.born_wall
+        return steady if steady > by_wall else by_wall
+
+    def matches(self, scope: Hashable, fields: Fields) -> bool:
+        """Return whether a request for the entry's URL, with this scope and these fields, may get this response."""
+        return self.scope == scope and (not self.varies_by or self.variant == variant_of(fields, self.varies_by))
+
+
+class Store:
+    """One cache of at most `size` bytes.
+
+    entries    for each URL, its responses, of which the most recent one comes first
+    fetches    for each URL, the fetches whose responses may still be stored
+    orphans    the fetches that all their clients have left
+    unshared   hashes of the URLs whose responses could not be shared, so that later requests do not wait for each other
+    """
+
+    def __init__(self, size: int, max_object: int) -> None:
+        self.size, self.max_object = size, max_object
+        self.used = self.evictions = 0
+        self.entries: dict[bytes, list[Entry]] = {}
+        self.fetches: dict[bytes, dict[Fetch, None]] = {}
+        self.orphans: set[Fetch] = set()
+        self.unshared: dict[int, None] = {}
+        self._by_use: OrderedDict[Entry, None] = OrderedDict()
+        self._entry_bytes = 0  # the part of `used` that evictions would give back, sooner or later
+
+    def __len__(self) -> int:
+        return len(self._by_use)
+
+    def find(self, url: bytes, scope: Hashable, fields: Fields) -> Entry | None:
+        """Return the most recent response that matches a request, fresh or not (RFC 9111 §4)."""
+        for entry in self.entries.get(url, ()):
+            if entry.matches(scope, fields):
+                self._by_use.move_to_end(entry)
+                return entry
+        return None
+
+    def add(self, entry: Entry, fields: Fields) -> None:
+        """Store a whole response in place of those that match the `fields` of its request, unless one was asked for later."""
+        replaced = [each for each in self.entries.get(entry.url, ()) if each.matches(entry.scope, fields)]
+        if any(each.asked_at > entry.asked_at for each in replaced):
+            return
+        for each in replaced:
+            self.remove(each)
+        if len(others := self.entries.get(entry.url, [])) >= VARIANTS_MAX:
+            self.remove(others[-1])
+        if self._take(size := _size_of(entry)):
+            entry.counted = size
+            entry.content.users += 1
+            self._entry_bytes += size + entry.content.counted
+            self._by_use[entry] = None
+            self.entries[entry.url] = sorted([entry, *self.entries.get(entry.url, ())], key=lambda each: -each.date)
+
+    def remove(self, entry: Entry) -> None:
+        """Forget a response, if it is still stored."""
+        if entry in self._by_use:
+            del self._by_use[entry]
+            self.entries[entry.url].remove(entry)
+            if not self.entries[entry.url]:
+                del self.entries[entry.url]
+            self.used -= entry.counted
+            self._entry_bytes -= entry.counted + entry.content.counted
+            self.let_go(entry.content)
+
+    def invalidate(self, url: bytes) -> int:
+        """Forget all responses for `url`, and return their number.  Those that are on their way are out of date too."""
+        self.fetches.pop(url, None)
+        entries = list(self.entries.get(url, ()))
+        for entry in entries:
+            self.remove(entry)
+        return len(entries)
+
+    def stop_sharing(self, url: bytes) -> None:
+        """Let no request wait for another one's fetch of `url`, until a response for it is worth waiting for."""
+        self.unshared[hash(url)] = None
+        if len(self.unshared) > UNSHARED_MAX:
+            del self.unshared[next(iter(self.unshared))]
+
+    # Memory
+
+    def grow(self, content: Content, length: int) -> bool:
+        """Make room for a body of `length` bytes that is being fetched, and return whether there is room."""
+        if length > self.max_object or not self._take(length - content.counted):
+            return False
+        content.counted = length
+        return True
+
+    def let_go(self, content: Content) -> None:
+        """Note that one user of a body is done with it."""
+        content.users -= 1
+        if not content.users:
+            self.used -= content.counted
+            content.data, content.counted = b"", 0
+
+    def _take(self, size: int) -> bool:
+        """Count `size` more bytes, and evict what is in their way.  Returns False if bodies in transit leave no room."""
+        while self.used + size > self.size:
+            if self.used - self._entry_bytes + size > self.size:
+                return False
+            self.remove(next(iter(self._by_use)))
+            self.evictions += 1
+        self.used += size
+        return True
+
+
+def _size_of(entry: Entry) -> int:
+    """Return the memory of an entry without its body.  Clients choose the length of the URL, the scope and the variant."""
+    fields = (*entry.head.fields, *entry.variant, *((name, b"") for name in entry.varies_by))
+    texts = len(entry.url) + len(repr(entry.scope)) * 2 + len(entry.head.reason)
+    return ENTRY_BYTES + texts + sum(FIELD_BYTES + 2 * (len(name) + len(value)) for name, value in fields)

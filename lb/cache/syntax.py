@@ -1,0 +1,91 @@
+"""Reading the values of the fields that steer a cache: directives, seconds, dates and entity tags.
+
+Whatever cannot be read must lead to less reuse, and never to more.  So an invalid number is 0, and an invalid date is None.
+
+Sources: RFC 9111 §1.2.2 (seconds), §5.2 (directives); RFC 9110 §5.6.7 (dates), §8.8.3 (entity tags); RFC 9213 §2.2.
+"""
+
+import re
+from datetime import UTC, datetime
+
+Directives = dict[bytes, bytes]
+"""The directives of one field, by their names in lower case.  One without an argument has the value b""."""
+
+SECONDS_MAX = 2**31
+MEMBER = re.compile(rb'(?:"(?:[^"\\]|\\.)*+"|[^,])++')
+"""One member of a list.  A comma between quotes does not end it."""
+
+_KEY = rb"[a-z*][a-z0-9_.*-]*+"
+_ITEM = rb'(?:-?\d++(?:\.\d++)?|"(?:[^"\\]|\\.)*+"|[A-Za-z*][\w!#$%&\'*+.^`|~:/-]*+|:[\w+/=]*+:|\?[01]|\([^()]*+\))'
+DICTIONARY_MEMBER = re.compile(rb"(%b)(?:=(%b))?(?:; *%b(?:=%b)?)*+" % (_KEY, _ITEM, _KEY, _ITEM))
+"""One member of a dictionary of Structured Fields (RFC 8941 §3.2): its key, its value, and parameters."""
+
+MONTHS = b"jan feb mar apr may jun jul aug sep oct nov dec".split()
+_DAY, _MONTH = rb"(?:mon|tue|wed|thu|fri|sat|sun)", rb"(?P<month>%b)" % b"|".join(MONTHS)
+_TIME = rb"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)"
+DATES = (
+    re.compile(rb"%b, (?P<day>\d\d) %b (?P<year>\d{4}) %b gmt" % (_DAY, _MONTH, _TIME)),  # Sun, 06 Nov 1994 08:49:37 GMT
+    re.compile(rb"%b[a-z]*day, (?P<day>\d\d)-%b-(?P<year>\d\d) %b gmt" % (_DAY, _MONTH, _TIME)),  # Sunday, 06-Nov-94 ...
+    re.compile(rb"%b %b (?P<day>[ \d]\d) %b (?P<year>\d{4})" % (_DAY, _MONTH, _TIME)),  # Sun Nov  6 08:49:37 1994
+)  # fmt: skip
+YEAR_SECONDS = 31_556_952
+
+
+def members(value: bytes) -> list[bytes]:
+    """Return the members of a comma-separated list, without the empty ones."""
+    return [
+        member for each in (MEMBER.findall(value) if b'"' in value else value.split(b",")) if (member := each.strip())
+    ]
+
+
+def directives(value: bytes) -> Directives:
+    """Read Cache-Control.  If a directive occurs twice, the first one counts, unless the second has no argument."""
+    found: Directives = {}
+    for member in members(value.lower()):
+        name, _, argument = member.partition(b"=")
+        if name != (name := name.rstrip()):
+            argument = b""  # no space may stand before the equals sign
+        if argument[:1] == argument[-1:] == b'"':
+            argument = argument[1:-1].replace(b"\\", b"")
+        if name in (b"private", b"no-cache") and argument and found.get(name):
+            found[name] += b"," + argument  # both lists name fields that must not be shared
+        elif name not in found or not argument:
+            found[name] = argument
+    return found
+
+
+def targeted_directives(value: bytes) -> Directives:
+    """Read CDN-Cache-Control, whose syntax is stricter.  Returns no directives if any part of it is invalid."""
+    found: Directives = {}
+    for member in members(value):
+        if (match := DICTIONARY_MEMBER.fullmatch(member)) is None:
+            return {}
+        if match[2] != b"?0":  # the Boolean false
+            found[match[1]] = b"" if match[1] in (b"private", b"no-cache") else match[2] or b""
+    return found
+
+
+def seconds(value: bytes) -> int:
+    """Read a number of seconds.  A huge one counts as 2**31, and an invalid one as 0."""
+    return min(int(value.lstrip(b"0")[:11] or b"0"), SECONDS_MAX) if value.isdigit() else 0
+
+
+def date(value: bytes | None, wall: float) -> int | None:
+    """Read a date in any of its three formats as seconds since 1970, or return None.  `wall` is the present time."""
+    match = value and next(filter(None, (pattern.fullmatch(value.lower()) for pattern in DATES)), None)
+    if not match:
+        return None
+    year, day, hour, minute, second = (int(match[name]) for name in ("year", "day", "hour", "minute", "second"))
+    if len(match["year"]) == 2:  # the latest year with these digits that is at most 50 years ahead
+        latest = 1970 + int(wall // YEAR_SECONDS) + 50
+        year = latest - (latest - year) % 100
+    try:
+        second -= second == 60  # a leap second
+        return int(datetime(year, MONTHS.index(match["month"]) + 1, day, hour, minute, second, tzinfo=UTC).timestamp())
+    except ValueError:
+        return None
+
+
+def opaque(tag: bytes) -> bytes:
+    """Return an entity tag without its mark of weakness.  The weak comparison of two tags compares these."""
+    return tag.removeprefix(b"W/")

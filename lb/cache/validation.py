@@ -1,0 +1,80 @@
+"""Validation in both directions: the cache asks a backend whether its copy is still good, and a client asks the cache.
+
+    client ── If-None-Match: "a" ──▶ cache ── If-None-Match: "b" ──▶ backend
+           ◀─ 200, with the body ───       ◀─ 304 Not Modified ────
+
+Sources: RFC 9111 §3.1 (stored fields), §3.2 (updating them), §4.3 (validation); RFC 9110 §13 (conditional requests).
+"""
+
+from ..wire.heads import AnswerHead, Fields, without
+from . import syntax
+from .syntax import opaque
+
+CONDITIONS = frozenset((b"if-none-match", b"if-modified-since"))
+NOT_STORED = frozenset(
+    (b"proxy-authenticate", b"proxy-authentication-info", b"proxy-authorization", b"x-request-id", b"age", b"trailer")
+)
+"""Fields that belong to one exchange, and not to the response."""
+NOT_UPDATED = frozenset((b"content-length", b"content-encoding", b"content-range", b"content-md5", b"etag"))
+"""Fields that describe the stored bytes, so a response without a body cannot change them."""
+VITAL = NOT_UPDATED | {b"cache-control", b"cdn-cache-control", b"date", b"expires", b"vary"}
+"""Fields without which a stored response would be misread."""
+NOT_IN_304 = frozenset((b"content-length", b"content-type", b"content-encoding", b"content-language"))
+
+
+def values_of(fields: Fields) -> dict[bytes, bytes]:
+    """Return the values of `fields` by their names in lower case, with repeated ones joined."""
+    values: dict[bytes, bytes] = {}
+    for name, value in fields:
+        name = name.lower()
+        values[name] = values[name] + b", " + value if name in values else value
+    return values
+
+
+def head_with(status: int, reason: bytes, fields: Fields, length: int | None) -> AnswerHead:
+    """Return the head of a response with these fields."""
+    return AnswerHead(status, reason, fields, values_of(fields), length, chunked=length is None)
+
+
+def conditions_for(stored: AnswerHead) -> Fields:
+    """Return the fields that ask a backend whether a stored response is still good (§4.3.1)."""
+    validators = (b"If-None-Match", b"etag"), (b"If-Modified-Since", b"last-modified")
+    return tuple((condition, stored.values[name]) for condition, name in validators if name in stored.values)
+
+
+def confirms(new: AnswerHead, stored: AnswerHead) -> bool:
+    """Return whether a 304, or a response to HEAD, speaks of the stored response and may update it (§4.3.4, §4.3.5)."""
+    theirs, ours = new.values, stored.values
+    if b"etag" in theirs and opaque(theirs[b"etag"]) != opaque(ours.get(b"etag", b"")):
+        return False
+    if new.status == 304:
+        names = [] if b"etag" in theirs else [b"last-modified"]
+    else:
+        names = [b"etag", b"last-modified", b"content-length"]
+    same = all(theirs[name] == ours.get(name) for name in names if name in theirs)
+    return same and new.status in (304, stored.status)
+
+
+def updated(stored: AnswerHead, new: AnswerHead) -> AnswerHead:
+    """Return the stored head with the fields of a response that has confirmed it (§3.2)."""
+    fields = without(stored.fields, (new.values.keys() - NOT_UPDATED) | {b"date", b"cache-status"})
+    return head_with(stored.status, stored.reason, fields + without(new.fields, NOT_UPDATED), stored.length)
+
+
+def is_not_modified(request: dict[bytes, bytes], head: AnswerHead, wall: float) -> bool:
+    """Return whether the conditions of a request show that its client has this response already (§4.3.2)."""
+    if not 200 <= head.status < 300:
+        return False
+    if (tags := request.get(b"if-none-match")) is not None:
+        own = head.values.get(b"etag")
+        return tags == b"*" or (own is not None and opaque(own) in map(opaque, syntax.members(tags)))
+    since = syntax.date(request.get(b"if-modified-since"), wall)
+    if since is None:
+        return False
+    modified = syntax.date(head.values.get(b"last-modified") or head.values.get(b"date"), wall)
+    return modified is not None and modified <= since
+
+
+def not_modified(head: AnswerHead) -> AnswerHead:
+    """Return the 304 for a response (RFC 9110 §15.4.5)."""
+    return AnswerHead(304, b"Not Modified", without(head.fields, NOT_IN_304), head.values)
