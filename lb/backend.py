@@ -12,8 +12,10 @@ A backend lives beside the configuration, so all of this survives a reload.
 from __future__ import annotations
 
 import os
+import ssl
 from math import inf
 from typing import TYPE_CHECKING, Literal
+from weakref import WeakSet
 
 from ratelimit.stores.circuit_breaker import CircuitBreaker, State
 
@@ -25,6 +27,7 @@ from .response_times import ResponseTimes
 if TYPE_CHECKING:
     from .l7.backend_connection import BackendConnection
     from .l7.forwarding_fields import Caller
+    from .leg import Leg
 
 Mode = Literal["enabled", "draining", "disabled"]
 """What the operator has said.  A draining backend gets nothing new but its sticky sessions; a disabled one gets nothing."""
@@ -44,6 +47,7 @@ class Backend:
         self.active = 0  # requests in flight, or connections at L4
         self.idle: dict[BackendConnection, None] = {}  # unused connections, the most recently used one last
         self.private: dict[Caller, BackendConnection] = {}  # unused connections on which one client has logged in
+        self.tunnels: WeakSet[Leg] = WeakSet()  # its legs of TCP connections and WebSockets
         self.times = ResponseTimes()
         self.requests = self.failures = 0
         self.last_failure = ""
@@ -83,6 +87,10 @@ class Backend:
 
 def reason_of(error: Exception) -> str:
     """Return a short, readable reason for a failed connection."""
+    if isinstance(error, ssl.SSLCertVerificationError):  # the rest of the text names the backend
+        return f"its certificate is refused: {error.verify_message.partition(',')[0].lower()}"
+    if isinstance(error, ssl.SSLError):
+        return f"TLS: {str(error.reason).lower().replace('_', ' ')}"
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno).lower()
     if str(error).startswith("Multiple exceptions"):  # this text lists the addresses, which clients should not learn

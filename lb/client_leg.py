@@ -21,6 +21,8 @@ from .wire import client_hello, proxy_protocol
 from .wire.tls import RECORD_BYTES, Tls
 
 RECORDS_PER_TURN = 256
+ON_A_UNIX_SOCKET = ("127.0.0.1", 0)
+"""Both ends of a Unix socket are on this machine, so rules and forwarding fields take them for loopback."""
 NOT_PLAIN = (
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 50\r\nConnection: close\r\n\r\n"
     b"400 Bad Request: this port needs TLS; use https://"
@@ -74,7 +76,9 @@ class ClientLeg(Leg):
     def made(self) -> None:
         frontend, info = self.port.frontend, self.transport.get_extra_info
         peer, own = info("peername"), info("sockname")
-        if not peer or not own:
+        if type(own) is str:
+            peer = own = ON_A_UNIX_SOCKET
+        elif not peer or not own:
             self.abort("reset before it was accepted")
             return
         self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]

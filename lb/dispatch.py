@@ -21,6 +21,7 @@ from typing import Generic, TypeVar
 from .backend import Backend, reason_of
 from .config.values import KeySource
 from .frontend import Frontend
+from .leg import Leg
 from .pool import NoBackend, Ticket
 
 Connection = TypeVar("Connection")
@@ -183,6 +184,12 @@ class Dispatch(ABC, Generic[Connection]):
                 self._tell_breaker(backend, False)
         if not backend.well and backend.ejection.since < self.began and now < backend.ejection.until:
             self.pool.readmit(backend, now)
+
+    def tunnel_began(self, leg: Leg) -> None:
+        """Note that `leg` is the backend's side of a tunnel.  The backend may have been disabled while it was opened."""
+        if self.backend is not None:
+            self.backend.tunnels.add(leg)
+            self.pool.check_tunnels(self.backend)
 
     def suspect(self, reason: str, now: float, silent: bool) -> None:
         """Note that the backend has failed on a request that it got.  `silent` means that it has timed out.

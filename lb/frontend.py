@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from copy import copy
+from dataclasses import dataclass, field, replace
 
 from ratelimit.matching.who import Proxies
 from serving.background import Background
@@ -22,6 +23,7 @@ from serving.open_connections import OpenConnections
 from .access_log import AccessLog
 from .cache.caches import Caches
 from .config.configuration import ListenerConfig
+from .config.listeners import RouteTimeouts
 from .config.pools import PoolSettings
 from .pool import Pool
 from .stores import Stores
@@ -48,13 +50,28 @@ class Shared:
 class Frontend:
     """One listener in one configuration, with each pool and the settings that the pool has in that configuration."""
 
-    __slots__ = ("caches", "config", "now", "pools", "proxies", "settings", "shared")
+    __slots__ = ("_variants", "caches", "config", "now", "pools", "proxies", "restricts", "settings", "shared")
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
         self.config, self.settings, self.pools = config, config.settings, pools
         self.shared, self.now = shared, shared.now
         self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
+        # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.
+        self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
+        self._variants: dict[RouteTimeouts, Frontend] = {}
+
+    def with_timeouts(self, timeouts: RouteTimeouts | None) -> Frontend:
+        """Return a copy of this frontend in which every pool has the `timeouts` of a route, also a fallback pool."""
+        if timeouts is None:
+            return self
+        if timeouts not in self._variants:
+            self._variants[timeouts] = variant = copy(self)
+            variant.pools = {
+                name: (pool, replace(settings, timeouts=replace(settings.timeouts, **timeouts.given())))
+                for name, (pool, settings) in self.pools.items()
+            }
+        return self._variants[timeouts]
 
 
 @dataclass(slots=True, eq=False)

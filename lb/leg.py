@@ -28,7 +28,9 @@ from serving.connection import PARTNER_CROWDED, Connection
 from serving.kernel_buffers import input_left_in
 from serving.open_connections import OpenConnections
 
-from .config.pools import Timeouts
+from .config.pools import BackendTls, Timeouts
+from .config.values import Address, UnixAddress
+from .dialling import TlsLayer, dial
 
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 NOT_YET = "nobody takes the bytes yet"
@@ -61,10 +63,10 @@ class Leg(Connection):
         self.deadline = self._timer_at = inf
         self._timer: asyncio.TimerHandle | None = None
 
-    async def connect(self, host: str, port: int) -> None:
-        """Open the connection.  Raises OSError."""
+    async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
+        """Open the connection as `dial` does.  With the port 0, `host` is the path of a Unix socket.  Raises OSError."""
         try:
-            await self.loop.create_connection(lambda: self, host, port)
+            await dial(self, (Address if port else UnixAddress)(host, port), preface, tls)
         except asyncio.CancelledError:
             self.connection_lost(None)  # uvloop closes a connection that was just made, and does not say so
             raise
@@ -110,7 +112,8 @@ class Leg(Connection):
 
     def last_input(self) -> bytes:
         """Return the bytes that had arrived, but were not read yet, when the connection broke.  Call this in `lost`."""
-        return input_left_in(self.transport)
+        data = input_left_in(self.transport)
+        return self.transport.decrypt_rest(data) if isinstance(self.transport, TlsLayer) else data
 
     # The deadline
 
@@ -215,6 +218,12 @@ class Leg(Connection):
             if (sock := self.transport.get_extra_info("socket")) is not None:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
         super().abort(why)
+
+    def cut(self, why: str) -> None:
+        """Reset both legs of a tunnel, if it is still open."""
+        for leg in self.partner, self:
+            if leg is not None and not leg.closing:
+                leg.abort(why)
 
     def drain(self) -> None:
         """Let a tunnel go on at a shutdown: only its two ends know where it may be cut."""

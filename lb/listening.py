@@ -1,13 +1,14 @@
 """The listening socket of one listener, which stays open through every reload that keeps its address."""
 
 import asyncio
+import errno
 import logging
 
-from serving.listener import Listener, ListenError, Tcp, listen_error
+from serving.listener import Listener, ListenError, Tcp, Unix, listen_error
 
 from .client_leg import ClientLeg
 from .config.configuration import ListenerConfig
-from .config.values import EveryAddress
+from .config.values import EveryAddress, UnixAddress
 from .frontend import Frontend, Port
 from .l4.tcp_proxy import TcpClient
 from .l4.udp_proxy import UdpListener
@@ -19,7 +20,7 @@ BACKLOG = 4096
 
 
 class Listening:
-    """A TCP or UDP socket, and the Port through which its clients find their frontend."""
+    """A TCP, UDP or Unix socket, and the Port through which its clients find their frontend."""
 
     def __init__(self, frontend: Frontend) -> None:
         self.port = Port(frontend)
@@ -42,6 +43,11 @@ class Listening:
             except OSError as error:
                 raise listen_error(error, f"{self.address} (UDP)") from None
             port = transport.get_extra_info("sockname")[1]
+        elif isinstance(self.address, UnixAddress):
+            if await _has_listener(host):  # asyncio would replace its file, as it replaces one that a crash has left
+                raise listen_error(OSError(errno.EADDRINUSE, ""), str(self.address))
+            mode = self.port.frontend.settings.socket_mode
+            await self._tcp.start([Unix(host, None if mode is None else int(mode, 8))])
         else:
             await self._tcp.start([Tcp(host, port)])
             port = self._tcp.port
@@ -80,6 +86,16 @@ class Listening:
         for client in self.port.frontend.shared.clients:
             if isinstance(client, ClientLeg) and client.port is self.port:
                 client.drain()
+
+
+async def _has_listener(path: str) -> bool:
+    """Return whether a process listens on the Unix socket at `path`."""
+    try:
+        transport, _ = await asyncio.get_running_loop().create_unix_connection(asyncio.Protocol, path)
+    except OSError as error:
+        return error.errno == errno.EAGAIN  # its backlog is full
+    transport.close()
+    return True
 
 
 def _admission(config: ListenerConfig) -> object:

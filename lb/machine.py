@@ -6,6 +6,7 @@ import ssl
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -15,6 +16,7 @@ from serving.listener import ListenError, tls_context
 from serving.open_files import allow_many_files
 
 from .config.configuration import ConfigError, Files
+from .config.pools import BackendTls
 from .server import Machine
 
 SPARE_FILES = 200
@@ -45,7 +47,28 @@ def files_in(folder: Path) -> Files:
         context.options |= ssl.OP_NO_RENEGOTIATION
         return context
 
-    return Files(lambda name: (folder / name).read_bytes(), lambda name: signature(str(folder / name)), load_tls)
+    return Files(
+        lambda name: (folder / name).read_bytes(),
+        lambda name: signature(str(folder / name)),
+        load_tls,
+        partial(_backend_tls, folder),
+    )
+
+
+def _backend_tls(folder: Path, tls: BackendTls) -> ssl.SSLContext:
+    using = tls.authorities
+    try:
+        context = ssl.create_default_context(cafile=None if using is None else folder / using)
+        if tls.certificate is not None:
+            key = tls.private_key or tls.certificate
+            using = f"{tls.certificate} with the key in {key}"
+            context.load_cert_chain(folder / tls.certificate, folder / key, password="none")
+    except OSError as error:
+        raise ValueError(f"cannot use {using}: {error.strerror}; expected PEM, and a key without a password") from None
+    if not tls.verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.options |= ssl.OP_NO_RENEGOTIATION
+    return context
 
 
 def text_of(path: Path) -> str:

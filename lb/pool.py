@@ -118,6 +118,7 @@ class Pool:
             if name not in self.backends:
                 backend.mode = "disabled"
                 backend.close_idle()
+            self.check_tunnels(backend)
         self.capacity = min(filter(None, (settings.max_requests, settings.max_connections)), default=0)
 
         # The algorithm keeps its turn and its tables if nothing that it depends on has changed.
@@ -142,9 +143,16 @@ class Pool:
             backend.ejection.end(now)
         else:
             backend.close_idle()
+            self.check_tunnels(backend)
         kind = "drained" if mode == "draining" else mode
         logger.info("%s/%s is %s by the operator's command", self.name, backend.name, mode, extra={"event": kind})
         self._sort_into_tiers(now)
+
+    def check_tunnels(self, backend: Backend) -> None:
+        """End the tunnels of `backend` if it is disabled and the settings ask for that."""
+        if backend.mode == "disabled" and self.settings.end_tunnels:
+            for leg in list(backend.tunnels):
+                leg.cut("the backend was disabled")
 
     def fail_over(self, to_standbys: bool, now: float) -> None:
         """Put the standbys first, or the primaries again."""

@@ -93,9 +93,9 @@ class Server:
         self.discovery = Discovery(self.shared, machine.files, machine.random, self._discovered)
         self._changing = asyncio.Lock()
 
-    def addresses(self) -> list[tuple[str, int]]:
-        """Return where the listeners are, in the order of the configuration."""
-        return [listening.address for listening in self.listeners]
+    def addresses(self) -> list[tuple[str, int] | str]:
+        """Return where the listeners are, in the order of the configuration.  A Unix socket is given by its path."""
+        return [each.address if each.address.port else each.address.host for each in self.listeners]
 
     async def start(self) -> None:
         """Read the configuration and listen.  Raises StartError and ListenError."""
@@ -167,6 +167,9 @@ class Server:
 
         # Switch.
         now = self.shared.now()
+        if any(pool.settings.tls is not settings.tls for pool, settings in pools.values()):
+            for leg in list(self.shared.upstreams):  # it was verified by other settings, or not at all
+                leg.drain()
         for name, pool in self.pools.items():
             if name in pools:
                 pool.configure(configuration.pools[name], discovered[name], now)
@@ -249,4 +252,4 @@ async def _in_turns(steps: Iterable[None]) -> None:
 
 def _socket_of(frontend: Frontend) -> object:
     listen = frontend.settings.listen
-    return listen, type(listen), frontend.settings.mode == "udp"
+    return listen, type(listen), frontend.settings.mode == "udp", frontend.settings.socket_mode

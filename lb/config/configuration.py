@@ -8,7 +8,7 @@ from typing import Any
 from ratelimit.matching.rules import RuleSet
 
 from .listeners import ListenerSettings
-from .pools import BackendSettings, FixedAnswer, PoolSettings
+from .pools import BackendSettings, BackendTls, FixedAnswer, PoolSettings
 
 
 class ConfigError(Exception):
@@ -22,11 +22,13 @@ class Files:
     read          returns the bytes of a file; raises OSError
     signature     returns a value that changes when the file does
     tls_context   takes the paths of a certificate, its key and the clients' authorities; raises ValueError
+    backend_tls   returns the context for TLS to the backends of a pool; raises ValueError
     """
 
     read: Callable[[str], bytes]
     signature: Callable[[str], Any]
     tls_context: Callable[[str, str, str | None], ssl.SSLContext]
+    backend_tls: Callable[[BackendTls], ssl.SSLContext] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,9 +14,9 @@ from ratelimit.config.toml_reading import Place, meant
 
 from ..balancing import ALGORITHMS
 from .declaring import keys_of
-from .listeners import Handling, ListenerSettings
+from .listeners import Handling, ListenerSettings, Route
 from .pools import BACKENDS_MAX, Check, PoolSettings
-from .values import KeySource
+from .values import KeySource, UnixAddress
 
 Mistakes = Iterator[tuple[Place, str]]
 Pools = Mapping[str, PoolSettings]
@@ -32,7 +32,7 @@ def contradictions(listeners: Sequence[ListenerSettings], pools: Pools) -> Mista
     for index, listener in enumerate(listeners):
         yield from _of_listener(("listeners", index), listener, pools)
         socket = listener.listen, listener.mode == "udp"
-        if socket in taken and listener.listen and listener.listen.port:
+        if socket in taken and listener.listen and (listener.listen.port or isinstance(listener.listen, UnixAddress)):
             yield ("listeners", index, "listen"), f"another listener has {listener.listen} already"
         taken.add(socket)
     for name, pool in pools.items():
@@ -68,6 +68,11 @@ def _of_listener(key_path: Place, listener: ListenerSettings, pools: Pools) -> M
         yield (*key_path, "limit"), "give either limit or limit_rules"
     if listener.client_authorities is not None and not listener.tls:
         yield (*key_path, "client_authorities"), "clients can show a certificate only if the listener has tls"
+    if isinstance(listener.listen, UnixAddress):
+        if listener.mode == "udp":
+            yield (*key_path, "listen"), "a Unix socket needs the mode http or tcp"
+    elif listener.socket_mode is not None:
+        yield (*key_path, "socket_mode"), "only a Unix socket has permissions"
 
 
 def _of_handling(key_path: Place, handling: Handling, pools: Pools, needed: bool) -> Mistakes:
@@ -86,6 +91,10 @@ def _of_handling(key_path: Place, handling: Handling, pools: Pools, needed: bool
         yield from _unknown_pool((*key_path, "split", "pool"), handling.split.pool, pools)
         if handling.pool is None:
             yield (*key_path, "split"), "a split needs a pool beside it for the other users"
+    if isinstance(handling, Route) and handling.pool is None:
+        for name in ("strip_prefix", "add_prefix", "timeouts"):
+            if getattr(handling, name) is not None:
+                yield (*key_path, name), "this has no effect in a route without a pool"
 
 
 def _unknown_pool(key_path: Place, name: str | None, pools: Pools) -> Mistakes:
@@ -122,12 +131,32 @@ def _of_pool(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> Mist
     if check is not None and check.path is None and (check.body or check.host or check.status != Check().status):
         yield (*key_path, "check"), "status, body and host need a path"
 
+    yield from _of_transport(key_path, pool, users)
+
     # The fallback.
     yield from _unknown_pool((*key_path, "fallback_pool"), pool.fallback_pool, pools)
     if name in _with_fallbacks(pool.fallback_pool, pools):
         yield (*key_path, "fallback_pool"), "the fallbacks lead back to this pool"
     if pool.fallback_pool is not None and pool.fallback_answer is not None:
         yield (*key_path, "fallback_answer"), "give either fallback_pool or fallback_answer"
+
+
+def _of_transport(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Mistakes:
+    tls, has_udp = pool.tls, any(user.mode == "udp" for user in users)
+    if any(isinstance(backend.address, UnixAddress) for backend in pool.backends):
+        if has_udp:
+            yield (*key_path, "backends"), "a Unix socket needs the mode http or tcp"
+        if pool.check is not None and pool.check.port:
+            yield (*key_path, "check", "port"), "a backend on a Unix socket has no other port"
+        if tls is not None and tls.verify and tls.server_name is None:
+            yield (*key_path, "tls"), "a Unix socket has no name to verify; give server_name"
+    if tls is not None:
+        if has_udp and any(user.mode != "udp" for user in users):
+            yield (*key_path, "tls"), "a listener in mode udp uses this pool too, and would not encrypt"
+        if tls.private_key is not None and tls.certificate is None:
+            yield (*key_path, "tls", "private_key"), "a key needs a certificate beside it"
+        if tls.authorities is not None and not tls.verify:
+            yield (*key_path, "tls", "authorities"), "this has no effect with verify = false"
 
 
 def _without_effect(key_path: Place, table: Any, modes: set[str]) -> Mistakes:

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from textwrap import fill
 
 from ..balancing import ALGORITHMS
@@ -11,7 +11,8 @@ from .configuration import Configuration
 from .consistency import pools_used
 from .declaring import ANY_MODE, REQUIRED, keys_of
 from .listeners import Handling, ListenerSettings, Route
-from .pools import BackendSettings, PoolSettings, Timeouts
+from .pools import BackendSettings, BackendTls, PoolSettings, Timeouts
+from .values import UnixAddress
 
 
 def explain(configuration: Configuration) -> Iterator[str]:
@@ -30,6 +31,14 @@ def explain(configuration: Configuration) -> Iterator[str]:
 
 
 def _listener(listener: ListenerSettings) -> Iterator[str]:
+    if isinstance(listener.listen, UnixAddress):
+        mode = (
+            f"Its permissions are {listener.socket_mode}"
+            if listener.socket_mode
+            else "The umask decides who may connect"
+        )
+        yield f"Its clients count as 127.0.0.1.  {mode}."
+    yield from _restrictions(listener, listener)
     if listener.accept_proxy:
         yield f"Only {', '.join(each.text for each in listener.accept_proxy)} may connect, with a PROXY header."
     if listener.client_authorities:
@@ -42,7 +51,31 @@ def _listener(listener: ListenerSettings) -> Iterator[str]:
         yield f"Requests are limited by the rules in {listener.limit_rules}."
     for route in listener.routes:
         yield f"Traffic with {_conditions(route)} {_handling(route, listener)}."
+        yield from (f"  {line}" for line in (*_restrictions(route, listener), *_changes(route)))
     yield f"All {'other ' if listener.routes else ''}traffic {_handling(listener, listener)}."
+
+
+def _restrictions(handling: Handling, listener: ListenerSettings) -> Iterator[str]:
+    refusal = {"http": "get 403", "tcp": "are disconnected", "udp": "are ignored"}[listener.mode]
+    if handling.allow:
+        yield f"Clients outside {', '.join(each.text for each in handling.allow)} {refusal}."
+    if handling.deny:
+        yield f"Clients in {', '.join(each.text for each in handling.deny)} {refusal}."
+    if handling.max_body:
+        yield f"A request with a body of more than {handling.max_body:,} bytes gets 413."
+
+
+def _changes(route: Route) -> Iterator[str]:
+    if route.strip_prefix or route.add_prefix:
+        asked, sent = route.strip_prefix or "", route.add_prefix or ""
+        yield f"For {asked}/x a backend gets {sent}/x.  Its links and redirects are not changed back."
+    if route.timeouts and route.timeouts.given():
+        yield _timeouts(route.timeouts.given())
+
+
+def _timeouts(seconds_by_name: Mapping[str, float]) -> str:
+    words = (f"{name} {seconds:g} s".replace("inf s", "never") for name, seconds in seconds_by_name.items())
+    return f"Timeouts: {', '.join(words)}."
 
 
 def _conditions(route: Route) -> str:
@@ -85,6 +118,7 @@ def _backend(backend: BackendSettings) -> str:
 
 
 def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[str]:
+    # How a backend is chosen.
     if pool.backends_file:
         yield f"Changes of {pool.backends_file} are followed."
     if pool.registry:
@@ -98,10 +132,11 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield f"A client keeps its backend by {sticky.by}{'' if sticky.secret else ', until the balancer restarts'}."
         if sticky.by.kind == "cookie":
             yield "The balancer sets that cookie itself, and backends never see a cookie of that name."
+
+    # How a failure is noticed.
     timeouts = {name: getattr(pool.timeouts, name) for name in keys_of(Timeouts)}
     if changed := {name: seconds for name, seconds in timeouts.items() if seconds != getattr(Timeouts(), name)}:
-        words = (f"{name} {seconds:g} s".replace("inf s", "never") for name, seconds in changed.items())
-        yield f"Timeouts: {', '.join(words)}."
+        yield _timeouts(changed)
     if check := pool.check:
         how = f"GET {check.path}" if check.path else "a TCP connection"
         yield f"Backends are checked by {how} every {check.interval:g} s (rise {check.rise}, fall {check.fall})."
@@ -113,16 +148,30 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield f"A backend that comes back reaches its share in {pool.slow_start:g} s."
     if pool.panic_below:
         yield f"Health is ignored if fewer than {pool.panic_below:g} % of the backends are healthy."
+
+    # The connections, and what follows a failure.
     if limits := [limit for limit in (pool.max_requests, pool.max_connections) if limit]:
         yield f"A backend serves {min(limits)} at a time; {pool.queue} more may wait for {pool.timeouts.queue:g} s."
     if pool.send_proxy:
         yield f"Each connection to a backend begins with a PROXY header ({pool.send_proxy})."
+    if pool.tls:
+        yield from _tls(pool.tls)
+    if pool.end_tunnels:
+        yield "A backend that is disabled or removed loses its TCP connections and WebSockets at once."
     if pool.retry.attempts > 1:
         yield f"What may be repeated is tried on up to {pool.retry.attempts} backends."
     if pool.fallback_pool:
         yield f"If no backend is left, the pool {pool.fallback_pool} is asked."
     if pool.fallback_answer:
         yield f"If no backend is left, a fixed answer with {pool.fallback_answer.status} is given."
+
+
+def _tls(tls: BackendTls) -> Iterator[str]:
+    signer = f"an authority in {tls.authorities}" if tls.authorities else "an authority of the system"
+    needs = f"a certificate for {tls.server_name or 'its host'} from {signer}" if tls.verify else "any certificate"
+    yield f"Connections to backends use TLS.  A backend needs {needs}."
+    if tls.certificate:
+        yield f"The balancer shows the certificate in {tls.certificate}."
 
 
 def reference() -> Iterator[str]:

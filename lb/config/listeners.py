@@ -1,28 +1,32 @@
 """What lb.toml may say about a listener: `[[listeners]]` and the tables inside it.  Times are in seconds."""
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cached_property
 
 from ratelimit.config import rules_schema
 from ratelimit.config.toml_reading import choice, number, one_or_more, text, truth
 from ratelimit.matching.paths import Where
-from ratelimit.matching.who import Network
+from ratelimit.matching.who import Network, pack
 
 from ..wire.heads import Fields
 from .declaring import ANY_MODE, HTTP, REQUIRED, STREAMS, key
 from .pools import REQUEST_PART, FixedAnswer
 from .values import (
+    VARIABLES,
     Address,
     KeySource,
     authority,
     duration,
     editable_name,
+    filled_fields,
     host_pattern,
     key_source,
     listen_address,
     location,
     matching,
+    networks,
     pairs,
+    path_prefix,
     rate,
     real,
     size,
@@ -35,6 +39,7 @@ PATHS, METHODS = one_or_more(rules_schema.path), one_or_more(rules_schema.method
 OWNER = key_source("header:NAME", "cookie:NAME", "source", "anyone")
 CACHE_NAME = matching(r"[A-Za-z][\w.-]{0,63}", "a letter, and then letters, digits, dots and dashes")
 PAGES = pairs(matching(r"[45]\d\d", "a status from 400 to 599"))
+PERMISSIONS = matching(r"0?[0-7]{3}", 'permissions such as "660"')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +49,31 @@ class Edits:
     remove: tuple[bytes, ...] = key(one_or_more(editable_name), [], "Fields to drop.")
     set: Fields = key(pairs(editable_name), {}, "Fields that replace those of the same name.")
     add: Fields = key(pairs(editable_name), {}, "Fields to append.")
+    fill: Fields = key(filled_fields, {}, "Like set, with variables in the values: {" + "}, {".join(VARIABLES) + "}.")
+
+    @property
+    def replaced(self) -> tuple[bytes, ...]:
+        """The names of the fields that the message loses."""
+        return (*self.remove, *dict(self.set), *dict(self.fill))
+
+    @property
+    def names_client(self) -> bool:
+        """Whether the edits give a message a field that differs from client to client."""
+        return any(b"{client}" in value or b"{request_id}" in value for _, value in self.fill)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RouteTimeouts:
+    """Timeouts that replace those of the pool for one route."""
+
+    first_byte: float | None = key(timeout, None, "From the end of a request to the head of its answer.", HTTP)
+    idle: float | None = key(timeout, None, "Between pieces of a body, and in a half-closed tunnel.")
+    total: float | None = key(timeout, None, "For all attempts and the whole answer, but not for a tunnel.", HTTP)
+    tunnel: float | None = key(timeout, None, "Between bytes of a TCP connection or a WebSocket.")
+
+    def given(self) -> dict[str, float]:
+        """Return the timeouts that the route names."""
+        return {name: seconds for name, seconds in asdict(self).items() if seconds is not None}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,6 +126,20 @@ class Handling:
     cache: CacheSettings | None = key(CacheSettings, None, "Stores responses.  Routes share their listener's.", HTTP)
     request_headers: Edits | None = key(Edits, None, "Edits of requests: the listener's, then the route's.", HTTP)
     response_headers: Edits | None = key(Edits, None, "Edits of answers, in the same order.", HTTP)
+    allow: tuple[Network, ...] | None = key(
+        networks, None, "Only these clients pass.  A listener's list holds for its routes too."
+    )
+    deny: tuple[Network, ...] | None = key(networks, None, "These clients do not pass, even if allow has them.")
+    max_body: int | None = key(size, None, "A longer request gets 413.  A route's limit replaces the listener's.", HTTP)
+
+    def admits(self, address: str) -> bool:
+        """Return whether `allow` and `deny` let the client with this address pass."""
+        if self.allow is None and self.deny is None:
+            return True
+        packed = pack(address)
+        if packed is None or any(packed in network for network in self.deny or ()):
+            return False
+        return self.allow is None or any(packed in network for network in self.allow)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -108,6 +152,9 @@ class Route(Handling):
     header: Fields = key(pairs(editable_name), {}, "Header fields and their values; * is any value.", HTTP)
     cookie: Fields = key(pairs(utf8), {}, "Cookies and their values, likewise.", HTTP)
     query: Fields = key(pairs(utf8), {}, "Query parameters and their values, likewise.", HTTP)
+    strip_prefix: str | None = key(path_prefix, None, "Is taken off the path, if the path begins with it.", HTTP)
+    add_prefix: str | None = key(path_prefix, None, "Is then put before the path.", HTTP)
+    timeouts: RouteTimeouts | None = key(RouteTimeouts, None, "Timeouts in place of those of the pool.")
 
     @cached_property
     def where(self) -> Where:
@@ -128,7 +175,10 @@ class Route(Handling):
 class ListenerSettings(Handling):
     """One port that clients come to."""
 
-    listen: Address = key(listen_address, REQUIRED, 'A port on loopback, "host:port", or "*:port" for every address.')
+    listen: Address = key(
+        listen_address, REQUIRED, 'A port on loopback, "host:port", "*:port" for every address, or "unix:/path".'
+    )
+    socket_mode: str | None = key(PERMISSIONS, None, 'Who may use a Unix socket, such as "660".', STREAMS)
     mode: str = key(choice(*ANY_MODE), "http", "http, tcp or udp.")
     accept_proxy: tuple[Network, ...] = key(NETWORKS, [], "Only these may connect, with a PROXY header.", STREAMS)
     trusted_proxies: tuple[Network, ...] = key(NETWORKS, [], "Peers whose forwarding fields are trusted.", HTTP)

@@ -7,25 +7,27 @@ The settings that come here may lack a required value, which has been reported a
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any
+from urllib.parse import unquote
 
 from ratelimit.config.toml_reading import Place
 from ratelimit.matching.paths import PART, Where, normal_path
-from ratelimit.matching.who import pack
+from ratelimit.matching.who import Network, pack
 
 from ..wire.heads import CLAIMS, BadMessage
 from ..wire.http1 import parse_request
 from .consistency import Pools, pools_used
 from .listeners import Handling, ListenerSettings, Route
 from .pools import PoolSettings
-from .values import KeySource, duration, duration_or_off, host_matches, timeout
+from .values import VARIABLES, KeySource, duration, duration_or_off, host_matches, timeout
 
 Pitfalls = Iterator[tuple[Place, str, bool]]
 """The key path of each pitfall, the reason, and whether it leaves open what a route is meant to close."""
 
 UNSUPPORTED = {
-    "max_body": "a limit on the size of bodies is not supported; only idempotency has one, for requests with a key",
-    "strip_prefix": "changing the path is not supported; a backend gets the target as the client has sent it",
-    "rewrite": "changing the path is not supported; a backend gets the target as the client has sent it",
+    "client_max_body_size": "unknown; a listener or a route limits bodies with max_body",
+    "rewrite": "unknown; only the beginning of a path can be changed, by strip_prefix and add_prefix in a route",
+    "replace_prefix": "unknown; a route replaces a prefix if it has both strip_prefix and add_prefix",
+    "ssl": "unknown; write tls, in a listener for its clients, or in a pool for its backends",
     "backup": "unknown; a backend that serves only when the others fail has standby = true",
 }
 """Keys that people look for, and what they are told."""
@@ -43,6 +45,7 @@ VARIABLE = re.compile(
     rb"(?<![\w$])\$\{?[a-z][a-z_]{2,}\b(?!=)|\$(host|request_uri|uri)|%\[\w+|\{(http\.|remote|host\})"
 )
 """Finds a variable of nginx, haproxy or Caddy."""
+OUR_VARIABLE = re.compile(rb"(?<!\$)\{(%b)\}" % "|".join(VARIABLES).encode())
 APPLICATION_COOKIE = re.compile(rb"session(_?id)?|sid|jsessionid|phpsessid|connect\.sid|asp\.net_sessionid|.*_session")
 TIME_READERS = (duration, duration_or_off, timeout)
 
@@ -62,6 +65,7 @@ def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
         for number, route in enumerate(listener.routes):
             yield from _of_handling((*key_path, "routes", number), route, listener)
             yield from _of_route((*key_path, "routes", number), route, listener.routes[:number])
+            yield from _of_prefix((*key_path, "routes", number, "strip_prefix"), route, listener)
     for name, pool in pools.items():
         yield from _of_pool(("pools", name), pool, [each for each in listeners if name in pools_used(each, pools)])
 
@@ -74,16 +78,33 @@ def _of_handling(key_path: Place, handling: Handling, listener: ListenerSettings
             False,
         )
     for key, edits in ("request_headers", handling.request_headers), ("response_headers", handling.response_headers):
-        for name, value in (*edits.set, *edits.add) if edits else ():
-            if VARIABLE.search(value):
-                reason = f"variables in edits are not supported, so {name.decode()} is sent as it is written"
-                yield (*key_path, key), f"{reason}; backends find the client in X-Forwarded-For", False
+        for name, value in (*edits.set, *edits.add, *edits.fill) if edits else ():
+            is_filled = edits is not None and (name, value) in edits.fill
+            if VARIABLE.search(OUR_VARIABLE.sub(b"" if is_filled else b"$host", value)):
+                reason = f"{name.decode()} is sent as it is written; variables need the key fill"
+                yield (*key_path, key), f'{reason}, as in fill.X-Real-IP = "{{client}}"', False
+    for allowed in handling.allow or ():
+        if any(_is_within(allowed, denied) for denied in (*(handling.deny or ()), *(listener.deny or ()))):
+            yield (
+                (*key_path, "allow"),
+                f"deny wins, so {allowed.text} is refused; allow alone refuses all others",
+                False,
+            )
+        elif listener.allow and not any(
+            _is_within(allowed, each) or _is_within(each, allowed) for each in listener.allow
+        ):
+            yield (*key_path, "allow"), f"{allowed.text} is refused, since the listener's allow comes first", False
     for source, _ in handling.wanted if isinstance(handling, Route) else ():
         yield from _of_source((*key_path, "header"), source, [listener])
     if handling.split is not None:
         yield from _of_source((*key_path, "split"), handling.split.by, [listener])
     if handling.idempotency is not None:
         yield from _of_source((*key_path, "idempotency"), handling.idempotency.who, [listener])
+
+
+def _is_within(inner: Network, outer: Network) -> bool:
+    (first, bits), (_, outer_bits) = inner.text.split("/"), outer.text.split("/")
+    return int(bits) >= int(outer_bits) and (pack(first) or b"") in outer
 
 
 def _of_source(key_path: Place, source: KeySource | None, listeners: Sequence[ListenerSettings]) -> Pitfalls:
@@ -93,8 +114,34 @@ def _of_source(key_path: Place, source: KeySource | None, listeners: Sequence[Li
         yield key_path, f"{reason}; if a proxy stands in front, name it in trusted_proxies", False
 
 
+def _closes(route: Route) -> bool:
+    return bool(route.allow or route.deny or (route.answer is not None and route.answer.status >= 400))
+
+
+def _of_prefix(key_path: Place, route: Route, listener: ListenerSettings) -> Pitfalls:
+    """Yield the pitfalls of `strip_prefix`: it never applies, or it leads to a path that another route closes."""
+    if not (prefix := unquote(route.strip_prefix or "")):
+        return
+    is_below = Where([prefix + "/**"]).matches
+    if route.path and not any(
+        is_below("GET", each) or each.startswith(("/*", "/{", "*")) or Where([each]).matches("GET", prefix)
+        for each in route.path
+    ):
+        yield key_path, f"no path of this route begins with {prefix}, so nothing is stripped", False
+    added = unquote(route.add_prefix or "")
+    for number, other in enumerate(listener.routes, 1):
+        if other is not route and _closes(other) and not _closes(route) and (other.pool or listener.pool) == route.pool:
+            for closed in (each for each in other.path if each.startswith(added + "/")):
+                detour = prefix + closed.removeprefix(added)
+                first = next(
+                    (each for each in listener.routes if Where(each.path).matches("GET", _sample(detour, 1))), None
+                )
+                if first is route:
+                    yield key_path, f"route {number} closes {closed}, but {detour} leads there; close that too", False
+
+
 def _of_route(key_path: Place, route: Route, earlier: Sequence[Route]) -> Pitfalls:
-    closes = route.answer is not None and route.answer.status >= 400
+    closes = _closes(route)
     for path in route.path:
         habits = ((certain, advice) for pattern, certain, advice in PATH_HABITS if re.search(pattern, path))
         if habit := next(habits, None):
@@ -143,6 +190,9 @@ def _of_pool(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettin
     if pool.check and not pool.check.port and any(user.mode == "udp" for user in users):
         reason = "checks use TCP, so a backend that has only UDP is always down; drop the check, or name its TCP port"
         yield (*key_path, "check"), reason, False
+    if pool.tls is not None and not pool.tls.verify:
+        reason = "anybody on the way can pose as a backend; for a certificate of your own, name its file in authorities"
+        yield (*key_path, "tls", "verify"), reason, False
     yield from _of_source((*key_path, "hash_by"), pool.hash_by, users)
     if pool.sticky is not None:
         yield from _of_source((*key_path, "sticky"), by := pool.sticky.by, users)

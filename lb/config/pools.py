@@ -1,5 +1,6 @@
 """What lb.toml may say about a pool of backends: `[pools.NAME]` and the tables inside it.  Times are in seconds."""
 
+import ssl
 from dataclasses import dataclass
 
 from ratelimit.config.toml_reading import choice, number, text, truth
@@ -7,6 +8,7 @@ from ratelimit.config.toml_reading import choice, number, text, truth
 from ..balancing import ALGORITHMS
 from .declaring import HTTP, REQUIRED, STREAMS, key
 from .values import (
+    LABELS,
     Address,
     KeySource,
     RegistryUrl,
@@ -30,13 +32,14 @@ REQUEST_PART = key_source("source", "path", "header:NAME", "cookie:NAME", "query
 SESSION_MARK = key_source("cookie", "cookie:NAME", "header:NAME", "source")
 TARGET = matching(r"/[!-~]*", 'a path such as "/health"')
 SECRET = matching(r".{16,}", "16 characters or more")
+SERVER_NAME = matching(rf"{LABELS}\.?", 'a name such as "api.example.org", without a port')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackendSettings:
     """One backend.  Its address alone may be given in place of the table."""
 
-    address: Address = key(backend_address, REQUIRED, "Where the backend listens.")
+    address: Address = key(backend_address, REQUIRED, 'A port on loopback, "host:port", or "unix:/path".')
     weight: int = key(number(0, 256), 1, "The backend's relative share; 0 drains it.")
     standby: bool = key(truth, False, "A standby gets traffic only if no primary can.")
 
@@ -101,6 +104,20 @@ class Timeouts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BackendTls:
+    """TLS to the backends of a pool: dialling.py."""
+
+    server_name: str | None = key(
+        SERVER_NAME, None, "The name to ask for and to verify, if it is not the backend's host."
+    )
+    authorities: str | None = key(text, None, "A file of the CAs to trust, in PEM, in place of those of the system.")
+    certificate: str | None = key(text, None, "The file of a client certificate, in PEM.")
+    private_key: str | None = key(text, None, "The file of its key, if that is another file.")
+    verify: bool = key(truth, True, "Without verification, anybody on the way can pose as a backend.")
+    context: ssl.SSLContext | None = None  # reading.py loads it from the files above
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Sticky:
     """Sticky sessions: sticky.py."""
 
@@ -135,6 +152,8 @@ class PoolSettings:
     max_connections: int = key(LIMIT, 0, "Connections to each backend, unused ones too; 0 for no limit.")
     queue: int = key(number(0, 10_000), 100, "This many requests may wait for room; further ones get 503.")
     send_proxy: str | None = key(choice("v1", "v2"), None, "The PROXY header for backends: v1 or v2.", STREAMS)
+    end_tunnels: bool = key(truth, False, "A backend that is disabled or removed loses its tunnels at once.", STREAMS)
+    tls: BackendTls | None = key(BackendTls, None, "TLS to the backends; none without this table.", STREAMS)
     fallback_pool: str | None = key(text, None, "The pool to use if no backend of this one is available.")
     fallback_answer: FixedAnswer | None = key(FixedAnswer, None, "The answer in place of 503.", HTTP)
     check: Check | None = key(Check, None, "Active health checks; none without this table.")

@@ -11,8 +11,9 @@ import ssl
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
+from zlib import crc32
 
 from ratelimit.config.rules_file import RulesError, read_rules
 from ratelimit.config.toml_reading import Place, Reader, Reading, anything, lines_of
@@ -24,13 +25,15 @@ from ..options import SERVER_KEYS
 from .configuration import ConfigError, Configuration, Files, ListenerConfig
 from .consistency import contradictions
 from .declaring import REQUIRED, Key, keys_of
-from .listeners import ListenerSettings
+from .listeners import ListenerSettings, Route
 from .pitfalls import TIME_READERS, UNSUPPORTED, of_time, pitfalls
 from .pools import BackendSettings, FixedAnswer, PoolSettings, Timeouts
+from .values import UnixAddress
 
 T = TypeVar("T")
 HOMES: dict[str, Mapping[str, object]] = {
     "[[listeners]]": keys_of(ListenerSettings),
+    "[[listeners.routes]]": {name: key for name, key in keys_of(Route).items() if name.endswith("_prefix")},
     "[pools.NAME]": keys_of(PoolSettings),
     "[pools.NAME.timeouts]": keys_of(Timeouts),
     "[server]": SERVER_KEYS,
@@ -89,6 +92,7 @@ class _Reading(Reading):
         listeners = [self.table(("listeners", i), raw, ListenerSettings) for i, raw in enumerate(raw_listeners)]
         pools = {name: self.table(("pools", name), raw, PoolSettings) for name, raw in raw_pools.items()}
 
+        # Check what the tables say together.
         for key_path, reason in contradictions(listeners, pools):
             self.error(key_path, reason)
         for key_path, reason, leaves_open in pitfalls(listeners, pools):
@@ -97,12 +101,16 @@ class _Reading(Reading):
             else:
                 self.doubts.append((key_path, reason))
 
+        # Load the files that they name.
         loaded = tuple(self.load_listener(("listeners", i), settings) for i, settings in enumerate(listeners))
         discovered = {}
         for name, pool in pools.items():
             if pool.backends_file is not None:
                 with self.loading(("pools", name, "backends_file"), pool.backends_file):
                     discovered[name] = read_backends(self.files.read(pool.backends_file))
+            if pool.tls is not None and self.files.backend_tls is not None:
+                with self.loading(("pools", name, "tls"), ""):
+                    pools[name] = replace(pool, tls=replace(pool.tls, context=self.files.backend_tls(pool.tls)))
         if self.errors:
             raise ConfigError("\n".join(self.messages()))
         warnings = Reading(self.name, self.lines)
@@ -180,5 +188,7 @@ class _Reading(Reading):
         elif settings.limit and settings.listen:
             with self.loading((*place, "limit"), "limit"):
                 limits = json.dumps(settings.limit)
-                return read_rules(f'[[rules]]\nname="port-{settings.listen.port}"\nwho="ip"\nlimit={limits}', "limit")
+                host, port = settings.listen
+                name = f"unix-{crc32(host.encode())}" if isinstance(settings.listen, UnixAddress) else f"port-{port}"
+                return read_rules(f'[[rules]]\nname="{name}"\nwho="ip"\nlimit={limits}', "limit")
         return None

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from ratelimit.config.toml_reading import Reader, one_or_more, text
 from ratelimit.limit import Limit
-from ratelimit.matching.who import pack
+from ratelimit.matching.who import Network, pack
 from ratelimit.stores.redis_address import RedisAddress
 
 from ..wire.heads import RESERVED, Fields
@@ -16,6 +16,10 @@ TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
 LABELS = r"[\w-]{1,63}(?:\.[\w-]{1,63})*"
 SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 BYTES = {"": 1, "b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
+SOCKET_PATH_BYTES = 103
+"""The longest path of a Unix socket on macOS.  Linux allows 107."""
+VARIABLES = ("client", "scheme", "host", "port", "method", "target", "request_id")
+VARIABLE = re.compile(rb"\{([\w.:-]+)\}")
 ADVICE = {
     b"host": "; use host to match it, and backend_host to change it",
     b"connection": "; timeouts.keep_alive = 0 in a pool gives each request a new connection",
@@ -31,11 +35,29 @@ class Address(NamedTuple):
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
+    @property
+    def host_name(self) -> str:
+        """The host as TLS names it."""
+        return self.host
+
 
 class EveryAddress(Address):
     """The address `*:port`.  It is shown as 0.0.0.0, but a TCP listener also takes the addresses of IPv6."""
 
     __slots__ = ()
+
+
+class UnixAddress(Address):
+    """The address `unix:PATH`.  Its host is the path, and its port is 0."""
+
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return f"unix:{self.host}"
+
+    @property
+    def host_name(self) -> str:
+        return "localhost"
 
 
 class RegistryUrl(NamedTuple):
@@ -113,7 +135,7 @@ def size(value: Any) -> int:
 def listen_address(value: Any) -> Address:
     """Read "host:port", "[::1]:port", or a port alone, which is on loopback.  "*:port" and ":port" are every address."""
     if re.match(r"unix[:@]|/", str(value)) and not re.fullmatch(r"unix:\d+", str(value)):
-        raise ValueError('Unix sockets are not supported; give a TCP address such as "127.0.0.1:8080"')
+        return _unix_address(str(value))
     match = re.fullmatch(rf"(?:({LABELS}\.?|\*?):|\[(.+)\]:)?(\d{{1,5}})", str(value), re.ASCII)
     if match is None or int(match[3]) > 65535 or (match[2] and pack(match[2]) is None):
         raise ValueError(f'expected a port or an address such as "127.0.0.1:8080", not {value!r}')
@@ -122,14 +144,21 @@ def listen_address(value: Any) -> Address:
     return Address((match[1] or match[2] or "127.0.0.1").lower(), int(match[3]))
 
 
+def _unix_address(value: str) -> UnixAddress:
+    path = value.removeprefix("unix:")
+    if not value.startswith("unix:/") or not path.isprintable() or len(path.encode()) > SOCKET_PATH_BYTES:
+        raise ValueError(f'expected "unix:" and an absolute path of up to {SOCKET_PATH_BYTES} bytes, not {value!r}')
+    return UnixAddress("/" + path.lstrip("/"), 0)
+
+
 def backend_address(value: Any) -> Address:
     """Read the address of a backend, which may be written as a URL without a path."""
     if str(value).startswith("https://"):
-        raise ValueError('connections to backends are not encrypted; use mode = "tcp" to pass a client\'s TLS through')
+        raise ValueError('write "host:443" here, and tls = {} in the pool')
     if isinstance(value, str):
         value = value.removeprefix("http://").removesuffix("/").removeprefix(":")
     address = listen_address(value)
-    if not address.port:
+    if not address.port and not isinstance(address, UnixAddress):
         raise ValueError("a backend cannot have the port 0")
     return address
 
@@ -212,6 +241,30 @@ def pairs(read_name: Reader) -> Reader:
         return tuple((read_name(name), field_value(each)) for name, each in value.items())
 
     return read
+
+
+def filled_fields(value: Any) -> Fields:
+    """Read a table of header fields whose values may hold variables such as {client}."""
+    fields: Fields = pairs(editable_name)(value)
+    for name in (found.decode() for _, each in fields for found in VARIABLE.findall(each)):
+        if name not in VARIABLES:
+            raise ValueError(f"there is no variable {{{name}}}; there are {', '.join(VARIABLES)}")
+    return fields
+
+
+def path_prefix(value: Any) -> str:
+    """Read the beginning of a path, and return it without a slash at its end."""
+    expected = (
+        'a path such as "/api", without patterns or dot segments, and with escapes such as %C3%BC for other letters'
+    )
+    return str(matching(r"(?=/)(/(?!\.\.?(/|$))[\w.~%!$&'()+,;=:@-]+)*/?", expected)(value)).removesuffix("/")
+
+
+def networks(value: Any) -> tuple[Network, ...]:
+    """Read one or more addresses or networks.  An empty list is a mistake, since it could mean nobody or everybody."""
+    if value in ([], "all"):
+        raise ValueError('expected addresses or networks such as "10.0.0.0/8"; allow alone refuses all other clients')
+    return tuple(map(Network, one_or_more(text)(value)))
 
 
 def location(value: Any) -> bytes:

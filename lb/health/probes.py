@@ -8,7 +8,9 @@ import asyncio
 from collections.abc import Callable
 
 from ..backend import Backend, reason_of
-from ..config.pools import Check
+from ..config.pools import BackendTls, Check
+from ..config.values import Address, UnixAddress
+from ..dialling import dial
 from ..pool import Pool
 from ..wire import proxy_protocol
 from ..wire.heads import BadMessage, RequestHead
@@ -24,24 +26,29 @@ async def keep_checking(pool: Pool, backend: Backend, check: Check, now: Callabl
     await asyncio.sleep(pool.random.random() * check.interval)  # the probes of a large pool are spread out
     while True:
         began = now()
-        pool.checked(backend, await probe(backend, check, pool.settings.send_proxy), now(), began)
+        pool.checked(backend, await probe(backend, check, pool.settings.send_proxy, pool.settings.tls), now(), began)
         await asyncio.sleep(began + backend.health.interval(check, pool.random) - now())
 
 
-async def probe(backend: Backend, check: Check, send_proxy: str | None) -> str | None:
+async def probe(backend: Backend, check: Check, send_proxy: str | None, tls: BackendTls | None = None) -> str | None:
     """Ask `backend` once.  Returns None if it has passed, and otherwise the reason why it has not."""
+    address, preface = backend.address, proxy_protocol.encode(send_proxy, None) if send_proxy else b""
+    if check.port:  # another port is another service, which gets neither a PROXY header nor TLS
+        address, preface, tls = Address(address.host_name, check.port), b"", None
+    host = (tls and tls.server_name) or (address.host_name if isinstance(address, UnixAddress) else backend.name)
+    protocol = asyncio.StreamReaderProtocol(stream := asyncio.StreamReader())
     try:
         async with asyncio.timeout(check.timeout):
-            stream, writer = await asyncio.open_connection(backend.address.host, check.port or backend.address.port)
+            transport = await dial(protocol, address, preface, tls)
+            writer = asyncio.StreamWriter(transport, protocol, stream, asyncio.get_running_loop())
             try:
-                request = proxy_protocol.encode(send_proxy, None) if send_proxy and not check.port else b""
-                if check.path is not None:
-                    head = RequestHead(b"GET", check.path.encode(), check.host or backend.name.encode(), (), {})
-                    request += encode_request(head, FIELDS)
                 if writer.is_closing():
                     return "the connection was reset"
-                writer.write(request)
-                return None if check.path is None else await _check_response(stream, check)
+                if check.path is None:
+                    return None
+                head = RequestHead(b"GET", check.path.encode(), check.host or host.encode(), (), {})
+                writer.write(encode_request(head, FIELDS))
+                return await _check_response(stream, check)
             except OSError:
                 await writer.wait_closed()  # asyncio keeps the error there too, and may log it if nobody takes it
                 raise

@@ -10,6 +10,7 @@ from math import inf
 
 from ..backend import Backend, reason_of
 from ..client_leg import ClientLeg
+from ..config.listeners import RouteTimeouts
 from ..config.values import KeySource, host_matches
 from ..dispatch import Dispatch
 from ..leg import Leg
@@ -24,12 +25,16 @@ class TcpClient(ClientLeg):
     def opened(self) -> None:
         settings = self.port.frontend.settings
         routes = (route for route in settings.routes if not route.host or host_matches(route.host, self.server_name))
-        pool = next(routes, settings).pool
-        if pool is None:
+        route, address = next(routes, None), self.endpoints[0][0]
+        handling = route or settings
+        if not (settings.admits(address) and handling.admits(address)):
+            self.turn_away("address not allowed")
+            return
+        if handling.pool is None:
             self.turn_away("no route", self.server_name)
             return
         self.expire_at(inf)  # the dispatch has timeouts of its own
-        self.dispatch = TcpDispatch(self, pool)
+        self.dispatch = TcpDispatch(self, handling.pool, route.timeouts if route else None)
         self.dispatch.seek(self.now())
 
     def lost(self, why: Exception | str | None) -> None:
@@ -44,8 +49,8 @@ class TcpDispatch(Dispatch[Leg]):
 
     __slots__ = ("_accepted_at", "_client", "_upstream")
 
-    def __init__(self, client: TcpClient, pool: str) -> None:
-        super().__init__(client.port.frontend, pool)
+    def __init__(self, client: TcpClient, pool: str, timeouts: RouteTimeouts | None = None) -> None:
+        super().__init__(client.port.frontend.with_timeouts(timeouts), pool)
         self._client, self._accepted_at = client, client.now()
         self._upstream: Leg | None = None
 
@@ -54,17 +59,18 @@ class TcpDispatch(Dispatch[Leg]):
 
     async def open(self, backend: Backend) -> Leg:
         leg = Leg(self.frontend.shared.upstreams, self.frontend.now)
-        await leg.connect(*backend.address)
+        version = self.settings.send_proxy
+        preface = proxy_protocol.encode(version, self._client.endpoints) if version else b""
+        await leg.connect(*backend.address, preface, self.settings.tls)
         return leg
 
     def connected(self, connection: Leg, now: float) -> None:
         assert self.backend is not None
         self.answered(now)
         self.backend.ejection.failures = 0
-        if self.settings.send_proxy:
-            connection.write(proxy_protocol.encode(self.settings.send_proxy, self._client.endpoints))
         self._upstream = connection
         self._client.join(connection, self.settings.timeouts)
+        self.tunnel_began(connection)
 
     def unavailable(self, reason: str) -> None:
         self._client.abort(reason)

@@ -53,6 +53,9 @@ class UdpListener(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, source: Any) -> None:
         frontend, session = self.port.frontend, self.sessions.get(source)
+        if frontend.restricts and not frontend.settings.admits(source[0]):
+            frontend.shared.refusals["address not allowed"] += 1
+            return
         if session is not None and session.stranded:
             session.end("its backend is out of service")
             session = None

@@ -1,7 +1,7 @@
 """One request and its response, from the head to the line in the access log.
 
-    log ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ cache ─▶ sticky or choose ─▶ retry ─▶ backend
-           └── here ─────┘    idempotency.py   here     cache/   pool.py            forward.py
+    log ─▶ allow, deny ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ cache ─▶ sticky or choose ─▶ retry ─▶ backend
+           └── here ────────────────────┘    idempotency.py   here     cache/   pool.py            forward.py
 
 The order is fixed.  Everything is logged, so the log is outermost.  A limit must be cheap, so it comes before all other work.
 A stored response must not depend on which pool a repetition would reach, so idempotency comes before the split.
@@ -15,14 +15,14 @@ from dataclasses import replace
 from ..cache.bypass import Bypass, is_cacheable
 from ..cache.caches import Cache
 from ..cache.step import CachedRequest
-from ..config.listeners import Handling
+from ..config.listeners import Handling, Route
 from ..config.pools import Timeouts
 from ..config.values import KeySource
 from ..frontend import Frontend
 from ..leg import Leg
 from ..sticky import CookieSessions
 from ..wire.heads import AnswerHead, Body, Fields, RequestHead, fields_in, without
-from . import limits, own_answers, routes
+from . import limits, own_answers, prefixes, routes
 from .edits import edited, without_edited, without_names
 from .forward import Forward
 from .forwarding_fields import Caller
@@ -31,11 +31,13 @@ from .sides import Answerer, Asker, Face, Failure
 
 CLIENT_LEFT = 499
 """The status in the log if the client has left before its response began, as nginx writes it."""
+NOT_ALLOWED = Failure(403, "this address is not allowed")
 
 
 class Exchange:
     """The first step of a request.  Its downstream side is the client's connection, which is called `face`.
 
+    asked     the head as the client has sent it; `head` is the one that the backend gets
     client    the client's address, as reported by trusted proxies if there are any
     block     the field lines that the backend gets, if the head is usual and no step has used `fields`; otherwise empty
     added     fields that the response gets
@@ -43,30 +45,15 @@ class Exchange:
     """
 
     __slots__ = (
-        "_began",
-        "_downstream",
-        "_fields",
-        "_forward",
-        "_id",
-        "_next",
-        "_sent",
-        "_status",
-        "added",
-        "asked",
-        "block",
-        "body",
-        "caller",
-        "client",
-        "frontend",
-        "handling",
-        "head",
-        "waiting",
+        "_began", "_downstream", "_fields", "_forward", "_id", "_next", "_room", "_sent", "_status", "added", "asked",
+        "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
     def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None) -> None:
         self._downstream, self.frontend, self.caller = face, frontend, caller
         self.asked = self.head = head
         self.body = body
+        self._room = frontend.settings.max_body  # how many more bytes the body may have
         self._began = frontend.now()
         self.handling: Handling = frontend.settings
         self.waiting: asyncio.Task[None] | None = None
@@ -100,15 +87,32 @@ class Exchange:
             return self.caller.value_of(self.head, source.name)
         return self.client if source.kind == "source" else routes.value_in(self.head, source)
 
+    def _variables(self) -> dict[bytes, bytes]:
+        """Return the values of the variables that edits may use."""
+        asked, caller = self.asked, self.caller
+        return {
+            b"client": self.client,
+            b"scheme": b"https" if caller.secure else b"http",
+            b"host": routes.host_of(asked),
+            b"port": b"%d" % caller.endpoints[1][1],
+            b"method": asked.method,
+            b"target": asked.target,
+            b"request_id": self._id,
+        }
+
     # The way in
 
     def start(self) -> None:
         """Take the request through the steps.  Its response may be complete before this returns."""
-        rules = self.frontend.config.rules
-        if rules is None:
+        frontend = self.frontend
+        if not frontend.restricts:
+            self.admitted()
+        elif not frontend.settings.admits(self.client.decode()):
+            self.answer_abort(NOT_ALLOWED)
+        elif frontend.config.rules is None:
             self.admitted()
         else:
-            limits.check(self, rules)
+            limits.check(self, frontend.config.rules)
 
     def admitted(self) -> None:
         """Go on with a request that the rate limits have let pass."""
@@ -119,6 +123,12 @@ class Exchange:
             if self.handling.pool is not None and routes.is_ambiguous(listener.routes, head, self.value_of, route):
                 self.answer_abort(Failure(400, "the route depends on how dots or escaped slashes in the path are read"))
                 return
+            if route is not None and (failure := self._follow(route)) is not None:
+                self.answer_abort(failure)
+                return
+        if self._room is not None and (head.length or len(self.body or b"")) > self._room:
+            self.answer_abort(self._too_large())
+            return
         handling = self.handling
         if handling.pool is None or (head.block is None and b"max-forwards" in head.values and not self._count_hop()):
             self.answer(*own_answers.in_place_of_a_backend(self))
@@ -126,9 +136,9 @@ class Exchange:
 
         # Make the request that a backend gets.
         if listener.request_headers or handling.request_headers:
-            self.fields = edited(self.fields, listener.request_headers, handling.request_headers)
+            self.fields = edited(self.fields, listener.request_headers, handling.request_headers, self._variables)
         if (host := handling.backend_host or listener.backend_host) or not head.authority:
-            self.head = replace(head, authority=host or self.caller.own_authority)
+            self.head = replace(self.head, authority=host or self.caller.own_authority)
 
         idempotency = handling.idempotency or listener.idempotency
         if idempotency is not None and IdempotentRequest.applies(head, idempotency):
@@ -139,6 +149,28 @@ class Exchange:
         else:
             self._next = forward = self.forward(self)
             forward.seek(self._began if self.waiting is None else self.frontend.now())
+
+    def _follow(self, route: Route) -> Failure | None:
+        """Apply the keys of `route` that concern the request as a whole.  Returns why it is refused, or None."""
+        if not route.admits(self.client.decode()):
+            return NOT_ALLOWED
+        self._room = route.max_body or self._room
+        self.frontend = self.frontend.with_timeouts(route.timeouts)
+        if route.strip_prefix or route.add_prefix:
+            if prefixes.climbs(self.head.target):
+                return Failure(400, "a path with .. is not allowed here")
+            target, stripped = prefixes.changed_target(route, self.head.target)
+            self.head = replace(self.head, target=target)
+            if stripped:  # a trusted proxy may have stripped a prefix of its own before
+                earlier = self.caller.value_of(self.asked, b"x-forwarded-prefix") or b""
+                self.fields = without(self.fields, {b"x-forwarded-prefix"})
+                self.fields += ((b"X-Forwarded-Prefix", earlier + (route.strip_prefix or "").encode()),)
+        return None
+
+    def _too_large(self) -> Failure:
+        return Failure(
+            413, f"the body is longer than {self.handling.max_body or self.frontend.settings.max_body} bytes"
+        )
 
     def ask_cache(self, cache: Cache | None) -> None:
         """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
@@ -177,8 +209,14 @@ class Exchange:
         return int(hops) > 0
 
     def request_data(self, data: bytes) -> None:
-        if self._next is not None:
-            self._next.request_data(data)
+        if self._next is None:
+            return
+        if self._room is not None:
+            self._room -= len(data)
+            if self._room < 0:  # the backend's connection is reset, so the backend cannot take the part for the whole
+                self.refuse(self._too_large())
+                return
+        self._next.request_data(data)
 
     def request_end(self, trailers: Fields) -> None:
         if trailers:  # some backends take trailers for header fields, so they must not get round an edit or a route
@@ -276,7 +314,7 @@ class Exchange:
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_answers.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
-            fields = edited(fields, listener.response_headers, self.handling.response_headers)
+            fields = edited(fields, listener.response_headers, self.handling.response_headers, self._variables)
         if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions and forward.tried:
             if b"set-cookie" in head.values:
                 sessions.look_for_clash(head.fields)

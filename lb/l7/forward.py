@@ -72,11 +72,13 @@ class Forward(Dispatch[BackendConnection]):
 
     async def open(self, backend: Backend) -> BackendConnection:
         connection = BackendConnection(self.frontend.shared, backend)
-        await connection.connect(*backend.address)
+        version = self.settings.send_proxy
+        preface = proxy_protocol.encode(version, self._exchange.caller.endpoints) if version else b""
+        await connection.connect(*backend.address, preface, self.settings.tls)
         if connection.closing:
             raise ConnectionError("the backend has closed the connection at once")
-        if self.settings.send_proxy:  # the header names one client, so no other client may use this connection
-            connection.write(proxy_protocol.encode(self.settings.send_proxy, self._exchange.caller.endpoints))
+        # A PROXY header names one client, and a reload may have changed TLS.  Then no other request may use the connection.
+        if preface or self.settings.tls is not self.pool.settings.tls:
             connection.reusable = False
         return connection
 
@@ -156,6 +158,7 @@ class Forward(Dispatch[BackendConnection]):
         self.answered(now, head.status)
         self._connection = None
         self.asker.answer_upgrade(head, connection, self.settings.timeouts)
+        self.tunnel_began(connection)
 
     def answer_end(self, trailers: Fields) -> None:
         """Pass the end of a streamed response on."""

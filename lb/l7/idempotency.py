@@ -47,7 +47,8 @@ class IdempotentRequest:
         self._who, who = settings.who, exchange.value_of(settings.who)
         self._has_owner = bool(who) or settings.who.kind == "anyone"
         head, owner = exchange.head, b"%b %b" % (authority.lower(), who or b"")
-        self._request = Request(head.method.decode(), head.target, _lowered(head.fields), user=owner.decode("latin-1"))
+        target = exchange.asked.target  # two routes may turn different paths into the same one
+        self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
         self._gathered = bytearray()  # first the body of the request, then that of the response
         self._forward: Forward | None = None
         self._head: AnswerHead | None = None

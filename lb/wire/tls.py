@@ -1,4 +1,4 @@
-"""The server's side of one TLS connection, as a codec: the `ssl` module works on two buffers instead of a socket.
+"""One side of a TLS connection, as a codec: the `ssl` module works on two buffers instead of a socket.
 
 asyncio can put TLS under a connection by itself, but then nothing can be read before the handshake (a PROXY header), a
 failed handshake is silent, a client in its handshake counts for no limit, and there is no half-close.
@@ -14,15 +14,18 @@ RECORD_BYTES = 16 * 1024
 
 
 class Tls:
-    """Decrypts what a client sends and encrypts what it is sent.  After `decrypt`, send what is in `outgoing`."""
+    """Decrypts what the peer sends and encrypts what it is sent.  After `decrypt`, send what is in `outgoing`.
+
+    With a `server_name` this is the client's side, and the first call of `decrypt` begins the handshake.
+    """
 
     __slots__ = ("_incoming", "_session", "ended", "established", "has_more", "outgoing")
 
-    def __init__(self, context: ssl.SSLContext) -> None:
+    def __init__(self, context: ssl.SSLContext, server_name: str | None = None) -> None:
         self._incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._session = context.wrap_bio(self._incoming, self.outgoing, server_side=True)
+        self._session = context.wrap_bio(self._incoming, self.outgoing, server_name is None, server_name)
         self.established = False
-        self.ended = False  # the client has sent close_notify
+        self.ended = False  # the peer has sent close_notify
         self.has_more = False  # input is left for the next call of `decrypt`
 
     def decrypt(self, data: bytes, records_max: float = inf) -> bytes:
@@ -56,13 +59,13 @@ class Tls:
         self._session.write(data)
         return self.outgoing.read()
 
-    def encrypt_in_pieces(self, data: bytes) -> list[bytes | memoryview]:
+    def encrypt_in_pieces(self, data: bytes | memoryview) -> list[bytes | memoryview]:
         """Return the records that carry `data`, each by itself."""
         view = memoryview(data)
         return [self.encrypt(view[start : start + RECORD_BYTES]) for start in range(0, len(data), RECORD_BYTES)]
 
     def close_notify(self) -> bytes:
-        """Return the alert that ends our direction.  It lets a client distinguish the end of the stream from a truncation."""
-        with suppress(ssl.SSLError):  # `unwrap` would like to wait for the client's own alert
+        """Return the alert that ends our direction.  It lets the peer distinguish the end of the stream from a truncation."""
+        with suppress(ssl.SSLError):  # `unwrap` would like to wait for the peer's own alert
             self._session.unwrap()
         return self.outgoing.read()

@@ -135,8 +135,11 @@ class Origin:
         self.gate = asyncio.Event()
         self.gate.set()
 
-    async def start(self):
-        self.server = await asyncio.start_server(self._accept, HOST, self.port)
+    async def start(self, path=None, **options):
+        if path is not None:
+            self.server, self.port = await asyncio.start_unix_server(self._accept, path, **options), f"unix:{path}"
+            return
+        self.server = await asyncio.start_server(self._accept, HOST, self.port, **options)
         self.port = self.server.sockets[0].getsockname()[1]
 
     def stop(self):
@@ -166,9 +169,9 @@ class Rig:
     def __init__(self, folder):
         self.folder, self.origins, self.server, self._clients, self._log = folder, [], None, [], []
 
-    async def origin(self, name="a", script=None):
+    async def origin(self, name="a", script=None, **options):
         self.origins.append(Origin(name, script))
-        await self.origins[-1].start()
+        await self.origins[-1].start(**options)
         return self.origins[-1]
 
     async def several(self, names):

@@ -73,11 +73,23 @@ def test_all_mistakes_are_told_at_once(check):
         ('[[listeners]]\nlisten = "*:8001"\npool = "web"', "", "the balancer itself"),
         ("", 'fallback_pool = "web"', "lead back"),
         ("", 'check.body = "ok"', "need a path"),
-        ("", '[pools.b]\nbackends = "https://b:443"', "not encrypted"),
-        ("max_body = 5", "", "size of bodies is not supported"),
+        ("", '[pools.b]\nbackends = "https://b:443"', "tls = {} in the pool"),
+        ("client_max_body_size = 5", "", "limits bodies with max_body"),
+        ('strip_prefix = "/a"', "", "it belongs in [[listeners.routes]]"),
+        ('routes = { strip_prefix = "/a/../b", pool = "web" }', "", "without patterns or dot segments"),
+        ('routes = { add_prefix = "/a", redirect = "/b" }', "", "without a pool"),
+        ('routes = { path = "/:id", allow = "::1", pool = "web" }', "", "does not close"),
+        ("allow = []", "", "allow alone refuses all other clients"),
+        ('request_headers.fill.A = "{remote_addr}"', "", "there are client, scheme"),
+        ('socket_mode = "660"', "", "only a Unix socket"),
+        ('[[listeners]]\nlisten = "unix:/a"\nmode = "udp"\npool = "web"', "", "needs the mode http or tcp"),
+        ('mode = "udp"', "tls = {}", "no effect in mode udp"),
+        ("", '[pools.b]\nbackends = "unix:/a"\ntls = {}', "give server_name"),
+        ("", 'tls.authorities = "gone.pem"', "cannot use gone.pem: No such file"),
+        ("", 'tls.certificate = "lb.toml"', "expected PEM"),
         ('routes = { path = "/a", pool = "web", limit = "1/s" }', "", "it belongs in [[listeners]]"),
-        ('routes = { path = "/a", pool = "web", strip_prefix = true }', "", "changing the path is not supported"),
-        ("", '[pools.b]\nbackends = "unix:/a.sock"', "Unix sockets are not supported"),
+        ('routes = { path = "/a", pool = "web", strip_prefix = true }', "", "expected text"),
+        ("", '[pools.b]\nbackends = "/a.sock"', '"unix:" and an absolute path'),
         ("", "[pools.b]\nbackends = { address = 1, backup = true }", "standby = true"),
         ("", "keep_alive = 0", "it belongs in [pools.NAME.timeouts]"),
         ('request_headers.set.Connection = "close"', "", "timeouts.keep_alive = 0"),
@@ -122,8 +134,15 @@ def test_a_route_that_never_matches_is_a_mistake_only_if_it_closes_something(che
         (route('method = ["TRACE", "TRACK"]', CLOSED), "", "the method TRACK"),
         (route('path = "/a"', 'redirect = "https://$host$request_uri"'), "", "sent as it is written"),
         (route('header.X-Real-IP = "10.0.0.1"'), "", "name it in trusted_proxies"),
-        ('request_headers.set.X-Real-IP = "$remote_addr"', "", "variables in edits are not supported"),
-        ('response_headers.add.A = "%[src]"', "", "variables in edits are not supported"),
+        ('request_headers.set.X-Real-IP = "$remote_addr"', "", "variables need the key fill"),
+        ('request_headers.set.X-Real-IP = "{client}"', "", "variables need the key fill"),
+        ('request_headers.fill.X-Real-IP = "{host} $remote_addr"', "", "sent as it is written"),
+        ('allow = "10.0.0.0/8"\ndeny = "0.0.0.0/0"', "", "deny wins"),
+        ('allow = "10.0.0.0/8"\n' + route('allow = "::1"'), "", "the listener's allow comes first"),
+        (route('path = "/a/**"\nstrip_prefix = "/b"'), "", "nothing is stripped"),
+        (route('path = "/x/**"', CLOSED) + route('path = "/a/**"\nstrip_prefix = "/a"'), "", "/a/x/** leads there"),
+        ("", "tls.verify = false", "pose as a backend"),
+        ('response_headers.add.A = "%[src]"', "", "variables need the key fill"),
         ("", '[pools.b]\nbackends = "127.0.0.256:8001"', "not an IP address"),
         ("", "timeouts.connect = 5000", 'write "5000ms" or "5000s"'),
         ('mode = "udp"', "check = {}", "checks use TCP"),
@@ -146,6 +165,24 @@ def test_what_only_resembles_a_pitfall_is_explained_without_a_warning(check):
     assert code == 0 and "warning" not in told and lines[0] == "0.0.0.0:8080 accepts HTTP."
     assert "/a/{id} ({id} is one segment)" in told and "/v1/b:run (exactly)" in told
     assert "Timeouts: connect 90 s, tunnel 7200 s, keep_alive 0 s." in told
+
+
+def test_restrictions_prefixes_and_tls_are_told_in_words(check):
+    listener = 'deny = "10.0.0.0/8"\nmax_body = "1KB"\nrequest_headers.fill.A = "{host}"\n'
+    listener += route('path = "/a/**"\nallow = "::1"\nstrip_prefix = "/a"\nadd_prefix = "/b/"\ntimeouts.total = "3s"')
+    code, lines = check(SMALL.format(listener, "tls = {}\nend_tunnels = true").replace("8080", '"unix:/a.sock"'))
+    assert (code, lines[:8] + lines[-3:-1]) == (0, [
+        "unix:/a.sock accepts HTTP.",
+        "  Its clients count as 127.0.0.1.  The umask decides who may connect.",
+        "  Clients in 10.0.0.0/8 get 403.",
+        "  A request with a body of more than 1,024 bytes gets 413.",
+        "  Traffic with the path /a/** (** is any number of segments) goes to the pool web, with edited header fields.",
+        "    Clients outside ::1/128 get 403.",
+        "    For /a/x a backend gets /b/x.  Its links and redirects are not changed back.",
+        "    Timeouts: total 3 s.",
+        "  Connections to backends use TLS.  A backend needs a certificate for its host from an authority of the system.",
+        "  A backend that is disabled or removed loses its TCP connections and WebSockets at once.",
+    ])  # fmt: skip
 
 
 def paths_of(table):

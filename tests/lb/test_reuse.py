@@ -119,8 +119,8 @@ async def test_a_connection_that_is_closing_is_not_taken(rig):
 
 @simulated
 async def test_a_new_connection_that_has_ended_at_once_counts_as_a_failed_connect(rig, monkeypatch):
-    async def connect(self, host, port):
-        await honest(self, host, port)
+    async def connect(self, host, port, *how):
+        await honest(self, host, port, *how)
         if port == first.port:
             self.abort("reset")
 

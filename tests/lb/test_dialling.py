@@ -1,0 +1,144 @@
+"""Unix sockets on both sides, and TLS to backends."""
+
+import asyncio
+import socket
+import ssl
+import stat
+from random import Random
+
+import pytest
+
+from lab.processes.lb import self_signed
+from lb.health.probes import probe
+from tests.lb.rig import HOST, Peer, ok, on_sockets, request, until
+
+TRUSTING = 'tls = { authorities = "a.test.pem", server_name = "a.test" }\n'
+CHECK = 'check = { path = "/", interval = "1h" }\n'
+
+
+def serving(rig, clients=None):
+    """Return the TLS context of a backend with a new certificate for a.test."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(self_signed(rig.folder, "a.test"))
+    if clients is not None:
+        context.load_verify_locations(self_signed(rig.folder, clients))
+        context.verify_mode = ssl.CERT_REQUIRED
+    return context
+
+
+async def checked(rig):
+    """Return why the only backend fails a check, or None."""
+    (backend,), settings = rig.pool.backends.values(), rig.pool.settings
+    return await probe(backend, settings.check, settings.send_proxy, settings.tls)
+
+
+def listener(listen, *lines):
+    return "\n".join(["[[listeners]]", f'listen = "{listen}"', *lines, ""])
+
+
+@pytest.mark.parametrize("mode", ["http", "tcp"])
+@on_sockets
+async def test_unix_sockets_serve_as_listener_and_as_backend(rig, mode):
+    origin, path = await rig.origin(path=rig.folder / "a.sock"), rig.folder / "lb.sock"
+    with socket.socket(socket.AF_UNIX) as crashed:
+        crashed.bind(str(path))
+    lines = f'mode = "{mode}"', 'pool = "web"', 'socket_mode = "600"', f'allow = "{HOST}"'
+    await rig.start(listener(f"unix:{path}", *lines), CHECK)
+    client = Peer(*await asyncio.open_unix_connection(path))
+    assert [(await client.ask(request())).body for _ in range(2)] == [b"a", b"a"] and await checked(rig) is None
+    client.writer.close()
+    assert (
+        origin.requests[0]["x-forwarded-for"] == HOST * (mode == "http") and origin.requests[-1]["host"] == "localhost"
+    )
+    assert stat.S_IMODE(path.stat().st_mode) == 0o600 and rig.server.addresses()[1] == str(path)
+    origin.stop()
+    assert await checked(rig) in ("connection refused", "no such file or directory")
+    await rig.reload()
+    assert not path.exists()
+
+
+@on_sockets
+async def test_a_listener_takes_neither_a_socket_in_use_nor_another_file(rig):
+    await rig.origin(path=rig.folder / "a.sock")
+    (rig.folder / "notes").write_text("mine")
+    await rig.start()
+    for name in "a.sock", "notes":
+        assert "is taken" in await rig.reload(listener(f"unix:{rig.folder / name}", "answer = {}"))
+    assert await rig.who() == "a" and (rig.folder / "notes").read_text() == "mine"
+
+
+@pytest.mark.parametrize("mode", ["http", "tcp"])
+@on_sockets
+async def test_large_bodies_pass_through_tls_to_a_backend_on_one_connection(rig, mode):
+    context, names, body = serving(rig), [], Random(1).randbytes(3_000_000)
+    context.sni_callback = lambda _, name, __: names.append(name)
+    origin = await rig.origin(ssl=context)
+    origin.answer = ok(body)
+    await rig.start(f'mode = "{mode}"', TRUSTING + CHECK)
+    client = await rig.connect()
+    assert [(await client.ask(request("PUT", body=body))).body == body for _ in range(2)] == [True, True]
+    assert origin.requests[1].body == body and names == ["a.test"]
+    assert await checked(rig) is None and origin.requests[-1]["host"] == "a.test"
+
+
+@on_sockets
+async def test_a_backend_that_is_not_verified_gets_no_request_and_fails_its_check(rig):
+    origin = await rig.origin(ssl=serving(rig))
+    await rig.start()
+    for tls, reason in (
+        ('tls.server_name = "a.test"', "certificate is refused: self"),
+        ('tls.authorities = "a.test.pem"', "ip address mismatch"),
+        (TRUSTING.replace('"a.test"', '"b.test"'), "hostname mismatch"),
+    ):
+        await rig.reload("", CHECK + tls)
+        answer = await rig.ask()
+        assert answer.status == 503 and reason in answer.body.decode() and b".test" not in answer.body
+        assert reason in await checked(rig) and origin.requests == []
+    await rig.reload("", "tls.verify = false")
+    assert await rig.who() == "a"
+
+
+@on_sockets
+async def test_a_backend_may_demand_a_client_certificate(rig):
+    await rig.origin(ssl=serving(rig, clients="lb.test"))
+    await rig.start("", TRUSTING + CHECK)
+    assert (await rig.ask()).status in (502, 503) and await checked(rig) is not None
+    await rig.reload("", TRUSTING.replace(" }", ', certificate = "lb.test.pem" }') + CHECK)
+    assert await rig.who() == "a" and await checked(rig) is None
+
+
+@on_sockets
+async def test_a_reload_that_asks_for_tls_reuses_no_plain_connection(rig):
+    origin = await rig.origin()
+    await rig.start()
+    origin.gate.clear()
+    both = [asyncio.create_task(rig.who()) for _ in range(2)]
+    await until(lambda: len(origin.requests) == 2)
+    await rig.reload("", 'tls = {}\ntimeouts.connect = "100ms"')
+    origin.gate.set()
+    assert await asyncio.gather(*both) == ["a", "a"]
+    assert (await rig.ask()).status == 503 and len(origin.requests) == 2
+
+
+@on_sockets
+async def test_a_silent_handshake_times_out_and_leaves_no_socket(rig):
+    origin = await rig.origin(script=lambda peer: peer.reader.read())
+    await rig.start("", 'tls = {}\ntimeouts.connect = "50ms"')
+    assert b"timed out" in (await rig.ask()).body
+    await until(lambda: all(task.done() for task in origin.tasks))
+
+
+@on_sockets
+async def test_a_proxy_header_comes_before_tls_and_a_half_close_passes_through_it(rig):
+    async def echo_at_the_end(peer):
+        peer.write(await peer.reader.read())
+
+    origin, path = await rig.origin(script=echo_at_the_end), rig.folder / "inner.sock"
+    self_signed(rig.folder, "a.test")
+    inner = 'mode = "tcp"', 'pool = "echo"', f'accept_proxy = "{HOST}"', 'tls.certificate = "a.test.pem"'
+    pools = f'{TRUSTING}send_proxy = "v2"\n[pools.echo]\nbackends = [{origin.port}]'
+    await rig.start('mode = "tcp"\n' + listener(f"unix:{path}", *inner), pools, backends=[f"unix:{path}"])
+    client, data = await rig.connect(), Random(1).randbytes(2_000_000)
+    client.write(data)
+    client.writer.write_eof()
+    assert await client.reader.read() == data
