@@ -7,12 +7,14 @@ Source: Kafka `GroupCoordinatorService`.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from minikafka.coordinator_log import ALL_REPLICAS as ALL_REPLICAS
 from minikafka.coordinator_log import LOAD_BYTES as LOAD_BYTES
 from minikafka.coordinator_log import CoordinatorLog, CoordinatorLogs
 from minikafka.coordinator_log import logger as logger
+from minikafka.groups.consumer_protocol.assignors import ASSIGNORS
 from minikafka.groups.coordinator import GroupCoordinator
 from minikafka.groups.settings import GroupSettings
 from minikafka.handlers.internal_topics import GROUP_OFFSETS
@@ -29,7 +31,8 @@ class Coordinating(CoordinatorLog[GroupCoordinator]):
     """One partition of __consumer_offsets that this broker leads, with the coordinator of its groups."""
 
     def __init__(self, broker: Broker, partition: Partition, settings: GroupSettings) -> None:
-        super().__init__(broker, partition, GroupCoordinator(partition.index, settings, broker.random))
+        coordinator = GroupCoordinator(partition.index, settings, broker.random, lambda: broker.image)
+        super().__init__(broker, partition, coordinator)
 
     def next_batch(self, wall_ms: int) -> bytearray:
         """Return the next batch to append.  Offsets of a transaction, and its marker, name their producer."""
@@ -76,4 +79,20 @@ def group_settings(settings: Any) -> GroupSettings:
         commit_timeout_ms=settings.offsets_commit_timeout_ms,
         offsets_retention_ms=settings.offsets_retention_minutes * MINUTE_MS,
         retention_check_ms=settings.offsets_retention_check_interval_ms,
+        consumer_session_ms=settings.group_consumer_session_timeout_ms,
+        consumer_heartbeat_ms=settings.group_consumer_heartbeat_interval_ms,
+        consumer_group_size_max=settings.group_consumer_max_size,
+        assignors=known_assignors(settings.group_consumer_assignors),
     )
+
+
+def known_assignors(names: Iterable[str]) -> tuple[str, ...]:
+    """Return the assignors that `group.consumer.assignors` names.  Java classes other than Kafka's own are passed over."""
+    known = []
+    for name in names:
+        short = name.removeprefix("org.apache.kafka.coordinator.group.assignor.").removesuffix("Assignor").lower()
+        if short in ASSIGNORS:
+            known.append(short)
+        else:
+            logger.warning("group.consumer.assignors: minikafka cannot load %r, and goes on without it", name)
+    return tuple(known or ASSIGNORS)

@@ -44,15 +44,16 @@ def groups() -> None:
 @groups.command("list")
 @bootstrap_option
 @click.option("--state", "with_state", is_flag=True, help="Show the state of each.")
+@click.option("--type", "with_type", is_flag=True, help="Show the protocol of each: classic or consumer.")
 @json_option
-def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool) -> None:
+def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool, with_type: bool = False) -> None:
     """Print the names of all groups."""
     found = with_cluster(bootstrap, admin.list_groups)
     if as_json:
-        print_json([{"group": group.group_id, "state": group.group_state} for group in found])
-    elif with_state:
-        rows = [[group.group_id, group.group_state] for group in found]
-        print_table(["GROUP", "STATE"], rows)
+        print_json([{"group": group.group_id, "state": group.group_state, "type": group.group_type} for group in found])
+    elif with_state or with_type:
+        rows = [[group.group_id] + [group.group_type] * with_type + [group.group_state] * with_state for group in found]
+        print_table(["GROUP"] + ["TYPE"] * with_type + ["STATE"] * with_state, rows)
     else:
         for group in found:
             click.echo(group.group_id)
@@ -88,7 +89,7 @@ def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool,
             group = await known_group(cluster, name)
             if group.group_state == "Empty":
                 click.echo(f"\nConsumer group '{name}' has no active members.", err=True)
-            elif group.group_state in ("PreparingRebalance", "CompletingRebalance"):
+            elif group.group_state in ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"):
                 click.echo(f"\nWarning: Consumer group '{name}' is rebalancing.", err=True)
             if what == "offsets":
                 show(OFFSET_COLUMNS, await offset_rows(cluster, group))

@@ -29,7 +29,7 @@ from minikafka.wire.messages.cluster import ApiVersionsRequest, DescribeQuorumRe
 from minikafka.wire.messages.configs import DescribeConfigsRequest
 from minikafka.wire.messages.controller import EnvelopeRequest
 from minikafka.wire.messages.fetch import FetchRequest, ListOffsetsRequest
-from minikafka.wire.messages.groups import DescribeGroupsRequest, ListGroupsRequest
+from minikafka.wire.messages.groups import ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest
 from minikafka.wire.messages.metadata import DescribeClusterRequest, MetadataRequest, MetadataResponse
 from minikafka.wire.messages.offsets import OffsetFetchRequest
 
@@ -264,6 +264,9 @@ async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
         return 0, []
     names = sorted(each.group_id for each in listed.groups)[:GROUPS_MAX]
     described = await nodes.ask(broker, DescribeGroupsRequest(groups=names))
+    types = {each.group_id: each.group_type or "classic" for each in listed.groups}
+    newer = [name for name in names if types[name] == "consumer"]
+    also = await nodes.ask(broker, ConsumerGroupDescribeRequest(group_ids=newer)) if newer else None
     wanted = [OffsetFetchRequest.Group(group_id=name, topics=None) for name in names]
     fetched = await nodes.ask(broker, OffsetFetchRequest(groups=wanted, topics=None))
     if not described or not fetched:
@@ -276,8 +279,8 @@ async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
             }
     return len(listed.groups), [
         {"name": each.group_id, "state": each.group_state, "members": len(each.members), "coordinator": broker}
-        | {"committed": committed[each.group_id]}
-        for each in described.groups
+        | {"type": types[each.group_id], "committed": committed[each.group_id]}
+        for each in described.groups + (also.groups if also else [])
         if not each.error_code
     ]
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from minikafka.client.cluster import Cluster, raise_for
 from minikafka.client.offsets import Place
+from minikafka.records.coordinator import ConsumerProtocolAssignment, encode_versioned
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.configs import (
     DescribeConfigsRequest,
@@ -23,6 +24,8 @@ from minikafka.wire.messages.configs import (
     IncrementalAlterConfigsResponse,
 )
 from minikafka.wire.messages.groups import (
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
     DeleteGroupsRequest,
     DeleteGroupsResponse,
     DescribeGroupsRequest,
@@ -218,9 +221,45 @@ async def describe_group(cluster: Cluster, group: str) -> Group:
         found = response.groups[0]
         if found.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
             _raise_for_group(cluster, group, found.error_code)
-        return found
+        if found.group_state != "Dead":
+            return found
+        # It is no classic group, so it may be one of the consumer protocol.
+        try:
+            [newer] = (await cluster.ask_coordinator(group, ConsumerGroupDescribeRequest(group_ids=[group]))).groups
+            _raise_for_group(cluster, group, newer.error_code)
+        except KafkaError as error:
+            if error.code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.INVALID_GROUP_ID, ErrorCode.UNSUPPORTED_VERSION):
+                return found
+            raise
+        return in_classic_form(newer)
 
     return await cluster.retrying(attempt)
+
+
+def in_classic_form(group: ConsumerGroupDescribeResponse.Group) -> Group:
+    """Return the description of a group of the consumer protocol as DescribeGroups would give it."""
+    members = []
+    for member in group.members:
+        topics = [
+            ConsumerProtocolAssignment.Topic(topic=each.topic_name, partitions=each.partitions)
+            for each in member.assignment.topic_partitions
+        ]
+        members.append(
+            Group.Member(
+                member_id=member.member_id,
+                group_instance_id=member.instance_id,
+                client_id=member.client_id,
+                client_host=member.client_host,
+                member_assignment=encode_versioned(ConsumerProtocolAssignment(assigned_partitions=topics)),
+            )
+        )
+    return Group(
+        group_id=group.group_id,
+        group_state=group.group_state,
+        protocol_type="consumer",
+        protocol_data=group.assignor_name,
+        members=members,
+    )
 
 
 async def delete_group(cluster: Cluster, group: str) -> None:

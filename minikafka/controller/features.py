@@ -6,6 +6,7 @@ of writing records begins everywhere at the same offset, after an operator said 
     transaction.version   0  no transactions and no compaction: brokers that know neither may be in the cluster
                           1  transactions, and the log cleaner
                           2  clients are told to use the second version of the transaction protocol (KIP-890)
+    group.version         1  groups of the consumer protocol (KIP-848)
     minikafka.version     0  nodes that can neither move partitions nor read SCRAM users may be in the cluster
                           1  partitions can be moved, and SCRAM users can be stored
 
@@ -42,11 +43,13 @@ class FeatureLevels:
 
 
 TRANSACTION_VERSION = "transaction.version"
+GROUP_VERSION = "group.version"
 MINIKAFKA_VERSION = "minikafka.version"
 FEATURES = {
     "metadata.version": FeatureLevels(27, 27, 27),  # Kafka 4.1-IV1: the record versions we write
     "eligible.leader.replicas.version": FeatureLevels(1, 1, 1),
     TRANSACTION_VERSION: FeatureLevels(0, 2, 2),
+    GROUP_VERSION: FeatureLevels(0, 1, 1),
     MINIKAFKA_VERSION: FeatureLevels(0, 1, 1),
 }
 

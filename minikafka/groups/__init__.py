@@ -1,7 +1,7 @@
 """Consumer groups: which consumer reads which partition, and how far it has read.
 
-Each partition of a topic is assigned to one consumer of a group.  In the older ("classic") protocol, which this package
-implements, the broker only *coordinates*.  It keeps the list of members, notices when one is gone, and makes all of
+Each partition of a topic is assigned to one consumer of a group.  In the older ("classic") protocol,
+the broker only *coordinates*.  It keeps the list of members, notices when one is gone, and makes all of
 them rejoin.  It names one member the leader and sends it the metadata of all members.  The leader computes each
 member's assignment, and the broker passes these on unchanged.  So a new assignment strategy needs
 only a new client library, and Kafka Connect assigns connectors with the same four requests.
@@ -18,8 +18,8 @@ deliver each record at least once.
 The price is that all members stop for each change ("stop the world").  Clients soften this in two ways.  They can join
 twice and give up only the partitions that move (cooperative rebalancing, KIP-429).  They can also use names that
 survive a restart (static members, KIP-345).  In the newer protocol (KIP-848) the broker computes the assignments, and
-moves the members one by one through their heartbeats, without a barrier.  That protocol is not served here yet;
-group.py's `type` and the separate offsets leave room for it.
+moves the members one by one through their heartbeats, without a barrier.  consumer_protocol/ implements it.  Both kinds of
+groups share the offsets, the log and the timers.
 
 The coordinator stores its state in __consumer_offsets, a compacted topic.  A hash of the group id selects a partition.
 That partition's leader coordinates the group, and another replica takes over if the leader dies.

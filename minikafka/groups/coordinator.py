@@ -21,6 +21,10 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from random import Random
 
+from minikafka.controller.image import MetadataImage
+from minikafka.groups.consumer_protocol.describe import described as described_consumer_group
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
+from minikafka.groups.consumer_protocol.heartbeats import Heartbeats
 from minikafka.groups.describe import described, listed
 from minikafka.groups.group import Group, JoinReply, SyncReply
 from minikafka.groups.joining import Caller, Joining, join
@@ -35,6 +39,9 @@ from minikafka.records.marker import Marker
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import (
+    ConsumerGroupDescribeResponse,
+    ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse,
     DeleteGroupsResponse,
     DescribeGroupsResponse,
     HeartbeatRequest,
@@ -77,13 +84,17 @@ class GroupCoordinator:
     """The coordinator of the groups in partition `index` of __consumer_offsets.
 
     random   the random generator for member ids
+    image    returns the cluster's metadata, in which the consumer protocol finds the topics to assign
     """
 
-    def __init__(self, index: int, settings: GroupSettings, random: Random) -> None:
+    def __init__(
+        self, index: int, settings: GroupSettings, random: Random, image: Callable[[], MetadataImage] = MetadataImage
+    ) -> None:
         self.index = index
         self.settings = settings
         self.phase = Phase.LOADING
         self.membership = Membership(settings, random)
+        self.heartbeats = Heartbeats(self.membership, image)
         self.offsets = Offsets(self.membership)
         self.loading = Loading()
         self._housekeeping: deque[Iterator[None]] = deque()
@@ -92,7 +103,7 @@ class GroupCoordinator:
         return f"<coordinator {self.index} {self.phase.name} groups={len(self.membership.groups)}>"
 
     @property
-    def groups(self) -> dict[str, Group]:
+    def groups(self) -> dict[str, Group | ConsumerGroup]:
         return self.membership.groups
 
     def check(self) -> None:
@@ -145,7 +156,23 @@ class GroupCoordinator:
         except KafkaError as error:
             reply(LeaveGroupResponse(error_code=error.code))
             return
-        self.membership.leave(request, reply)
+        group = self.groups.get(request.group_id)
+        if isinstance(group, ConsumerGroup):
+            self.heartbeats.evict(group, request, reply)
+        else:
+            self.membership.leave(request, reply)
+
+    def consumer_heartbeat(
+        self,
+        request: ConsumerGroupHeartbeatRequest,
+        caller: Caller,
+        now: Moment,
+        reply: Callable[[ConsumerGroupHeartbeatResponse], None],
+    ) -> None:
+        """Answer a ConsumerGroupHeartbeat when its changes are committed.  Raises KafkaError if it is refused at once."""
+        self.membership.now = now
+        self.check()
+        self.heartbeats.heartbeat(request, caller, reply)
 
     # -- offsets ------------------------------------------------------------------------------------------------------
 
@@ -194,6 +221,8 @@ class GroupCoordinator:
 
         try:
             self.check()
+            if isinstance(group := self.groups.get(asked.group_id), ConsumerGroup):
+                group.check_fetch(asked.member_id, asked.member_epoch)
         except KafkaError as error:
             reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
             return
@@ -234,7 +263,7 @@ class GroupCoordinator:
 
         try:
             self.check()
-            group = self.membership.group(group_id, ErrorCode.GROUP_ID_NOT_FOUND)
+            group = self.membership.of_any_protocol(group_id)
             group.check_delete()
         except KafkaError as error:
             settled(error.code)
@@ -248,6 +277,15 @@ class GroupCoordinator:
         except KafkaError as error:
             return DescribeGroupsResponse.Group(error_code=error.code, group_id=group_id)
         return described(group_id, self.membership.groups.get(group_id), version)
+
+    def describe_consumer_group(self, group_id: str) -> ConsumerGroupDescribeResponse.Group:
+        """Describe a group of the consumer protocol.  Raises GROUP_ID_NOT_FOUND for any other, or as `check`."""
+        self.check()
+        group = self.groups.get(group_id)
+        if not isinstance(group, ConsumerGroup):
+            reason = "is not a consumer group" if group else "not found"
+            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id:.1000} {reason}.")
+        return described_consumer_group(group, self.heartbeats.image(), self.settings.assignors)
 
     def list_groups(self, states: Iterable[str], types: Iterable[str]) -> list[ListGroupsResponse.Group]:
         """Return the groups in one of `states` and of one of `types`, ignoring case.  An empty filter matches all.
@@ -327,7 +365,7 @@ class GroupCoordinator:
     def finish_loading(self, now: Moment) -> Iterator[None]:
         """Become active after the whole log has been read.  Every member gets a fresh session.
 
-        A group with more members than the settings now allow has to rebalance.
+        A classic group with more members than the settings now allow has to rebalance.
         """
         membership, self.membership.now = self.membership, now
         for group in self.loading.finish(now.wall_ms):
@@ -341,6 +379,10 @@ class GroupCoordinator:
             return
         self.phase = Phase.ACTIVE
         for group in list(membership.groups.values()):
+            if isinstance(group, ConsumerGroup):
+                for member_id, current in group.current.items():
+                    self.heartbeats.keep_alive(group, member_id, revokes=bool(current.revoking))
+                continue
             for member in group.members.values():
                 membership.keep_alive(group, member)
             if len(group.members) > self.settings.group_size_max:
@@ -354,6 +396,8 @@ class GroupCoordinator:
         self.membership.now = now
         self.phase = Phase.RESIGNED
         for group in self.membership.groups.values():
+            if isinstance(group, ConsumerGroup):
+                continue  # its requests wait only for writes
             for member in group.members.values():
                 group.answer_join(member, join_failed(ErrorCode.NOT_COORDINATOR, member.member_id))
                 member.answer_sync(sync_failed(ErrorCode.NOT_COORDINATOR))

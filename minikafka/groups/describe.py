@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import DEAD, STABLE, Group
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.groups import DescribeGroupsResponse, ListGroupsResponse
@@ -12,16 +13,16 @@ NOT_FOUND_SINCE = 6
 Described = DescribeGroupsResponse.Group
 
 
-def described(group_id: str, group: Group | None, version: int) -> Described:
-    """Describe a group.  An unknown group is "Dead", and from version 6 on also gets GROUP_ID_NOT_FOUND.
+def described(group_id: str, group: Group | ConsumerGroup | None, version: int) -> Described:
+    """Describe a classic group.  Any other group is "Dead", and from version 6 on also gets GROUP_ID_NOT_FOUND.
 
     The protocol and the metadata are reported only for a stable group, because a rebalance is about to change them.
     """
-    if group is None:
+    if not isinstance(group, Group):
         response = Described(group_id=group_id, group_state=DEAD)
         if version >= NOT_FOUND_SINCE:
             response.error_code = ErrorCode.GROUP_ID_NOT_FOUND
-            response.error_message = f"Group {group_id} not found."
+            response.error_message = f"Group {group_id} {'is not a classic group' if group else 'not found'}."
         return response
     stable = group.state is STABLE
     return Described(
@@ -44,7 +45,9 @@ def described(group_id: str, group: Group | None, version: int) -> Described:
     )
 
 
-def listed(groups: Iterable[Group], states: Iterable[str], types: Iterable[str]) -> list[ListGroupsResponse.Group]:
+def listed(
+    groups: Iterable[Group | ConsumerGroup], states: Iterable[str], types: Iterable[str]
+) -> list[ListGroupsResponse.Group]:
     """Return the groups in one of `states` and of one of `types`.  An empty filter matches all."""
     wanted_states = {state.lower() for state in states}
     wanted_types = {kind.lower() for kind in types}

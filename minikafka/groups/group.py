@@ -366,6 +366,11 @@ class Group:
         if generation != self.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 
+    @property
+    def is_unused(self) -> bool:
+        """Whether the group has no members and expects none."""
+        return self.state is EMPTY and not self.pending_members
+
     def check_delete(self) -> None:
         """Raise NON_EMPTY_GROUP unless the whole group may be deleted."""
         if self.state is not EMPTY:

@@ -17,9 +17,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from minikafka.groups.consumer_protocol.changes import make_classic
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, EMPTY, PREPARING, STABLE, Group, JoinReply, Member, Protocols
 from minikafka.groups.group_records import new_group_record
-from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, answer_for
+from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, answer_for, logger
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
 
@@ -65,6 +67,9 @@ def join(membership: Membership, joining: Joining) -> None:
         raise KafkaError(ErrorCode.INVALID_SESSION_TIMEOUT)
     member_id = request.member_id
     group = membership.groups.get(request.group_id)
+    if isinstance(group, ConsumerGroup):
+        change_protocol(membership, group, joining)
+        return
     is_new = group is None
     if group is None:
         if member_id:
@@ -83,6 +88,30 @@ def join(membership: Membership, joining: Joining) -> None:
     finally:
         if is_new:
             remember(membership, group)
+
+
+def change_protocol(membership: Membership, group: ConsumerGroup, joining: Joining) -> None:
+    """Turn an empty group of the consumer protocol into a classic one, and then handle the JoinGroup.
+
+    Raises INCONSISTENT_GROUP_PROTOCOL if the group has members, or UNKNOWN_MEMBER_ID.
+    """
+    if group.members:
+        logger.warning(
+            "A classic consumer cannot join %.100r while it has members of the consumer protocol", group.group_id
+        )
+        raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+    if joining.request.member_id:
+        raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
+
+    def settled(error: ErrorCode) -> None:
+        try:
+            if error is not ErrorCode.NONE:
+                raise KafkaError(answer_for(error))
+            join(membership, joining)
+        except KafkaError as refused:
+            joining.reply(JoinGroupResponse(error_code=refused.code))
+
+    make_classic(membership, group, settled)
 
 
 def remember(membership: Membership, group: Group) -> None:

@@ -1,7 +1,7 @@
 """Loading a partition of __consumer_offsets from its start, to recover the state of the previous coordinator.
 
 The last record of a key counts, and a tombstone deletes the key.  So values are kept as bytes, and only the groups that
-are left at the end are decoded.  Unknown kinds of keys, from newer brokers or the newer group protocol, are skipped.
+are left at the end are decoded.  Unknown kinds of keys, from newer brokers, are skipped.
 
 Offsets that were committed in a transaction are pending until its marker has been read (pending_offsets.py).
 
@@ -16,6 +16,8 @@ from collections.abc import Iterator
 from struct import Struct
 from struct import error as StructError
 
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
+from minikafka.groups.consumer_protocol.records import NAMED_BY, restore
 from minikafka.groups.group import Group
 from minikafka.groups.group_records import group_from
 from minikafka.groups.pending_offsets import PendingOffsets, Place
@@ -38,6 +40,7 @@ class Loading:
     def __init__(self) -> None:
         self.offsets: dict[str, dict[Place, bytes]] = {}
         self.groups: dict[str, bytes] = {}
+        self.consumer_groups: dict[str, dict[bytes, bytes]] = {}  # group id -> key -> value
         self.pending = PendingOffsets()
         self.records = 0
         self.skipped = 0
@@ -72,7 +75,7 @@ class Loading:
                 start = end + 2
                 end = start + LENGTH.unpack_from(key, end)[0]
                 partition = key[start:end].decode(), PARTITION.unpack_from(key, end)[0]
-            elif kind != GROUP:
+            elif kind != GROUP and kind not in NAMED_BY:
                 self.skipped += 1
                 return
         except (ValueError, StructError):
@@ -84,6 +87,14 @@ class Loading:
                 self.groups.pop(group_id, None)
             else:
                 self.groups[group_id] = value
+        elif kind in NAMED_BY:
+            records = self.consumer_groups.setdefault(group_id, {})
+            if value is not None:
+                records[key] = value
+            else:
+                records.pop(key, None)
+            if not records:
+                del self.consumer_groups[group_id]
         elif producer_id is not None:
             self.pending.add(producer_id, group_id, partition, value)
         elif value is not None:
@@ -93,7 +104,7 @@ class Loading:
             self.pending.delete(group_id, partition)
             self.offsets.get(group_id, {}).pop(partition, None)
 
-    def finish(self, wall_ms: int) -> Iterator[Group | None]:
+    def finish(self, wall_ms: int) -> Iterator[Group | ConsumerGroup | None]:
         """Yield the remaining groups, each with its last generation.  None marks the end of a slice."""
         for group_id in [group_id for group_id, kept in self.offsets.items() if not kept]:
             del self.offsets[group_id]
@@ -103,8 +114,15 @@ class Loading:
                 yield group_from(group_id, decode_versioned(GroupMetadataValue, value))
             except WireError:
                 self.skipped += 1
+        for group_id, records in self.consumer_groups.items():
+            group = ConsumerGroup(group_id)
+            try:
+                yield from restore(group, records)
+                yield group
+            except WireError:
+                self.skipped += 1
         for count, group_id in enumerate(self.offsets, 1):
-            if group_id not in self.groups:
+            if group_id not in self.groups and group_id not in self.consumer_groups:
                 yield Group(group_id, wall_ms)
             if count % SLICE == 0:
                 yield None

@@ -23,6 +23,7 @@ from collections.abc import Callable, Mapping
 from random import Random
 from uuid import UUID
 
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, Member, SyncReply
 from minikafka.groups.group_records import group_record
 from minikafka.groups.settings import GroupSettings
@@ -70,16 +71,26 @@ class Membership:
         self.settings = settings
         self.random = random
         self.now = Moment(0, 0)
-        self.groups: dict[str, Group] = {}
+        self.groups: dict[str, Group | ConsumerGroup] = {}
         self.timers = Timers()
         self.writes = Writes(settings.commit_timeout_ms)
 
     def group(self, group_id: str, absent: ErrorCode) -> Group:
-        """Return a group.  Raises KafkaError(absent) if it does not exist."""
-        group = self.groups.get(group_id)
+        """Return a classic group.  Raises KafkaError(absent) if there is none with this id."""
+        group = self.classic(group_id)
         if group is None:
             raise KafkaError(absent)
         return group
+
+    def classic(self, group_id: str) -> Group | None:
+        group = self.groups.get(group_id)
+        return group if isinstance(group, Group) else None
+
+    def of_any_protocol(self, group_id: str) -> Group | ConsumerGroup:
+        """Return a group.  Raises GROUP_ID_NOT_FOUND."""
+        if group_id not in self.groups:
+            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)
+        return self.groups[group_id]
 
     def fresh_member_id(self, prefix: str) -> str:
         return f"{prefix}-{UUID(int=self.random.getrandbits(128), version=4)}"
@@ -330,7 +341,7 @@ class Membership:
 
         If the group becomes empty, the response waits until the group's record is committed.
         """
-        group = self.groups.get(request.group_id)
+        group = self.classic(request.group_id)
         responses = [
             LeaveGroupResponse.Member(
                 member_id=leaving.member_id,

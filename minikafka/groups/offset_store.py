@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
+from minikafka.groups.consumer_protocol.changes import make_classic
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import EMPTY, Group
 from minikafka.groups.group_records import group_tombstone, offset_tombstone
 from minikafka.groups.membership import Membership
@@ -164,7 +166,7 @@ class OffsetStore:
                 continue
             yield from self._expire_group(group)
 
-    def _expire_group(self, group: Group) -> Iterator[None]:
+    def _expire_group(self, group: Group | ConsumerGroup) -> Iterator[None]:
         group_id, wall_ms = group.group_id, self.membership.now.wall_ms
         expired: list[tuple[Place, bytes]] = []
         kept = self.by_group.get(group_id, {})
@@ -178,12 +180,12 @@ class OffsetStore:
             return  # the group was used or replaced between two slices
         kept = self.by_group.get(group_id, {})
         partitions = [partition for partition, value in expired if kept.get(partition) == value]
-        if len(partitions) == len(kept) and group.state is EMPTY and not group.pending_members:
+        if len(partitions) == len(kept) and group.is_unused:
             self.delete_group(group, lambda error: None)
         elif partitions:
             self._forget(group_id, partitions, lambda error: None)
 
-    def _has_expired(self, group: Group, value: bytes, wall_ms: int) -> bool:
+    def _has_expired(self, group: Group | ConsumerGroup, value: bytes, wall_ms: int) -> bool:
         offset = read_value(value)
         since_ms = group.expiry_base(offset.commit_timestamp)
         if since_ms is None:
@@ -192,21 +194,22 @@ class OffsetStore:
             return wall_ms >= offset.expire_timestamp
         return wall_ms - since_ms >= self.membership.settings.offsets_retention_ms
 
-    def delete_group(self, group: Group, settled: Callable[[ErrorCode], None]) -> None:
+    def delete_group(self, group: Group | ConsumerGroup, settled: Callable[[ErrorCode], None]) -> None:
         """Write the tombstones of a group and its offsets, and remove the group when they are committed.
 
         If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
         """
+        classic = make_classic(self.membership, group) if isinstance(group, ConsumerGroup) else group
         group_id, partitions = group.group_id, self._partitions(group.group_id)
-        generation, promised = group.generation, set(group.pending_members)
+        generation, promised = classic.generation, set(classic.pending_members)
 
         def ended(committed: bool) -> None:
             if not committed:
                 return
             self.drop(group_id, partitions)
-            joined_since = group.generation != generation or not promised.issuperset(group.pending_members)
-            unused = group.state is EMPTY and not joined_since
-            if unused and group_id not in self.by_group and self.membership.groups.get(group_id) is group:
-                self.membership.bury(group)
+            joined_since = classic.generation != generation or not promised.issuperset(classic.pending_members)
+            unused = classic.state is EMPTY and not joined_since
+            if unused and group_id not in self.by_group and self.membership.groups.get(group_id) is classic:
+                self.membership.bury(classic)
 
         self.membership.writes.add(self.tombstones(group_id), self.membership.now.now_ms, settled, ended)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 
+from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
 from minikafka.groups.membership import answer_for
 from minikafka.groups.offset_store import SLICE, Deletion, OffsetStore, read_value
@@ -125,7 +126,7 @@ class Offsets(OffsetStore):
         self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, ended, transaction)
 
     def _refusal(self, request: OffsetCommitRequest, version: int, transactional: bool) -> ErrorCode:
-        """Return the error that forbids this commit, or NONE.  A member's commit also extends its session."""
+        """Return the error that forbids this commit, or NONE.  A classic member's commit also extends its session."""
         generation = request.generation_id_or_member_epoch
         group = self.membership.groups.get(request.group_id)
         if group is None:
@@ -133,6 +134,9 @@ class Offsets(OffsetStore):
                 return ErrorCode.NONE
             return ErrorCode.GROUP_ID_NOT_FOUND if version >= GROUP_NOT_FOUND_SINCE else ErrorCode.ILLEGAL_GENERATION
         try:
+            if isinstance(group, ConsumerGroup):
+                group.check_commit(request.member_id, generation, version, transactional)
+                return ErrorCode.NONE
             if transactional:
                 group.check_transactional_commit(request.member_id, request.group_instance_id, generation)
                 return ErrorCode.NONE
@@ -211,7 +215,7 @@ class Offsets(OffsetStore):
         """Delete a group's offsets in topics that it does not read, and answer when that is committed."""
         group_id = request.group_id
         try:
-            group = self.membership.group(group_id, ErrorCode.GROUP_ID_NOT_FOUND)
+            group = self.membership.of_any_protocol(group_id)
             group.check_delete_offsets()
         except KafkaError as error:
             reply(OffsetDeleteResponse(error_code=error.code))

@@ -17,6 +17,8 @@ class GroupSettings:
     offsets_retention_ms         how long the offsets of an unused group are kept
     retention_check_ms           how often that retention is checked
     batch_bytes_max              one batch of __consumer_offsets
+    consumer_session_ms, consumer_heartbeat_ms, consumer_group_size_max   for groups of the consumer protocol
+    assignors                    those that such a group may use; the first is the default
     """
 
     initial_rebalance_delay_ms: int = 3000
@@ -28,3 +30,7 @@ class GroupSettings:
     offsets_retention_ms: int = 10_080 * 60_000
     retention_check_ms: int = 600_000
     batch_bytes_max: int = 1_048_588
+    consumer_session_ms: int = 45_000
+    consumer_heartbeat_ms: int = 5000
+    consumer_group_size_max: int = 2**31 - 1
+    assignors: tuple[str, ...] = ("uniform", "range")

@@ -7,7 +7,7 @@
 
 A change becomes visible only when it is committed.  Otherwise a client could read an offset that the next coordinator
 does not know, and the offset would move backwards (the simulator has this as a planted bug).  It also means that a
-refused change needs no undo.
+refused change needs no undo.  Only groups of the consumer protocol change their memory first (consumer_protocol/changes.py).
 
     ----- committed ------|---- appended, waiting ----|---- to be appended ----
                      high watermark                log end
@@ -153,7 +153,7 @@ class Writes:
     def refused(self, error: ErrorCode) -> None:
         """Fail the changes returned by `take`, because the log refused their records."""
         taken, self._taken = self._taken, []
-        for write in taken:
+        for write in reversed(taken):  # a change that is undone may build on an earlier one
             write.end(error)
 
     def committed(self, high_watermark: int) -> None:

@@ -17,6 +17,7 @@ from minikafka.handlers.admin import forward
 from minikafka.handlers.cluster import api_versions, describe_cluster
 from minikafka.handlers.config_resources import list_config_resources
 from minikafka.handlers.configs import alter_configs, describe_configs, incremental_alter_configs
+from minikafka.handlers.consumer_groups import consumer_group_describe, consumer_group_heartbeat
 from minikafka.handlers.delete_records import delete_records
 from minikafka.handlers.envelope import envelope
 from minikafka.handlers.fetch import fetch
@@ -35,7 +36,6 @@ from minikafka.handlers.list_offsets import list_offsets
 from minikafka.handlers.log_dirs import describe_log_dirs
 from minikafka.handlers.metadata import metadata
 from minikafka.handlers.nothing_there import (
-    consumer_group_heartbeat,
     create_acls,
     delete_acls,
     describe_acls,
@@ -107,6 +107,7 @@ BROKER: dict[int, Handler] = {
     65: describe_transactions,
     66: list_transactions,
     68: consumer_group_heartbeat,
+    69: consumer_group_describe,
     74: list_config_resources,
     75: describe_topic_partitions,
 }

@@ -1,26 +1,22 @@
-"""Requests about ACLs, logins, quotas and the groups of KIP-848.  minikafka has none of these.
+"""Requests about ACLs, logins and quotas.  minikafka has none of these.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
     DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
-    ConsumerGroupHeartbeat           UNSUPPORTED_VERSION, with the setting that the consumer needs
 
-Tools and user interfaces send the first three along with others, and give up if an API is not offered.  An Apache Kafka
-without an authorizer and without quotas gives the same responses.  The last one is offered so that the user gets an
-error: librdkafka would wait in silence for a broker that has the API.
+Tools and user interfaces send these along with others, and give up if an API is not offered.  An Apache Kafka
+without an authorizer and without quotas gives the same responses.
 
 Source: Kafka `AclApis`, `KafkaApis`.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from minikafka.handlers.reassignments import list_partition_reassignments as list_partition_reassignments
 from minikafka.wire.errors import ErrorCode
-from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from minikafka.wire.messages.security import (
     CreateAclsRequest,
@@ -37,10 +33,7 @@ if TYPE_CHECKING:
     from minikafka.broker import Broker
     from minikafka.server import RequestContext
 
-logger = logging.getLogger("minikafka")
-
 NO_AUTHORIZER = "No Authorizer is configured"
-ONLY_CLASSIC_GROUPS = "minikafka has no consumer groups of KIP-848: set group.protocol=classic in the consumer."
 
 
 def describe_acls(
@@ -99,15 +92,3 @@ def describe_client_quotas(
 ) -> None:
     """Answer that no client has a quota."""
     reply(DescribeClientQuotasResponse(error_message=None, entries=[]))
-
-
-def consumer_group_heartbeat(
-    broker: Broker,
-    request: ConsumerGroupHeartbeatRequest,
-    context: RequestContext,
-    reply: Callable[[ConsumerGroupHeartbeatResponse], None],
-) -> None:
-    """Answer UNSUPPORTED_VERSION, as an Apache Kafka does in which these groups are turned off."""
-    # librdkafka does not show the message of the response, so the log has it too.
-    logger.warning("The group %r is refused.  %s", request.group_id, ONLY_CLASSIC_GROUPS)
-    reply(ConsumerGroupHeartbeatResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=ONLY_CLASSIC_GROUPS))

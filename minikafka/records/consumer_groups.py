@@ -1,7 +1,5 @@
 """The records that groups of the newer protocol (KIP-848) have in __consumer_offsets.
 
-minikafka does not write them.  `mini kafka dump-log --offsets-decoder` uses them to read the logs of a real Kafka.
-
 In that protocol the server assigns the partitions, so it records each step: the members, the target assignment of each,
 and the assignment that each has now.
 

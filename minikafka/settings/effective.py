@@ -134,11 +134,10 @@ class Effective:
         return {name: source for source, values in reversed(layers) for name in values}
 
     def without_effect(self, kind: ResourceType, name: str) -> list[str]:
-        """Return the names of a resource's dynamic settings that change nothing here.
-
-        The settings of groups are all for kinds of groups that this broker does not have.
-        """
+        """Return the names of a resource's dynamic settings that change nothing here."""
         own = self._own(kind, name)
+        if kind == ResourceType.GROUP:  # this broker has no share groups and no streams groups
+            return [each for each in own if not each.startswith("consumer.")]
         if kind == ResourceType.TOPIC:
             return [each for each in own if each in WITHOUT_EFFECT]
         options = self.settings.table.options if kind == ResourceType.BROKER else ()

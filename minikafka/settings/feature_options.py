@@ -62,16 +62,8 @@ TIERED_STORAGE = [
 ]
 
 CONSUMER_GROUPS = [
-    silent("group.consumer.session.timeout.ms", Int, 45_000, minimum=1),
-    silent("group.consumer.heartbeat.interval.ms", Int, 5_000, minimum=1),
-    silent("group.consumer.assignors", JavaList, "uniform,range"),
-    silent("group.consumer.max.heartbeat.interval.ms", Int, 15_000, minimum=1),
-    silent("group.consumer.max.session.timeout.ms", Int, 60_000, minimum=1),
-    silent("group.consumer.max.size", Int, INT_MAX, minimum=1),
     silent("group.consumer.migration.policy", OneInAnyCase, "bidirectional",
            choices=("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL")),
-    silent("group.consumer.min.heartbeat.interval.ms", Int, 5000, minimum=1),
-    silent("group.consumer.min.session.timeout.ms", Int, 45_000, minimum=1),
     silent("group.consumer.regex.refresh.interval.ms", Int, 600_000, minimum=10_000, hidden=True),
 ]
 

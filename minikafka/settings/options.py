@@ -34,7 +34,7 @@ from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
 from minikafka.settings.security_options import SECURITY_OPTIONS
 from minikafka.settings.setting_rules import check_rules
-from minikafka.settings.silent_options import DOUBLE_MAX, SILENT_OPTIONS
+from minikafka.settings.silent_options import DOUBLE_MAX, SILENT_OPTIONS, with_classic
 from minikafka.settings.topic_options import as_of_topics
 from serving.config import Given, Option, SettingError, Settings, Table
 from serving.kinds import Kind, Text
@@ -234,6 +234,27 @@ GROUPS = [
     fixed("group.min.session.timeout.ms", Int, 6000, "The shortest session a member may ask for."),
     fixed("group.max.session.timeout.ms", Int, 1_800_000, "The longest session a member may ask for."),
     fixed("group.max.size", Int, INT_MAX, "The most members of a group.", minimum=1),
+    fixed(
+        "group.consumer.session.timeout.ms", Int, 45_000, "The session of a member of the consumer protocol.", minimum=1
+    ),
+    fixed("group.consumer.min.session.timeout.ms", Int, 45_000, "The shortest such session of any group.", minimum=1),
+    fixed("group.consumer.max.session.timeout.ms", Int, 60_000, "The longest such session of any group.", minimum=1),
+    fixed("group.consumer.heartbeat.interval.ms", Int, 5000, "How often such a member sends a heartbeat.", minimum=1),
+    fixed("group.consumer.min.heartbeat.interval.ms", Int, 5000, "The shortest such interval of any group.", minimum=1),
+    fixed(
+        "group.consumer.max.heartbeat.interval.ms", Int, 15_000, "The longest such interval of any group.", minimum=1
+    ),
+    fixed("group.consumer.max.size", Int, INT_MAX, "The most members of a group of the consumer protocol.", minimum=1),
+    fixed("group.consumer.assignors", JavaList, "uniform,range", "The assignors of such groups, the default first."),
+    Option(
+        "group.coordinator.rebalance.protocols",
+        JavaList,
+        "classic,consumer,streams",
+        "The protocols of groups.",
+        mutable=False,
+        choices=("consumer", "classic", "share", "streams"),
+        check=with_classic,
+    ),
     fixed("offset.metadata.max.bytes", Int, 4096, "Bytes of text that may be committed with an offset."),
     fixed("offsets.commit.timeout.ms", Int, 5000, "How long a commit waits for the replicas.", minimum=1),
     fixed("offsets.retention.minutes", Int, 10_080, "How long an empty group's offsets stay.", minimum=1),

@@ -101,8 +101,6 @@ CONTROLLER = [
 
 GROUPS = [
     silent("group.coordinator.append.linger.ms", Int, 5, minimum=0),
-    silent("group.coordinator.rebalance.protocols", JavaList, "classic,consumer,streams",
-           choices=("consumer", "classic", "share", "streams"), check=with_classic),
     silent("offsets.load.buffer.size", Int, 5_242_880, minimum=1),
     silent("offsets.topic.compression.codec", Int, 0, check=compression_codec),
 ]

@@ -174,7 +174,7 @@ _ROWS = (
     _api(transactions, "ListTransactions",            "0-2",   BROKER, "DESCRIBE", "TRANSACTIONAL_ID"),
     _api(controller, "AllocateProducerIds",           "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0"),
     _api(groups, "ConsumerGroupHeartbeat",            "0-1",   BROKER, "READ", "GROUP"),
-    _api(groups, "ConsumerGroupDescribe",             "none",  BROKER, "DESCRIBE", "GROUP"),
+    _api(groups, "ConsumerGroupDescribe",             "0-1",   BROKER, "DESCRIBE", "GROUP"),
     _api(controller, "ControllerRegistration",        "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER"),
     _api(controller, "AssignReplicasToDirs",          "none",  CONTROLLER, "CLUSTER_ACTION", "CLUSTER", served="0"),
     _api(configs, "ListConfigResources",              "0-1",   BROKER, "DESCRIBE_CONFIGS", "CLUSTER"),

@@ -32,10 +32,10 @@ from collections.abc import Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from minirabbit.definitions.patterns import compiled, is_found, matches
 from minirabbit.definitions.refusals import PSEUDO_QUEUE, without_line_ends
 from minirabbit.errors import AccessRefused, NotAllowed
 from minirabbit.wire.erlang_terms import term
+from serving.patterns import compiled, is_found, matches
 
 if TYPE_CHECKING:
     from minirabbit.routing.routes import Routing

@@ -24,9 +24,9 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
-from minirabbit.definitions.patterns import compiled, finder
 from minirabbit.queues.arguments import WITH_EFFECT
 from minirabbit.wire.erlang_terms import term
+from serving.patterns import compiled, finder
 
 logger = logging.getLogger("minirabbit")
 

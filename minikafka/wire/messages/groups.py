@@ -2,7 +2,7 @@
 
 In the older protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) one client assigns the partitions, and the
 coordinator only passes bytes between members.  In the newer one (ConsumerGroupHeartbeat, ConsumerGroupDescribe) the
-server assigns them.  The newer one has no handlers; its messages serve `mini kafka show` and the tests (see apis.py).
+server assigns them.
 
 Source: KIP-62 (rebalance timeout), KIP-345 (static members), KIP-394 (member ids first), KIP-429 (cooperative),
 KIP-848 (the newer protocol).

@@ -4,6 +4,7 @@ from tests.golden.play import Theme
 from tests.golden.stories import (
     cluster,
     configs,
+    consumer_protocol,
     fetch,
     groups,
     moves,
@@ -16,6 +17,20 @@ from tests.golden.stories import (
     versions,
 )
 
-MODULES = versions, produce, fetch, topics, configs, groups, offsets, transactions, pipelined, unusual, cluster, moves
+MODULES = (
+    versions,
+    produce,
+    fetch,
+    topics,
+    configs,
+    groups,
+    offsets,
+    transactions,
+    consumer_protocol,
+    pipelined,
+    unusual,
+    cluster,
+    moves,
+)
 
 THEMES: dict[str, Theme] = {module.theme.name: module.theme for module in MODULES}

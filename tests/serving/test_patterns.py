@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from minirabbit.definitions.patterns import compiled, matches
+from serving.patterns import compiled, matches
 
 
 @pytest.mark.parametrize(

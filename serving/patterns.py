@@ -1,4 +1,4 @@
-"""Regular expressions that operators write: in permissions and in policies.
+"""Regular expressions that users write: in minirabbit's permissions and policies, and in minikafka's subscriptions.
 
 RabbitMQ hands them to Erlang's `re`, which is PCRE.  What people write there is nearly always understood by Python too.  The
 few things that differ and do occur are translated: `\\z` and `\\Z` for the end, classes such as `[[:alnum:]]`, and named
@@ -17,7 +17,7 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
-from minirabbit.definitions.position_sets import NotUnderstood, parse
+from serving.position_sets import NotUnderstood, parse
 
 CHOICES_MAX = 3
 """A pattern with at most this many choices is left to `re`: the worst name of 255 bytes takes a few million steps."""

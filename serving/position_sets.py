@@ -22,6 +22,8 @@ from typing import NamedTuple
 Step = Callable[[str, set[int]], set[int]]
 """Takes a name and start positions in it; returns the positions where matches of the pattern end."""
 
+Count = Callable[[int], None]
+
 ENDLESS = 1_000
 """The weight of a pattern for which `re` may need longer than anybody can wait."""
 
@@ -50,13 +52,17 @@ class NotUnderstood(ValueError):
     """The pattern has something that this file does not know, such as a reference to a group."""
 
 
-def parse(pattern: str) -> Part:
-    """The whole pattern as one part.  It has to be one that `re` accepts.  Raises NotUnderstood."""
+def parse(pattern: str, count: Count = lambda steps: None) -> Part:
+    """The whole pattern as one part.  It has to be one that `re` accepts.  Raises NotUnderstood.
+
+    count   is told the steps that a match takes, and may end it with an exception.  No name makes a match take
+            exponential time, but deeply nested repetitions do, so a pattern from a stranger needs such a limit.
+    """
     flags = re.ASCII
     if found := FLAGS.match(pattern):
         flags |= re.RegexFlag(sum(re.RegexFlag[letter.upper()] for letter in found[1]))
         pattern = pattern[found.end() :]
-    part, end = _alternatives(pattern, 0, flags)
+    part, end = _alternatives(pattern, 0, flags, count)
     if end != len(pattern):
         raise NotUnderstood(pattern[end:])
     return part
@@ -65,10 +71,10 @@ def parse(pattern: str) -> Part:
 # -- reading a pattern: each function returns a part, and where the rest begins ---------------------------------------------
 
 
-def _alternatives(text: str, at: int, flags: int) -> tuple[Part, int]:
+def _alternatives(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
     parts = []
     while True:
-        part, at = _sequence(text, at, flags)
+        part, at = _sequence(text, at, flags, count)
         parts.append(part)
         if not text.startswith("|", at):
             break
@@ -80,10 +86,10 @@ def _alternatives(text: str, at: int, flags: int) -> tuple[Part, int]:
     return Part(lambda name, positions: set().union(*(step(name, positions) for step in steps)), weight), at
 
 
-def _sequence(text: str, at: int, flags: int) -> tuple[Part, int]:
+def _sequence(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
     steps, weight = [], 0
     while at < len(text) and text[at] not in "|)":
-        part, at = _piece(text, at, flags)
+        part, at = _piece(text, at, flags, count)
         if found := QUANTIFIER.match(text, at):
             part, at = _repeated(part, found), found.end()
             if text.startswith("+", at):  # a possessive quantifier, which takes all or nothing
@@ -92,23 +98,25 @@ def _sequence(text: str, at: int, flags: int) -> tuple[Part, int]:
         weight += part.weight
 
     def follow(name: str, positions: set[int]) -> set[int]:
+        count(1)
         for step in steps:
             if not positions:
                 break
+            count(len(positions))
             positions = step(name, positions)
         return positions
 
     return Part(follow, weight), at
 
 
-def _piece(text: str, at: int, flags: int) -> tuple[Part, int]:
+def _piece(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
     """One character, class, anchor or group."""
     if found := ATOM.match(text, at):
         return Part(_matched_by_re(found[0], flags), 0), found.end()
     opening = OPENING.match(text, at)
     if opening is None:
         raise NotUnderstood(text[at:])
-    part, end = _alternatives(text, opening.end(), flags)
+    part, end = _alternatives(text, opening.end(), flags, count)
     end += 1  # the closing bracket
     if opening[1] in ("?<=", "?<!"):  # `re` allows only fixed lengths there, so nothing in it can take long
         return Part(_matched_by_re(text[at:end], flags), 0), end

@@ -1,0 +1,154 @@
+"""The next target of a group: match the patterns, look up the subscribed topics, and run the assignor.
+
+For a small group this happens inside a heartbeat.  A large group takes several slices, and the broker serves others in
+between.  Its members follow the old target meanwhile.  Those that join during the work are in the next plan, so a thousand
+members that start together do not cause a thousand plans.
+
+Source: Kafka `TargetAssignmentBuilder`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Generator, Iterable
+from hashlib import blake2b
+from typing import NamedTuple
+
+from minikafka.controller.image import MetadataImage
+from minikafka.groups.consumer_protocol.assignors import ASSIGNORS, Pool
+from minikafka.groups.consumer_protocol.changes import Change
+from minikafka.groups.consumer_protocol.group import PATTERN, TARGET, TARGET_EPOCH, ConsumerGroup, Matches, Member
+from minikafka.groups.consumer_protocol.reconciliation import Partitions
+from minikafka.groups.consumer_protocol.topic_patterns import topic_pattern
+
+SLICE = 10_000
+"""The work of one slice.  A unit is about one partition, so a slice takes a few milliseconds."""
+PAUSE_MS = 1
+MEMBER_WORK = 20
+
+
+class Plan(NamedTuple):
+    """What planning has found for the members of group epoch `epoch`.  `targets` is None if the old ones still hold."""
+
+    epoch: int
+    topics_hash: int
+    patterns: dict[str, Matches]
+    targets: dict[str, Partitions] | None
+
+
+def update_target(change: Change, image: MetadataImage) -> None:
+    """Begin to plan if the group or the cluster's metadata has changed.  A small group has its new target afterwards."""
+    group, membership = change.group, change.membership
+    if group.planning is None and (group.epoch > group.assignment_epoch or group.planned_offset != image.offset):
+        group.planned_offset = image.offset
+        group.planning = plan(group, image, membership.settings.assignors, membership.now.wall_ms)
+        run_slice(change)
+    if not group.assignment_epoch:  # the first plan is not ready, and the member epoch 0 would mean "join again"
+        change.put(TARGET_EPOCH, "", group.epoch)
+
+
+def run_slice(change: Change) -> None:
+    """Plan for one slice.  Then adopt the plan, or set a timer for the next slice."""
+    group, membership, work = change.group, change.membership, 0
+    assert group.planning is not None
+    try:
+        while work < SLICE:
+            work += next(group.planning)
+    except StopIteration as finished:
+        group.planning = None
+        adopt(change, finished.value)
+        return
+
+    def go_on() -> None:
+        if group.planning is not None and membership.groups.get(group.group_id) is group:
+            later = Change(membership, group)
+            run_slice(later)
+            later.write()
+
+    membership.timers.set(("planning", group.group_id), membership.now.now_ms + PAUSE_MS, go_on)
+
+
+def plan(
+    group: ConsumerGroup, image: MetadataImage, assignors: tuple[str, ...], wall_ms: int
+) -> Generator[int, None, Plan]:
+    """Compute the target for the members that the group has now.  Yield the work that is done."""
+    epoch, members, old = group.epoch, dict(group.members), dict(group.targets)
+    # Match new patterns, and all of them if a topic was created or deleted.
+    patterns: dict[str, Matches] = {}
+    for text in dict.fromkeys(each.subscribed_topic_regex for each in members.values()):
+        if text:
+            patterns[text] = Matches(version=image.offset, timestamp=wall_ms)
+    names = list(image.topic_ids) if patterns else []
+    names_hash = hash(tuple(names))
+    for text, matches in patterns.items():
+        known = group.patterns.get(text)
+        is_fresh = known is not None and group.matched_names == names_hash
+        matches.topics = known.topics if known and is_fresh else (yield from topic_pattern(text).select(names))
+    # If neither the group nor its topics have changed, the target stays.
+    pools = yield from pools_of(members, patterns, image)
+    topics = sorted(topic for pool in pools for topic in pool.sizes.items())
+    topics_hash = int.from_bytes(blake2b(repr(topics).encode(), digest_size=8).digest(), signed=True)
+    targets = None
+    if epoch > group.assignment_epoch or topics_hash != group.topics_hash:
+        assigned = yield from ASSIGNORS[chosen_assignor(members.values(), assignors)](pools, old)
+        targets = {member_id: frozenset(assigned.get(member_id, ())) for member_id in members}
+    group.matched_names = names_hash
+    return Plan(epoch, topics_hash, patterns, targets)
+
+
+def pools_of(
+    members: dict[str, Member], patterns: dict[str, Matches], image: MetadataImage
+) -> Generator[int, None, list[Pool]]:
+    """Return the subscribed topics that exist, in pools of those with the same subscribers."""
+    # Most members have the same subscription, so each distinct one is looked at only once.
+    alike: dict[tuple[str | None, ...], list[str]] = {}
+    for member_id, member in members.items():
+        alike.setdefault((member.subscribed_topic_regex, *member.subscribed_topic_names), []).append(member_id)
+        yield MEMBER_WORK + len(member.subscribed_topic_names) // 10
+    subscribers = list(alike.values())
+    subscriptions: dict[str, list[int]] = {}  # topic -> positions in `subscribers`
+    for position, member_ids in enumerate(subscribers):
+        member = members[member_ids[0]]
+        matched = patterns[member.subscribed_topic_regex].topics if member.subscribed_topic_regex else []
+        for name in dict.fromkeys(member.subscribed_topic_names + matched):
+            subscriptions.setdefault(name, []).append(position)
+        yield len(member.subscribed_topic_names) + len(matched)
+
+    def order(member_id: str) -> tuple[bool, str]:
+        instance_id = members[member_id].instance_id
+        return instance_id is None, instance_id or member_id
+
+    pools: dict[tuple[int, ...], Pool] = {}
+    for name in sorted(subscriptions):
+        topic, positions = image.topic(name), tuple(subscriptions[name])
+        if topic is None:
+            continue
+        if positions not in pools:
+            pools[positions] = Pool(sorted((each for at in positions for each in subscribers[at]), key=order), {})
+            yield len(pools[positions].members)
+        pools[positions].sizes[topic.id] = len(topic.partitions)
+        yield 5
+    return list(pools.values())
+
+
+def chosen_assignor(members: Iterable[Member], assignors: tuple[str, ...]) -> str:
+    """Return the assignor that most members ask for.  If none asks, return the first of the broker's `assignors`."""
+    votes = Counter(member.server_assignor for member in members)
+    return max(assignors, key=lambda name: votes[name])
+
+
+def adopt(change: Change, plan: Plan) -> None:
+    """Make a plan the group's target.  Members may have come and gone since it was begun."""
+    group = change.group
+    for text in [*group.patterns, *plan.patterns]:
+        old, new = group.patterns.get(text), plan.patterns.get(text)
+        if old is None or new is None or old.topics != new.topics:
+            change.put(PATTERN, text, new)
+    if plan.targets is None:
+        return
+    extra = plan.epoch == group.assignment_epoch  # only the topics have changed, which raises the group epoch too
+    change.set_epoch(group.epoch + extra, plan.topics_hash)
+    for member_id, target in plan.targets.items():
+        if member_id in group.members:
+            change.put(TARGET, member_id, target)
+    change.put(TARGET_EPOCH, "", plan.epoch + extra)
