@@ -114,12 +114,13 @@ class Loading:
                 yield group_from(group_id, decode_versioned(GroupMetadataValue, value))
             except WireError:
                 self.skipped += 1
-        for group_id, records in self.consumer_groups.items():
+        for group_id, records in list(self.consumer_groups.items()):
             group = ConsumerGroup(group_id)
             try:
                 yield from restore(group, records)
                 yield group
             except WireError:
+                del self.consumer_groups[group_id]
                 self.skipped += 1
         for count, group_id in enumerate(self.offsets, 1):
             if group_id not in self.groups and group_id not in self.consumer_groups:

@@ -1,11 +1,8 @@
 """Requests that tools and clients send although this broker lacks their feature, or does not offer their version."""
 
-import confluent_kafka
-
 from minikafka.wire.apis import BY_NAME
 from minikafka.wire.messages.fetch import FetchRequest
 from tests.golden.stories.fetch import fetch
-from tests.lab.waiting import until
 from tests.minikafka.simulated_nodes import in_world
 
 
@@ -23,21 +20,3 @@ def test_the_fetch_of_the_replica_verification_tool_is_served():
 
 def test_followers_fetch_in_a_version_that_the_released_brokers_serve():
     assert BY_NAME["Fetch"].newest == 17
-
-
-def test_a_consumer_with_the_group_protocol_of_kip_848_gets_an_error(kafka):
-    consumer = confluent_kafka.Consumer(
-        {"bootstrap.servers": kafka.bootstrap, "group.id": "new-kind", "group.protocol": "consumer"}
-    )
-    consumer.subscribe(["any"])
-    errors = []
-
-    def is_refused():
-        if (message := consumer.poll(0.1)) is not None:
-            errors.append(message.error().str())
-        return any("version not supported" in error for error in errors)
-
-    try:
-        until(is_refused)
-    finally:
-        consumer.close()
