@@ -28,10 +28,10 @@ $(VENV)/.installed: pyproject.toml
 setup: $(VENV)/.installed  ## create .venv and install mini and the tools of its tests; a second run costs nothing
 
 # What the tests compare with, without any service: redis-tools (redis-check-rdb is redis-server under another name), kcat,
-# amqp-tools, nginx, haproxy, wrk, curl, openssl; and a C compiler, for the load generators of the benchmarks.
+# amqp-tools, nginx, haproxy, wrk, h2load, curl, openssl; and a C compiler, for the load generators of the benchmarks.
 peers:
 	@lab/install cc:gcc redis-benchmark:redis-tools redis-check-rdb:redis-tools kcat amqp-publish:amqp-tools nginx:nginx-light \
-	    haproxy wrk curl openssl
+	    haproxy wrk h2load:nghttp2-client curl openssl
 	@[ -e /usr/include/stdio.h ] || lab/install libc6-dev
 
 up: $(VENV)/.servers  ## start all servers, and print where to connect; Ctrl-C stops them

@@ -14,7 +14,6 @@ from collections.abc import Callable
 
 from ratelimit.matching.who import Network, pack
 
-from .config.values import host_matches
 from .frontend import Port
 from .leg import EARLY_BYTES_MAX, Leg
 from .wire import client_hello, proxy_protocol
@@ -133,8 +132,7 @@ class ClientLeg(Leg):
             self.write(NOT_PLAIN)
             self.turn_away("TLS handshake", "the client speaks plain HTTP")
             return
-        fitting = (index for index, each in enumerate(config.settings.tls) if host_matches(each.host, name))
-        self.tls, self._step = Tls(config.tls_contexts[next(fitting, 0)]), self._decrypt
+        self.tls, self._step = Tls(config.tls_contexts[config.settings.certificate_for(name)]), self._decrypt
         self._decrypt(data)
 
     def _open_plain(self, data: bytes) -> None:

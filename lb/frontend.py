@@ -45,6 +45,7 @@ class Shared:
     statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many responses have had each status
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
     caches: Caches = field(default_factory=Caches)
+    extra_streams: int = 0  # the open streams of HTTP/2, without the first of each connection
 
 
 class Frontend:

@@ -30,7 +30,12 @@ class Listening:
         self.udp: UdpListener | None = None
 
     def _accept(self) -> ClientLeg:
-        return (ClientConnection if self.port.frontend.settings.mode == "http" else TcpClient)(self.port)
+        settings = self.port.frontend.settings
+        if settings.http2:
+            from .http2.negotiation import EitherConnection  # only such a listener needs the library
+
+            return EitherConnection(self.port)
+        return (ClientConnection if settings.mode == "http" else TcpClient)(self.port)
 
     async def open(self) -> None:
         """Begin to listen, and note the port if the kernel has chosen it.  Raises ListenError."""
@@ -101,4 +106,4 @@ async def _has_listener(path: str) -> bool:
 def _admission(config: ListenerConfig) -> object:
     """Return all that decides who may open a connection.  An authority may be replaced in a file that keeps its name."""
     settings = config.settings
-    return settings.mode, bool(settings.tls), config.authorities, frozenset(settings.accept_proxy)
+    return settings.mode, settings.http2, bool(settings.tls), config.authorities, frozenset(settings.accept_proxy)

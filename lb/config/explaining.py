@@ -39,6 +39,8 @@ def _listener(listener: ListenerSettings) -> Iterator[str]:
         )
         yield f"Its clients count as 127.0.0.1.  {mode}."
     yield from _restrictions(listener, listener)
+    if listener.http2:
+        yield f"Clients may speak HTTP/2, by {'ALPN' if listener.tls else 'prior knowledge'}."
     if listener.accept_proxy:
         yield f"Only {', '.join(each.text for each in listener.accept_proxy)} may connect, with a PROXY header."
     if listener.client_authorities:

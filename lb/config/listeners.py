@@ -19,6 +19,7 @@ from .values import (
     duration,
     editable_name,
     filled_fields,
+    host_matches,
     host_pattern,
     key_source,
     listen_address,
@@ -180,6 +181,7 @@ class ListenerSettings(Handling):
     )
     socket_mode: str | None = key(PERMISSIONS, None, 'Who may use a Unix socket, such as "660".', STREAMS)
     mode: str = key(choice(*ANY_MODE), "http", "http, tcp or udp.")
+    http2: bool = key(truth, False, "Clients may also speak HTTP/2: by ALPN, or without TLS by prior knowledge.", HTTP)
     accept_proxy: tuple[Network, ...] = key(NETWORKS, [], "Only these may connect, with a PROXY header.", STREAMS)
     trusted_proxies: tuple[Network, ...] = key(NETWORKS, [], "Peers whose forwarding fields are trusted.", HTTP)
     client_authorities: str | None = key(text, None, "Clients need a certificate from a CA in this file.", STREAMS)
@@ -193,3 +195,7 @@ class ListenerSettings(Handling):
     idle_timeout: float = key(duration, "1m", "Between the requests of a connection.", HTTP)
     tls: tuple[Certificate, ...] = key(Certificate, [], "Certificates with which TLS is terminated.", STREAMS)
     routes: tuple[Route, ...] = key(Route, [], "The first route that matches counts.", STREAMS)
+
+    def certificate_for(self, host: str) -> int:
+        """Return the index in `tls` of the certificate for `host`, which is in lower case."""
+        return next((index for index, each in enumerate(self.tls) if host_matches(each.host, host)), 0)

@@ -165,7 +165,7 @@ class _Reading(Reading):
                     key = tls.private_key or tls.certificate
                     contexts.append(self.files.tls_context(tls.certificate, key, settings.client_authorities))
                     if settings.mode == "http":
-                        contexts[-1].set_alpn_protocols(["http/1.1"])
+                        contexts[-1].set_alpn_protocols(["h2", "http/1.1"] if settings.http2 else ["http/1.1"])
         authorities = b""
         if contexts and settings.client_authorities is not None:
             with self.loading((*place, "client_authorities"), settings.client_authorities):

@@ -35,7 +35,7 @@ RECENT_SECONDS = 1.0
 CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE)
 
 
-def _logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
+def logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
     """Return whether a request with these fields logs in its connection."""
     credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
     return CONNECTION_LOGIN.search(credentials) is not None
@@ -86,7 +86,7 @@ class Forward(Dispatch[BackendConnection]):
         exchange, sessions = self._exchange, self.pool.sessions
         self._connection, self.sent = connection, True
         head, block = exchange.head, exchange.block
-        if head.block is None and _logs_in_on_connection(head.values):
+        if head.block is None and logs_in_on_connection(head.values):
             connection.owner, exchange.caller.logged_in = exchange.caller, True
         if type(sessions) is CookieSessions:
             connection.request_head(

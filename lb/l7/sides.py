@@ -7,8 +7,8 @@
                       answer_head, answer_data, answer_end, answer_abort; pause_request, resume_request
 
 The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
-`Answerer`, and its downstream neighbour as an `Asker`.  Only the two connections know HTTP/1.  A connection for HTTP/2 would
-make the same calls for each stream.  A cache (cache/step.py) is one more step before Forward.
+`Answerer`, and its downstream neighbour as an `Asker`.  Only the two connections know HTTP/1.  The folder http2/
+makes the same calls for each stream.  A cache (cache/step.py) is one more step before Forward.
 
 A head comes with its `body` if all of that is at hand, as it mostly is, and the message is then complete.  If `body` is None,
 the message is streamed: data follows any number of times, and then either the end or an abort.

@@ -28,6 +28,11 @@ class Tls:
         self.ended = False  # the peer has sent close_notify
         self.has_more = False  # input is left for the next call of `decrypt`
 
+    @property
+    def protocol(self) -> str | None:
+        """What the handshake has chosen by ALPN."""
+        return self._session.selected_alpn_protocol()
+
     def decrypt(self, data: bytes, records_max: float = inf) -> bytes:
         """Return the plain text that `data` completes, which may be nothing.  Raises ssl.SSLError.
 

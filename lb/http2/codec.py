@@ -1,0 +1,153 @@
+"""Frames in, events out: the library `h2`, with the limits that it leaves to its user.  No sockets, no clock.
+
+     0            3      4       5               9
+    +------------+------+-------+---------------+---------+
+    | length u24 | type | flags | stream id u31 | payload |
+    +------------+------+-------+---------------+---------+
+
+`h2` parses all that it is fed and cannot pause.  So it is fed one frame at a time, after a look at the frame's header.
+
+Sources: RFC 9113 §4 (frames), §10.5 (denial of service); RFC 7541 (HPACK).
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.events import ConnectionTerminated, Event
+from h2.exceptions import ProtocolError
+from h2.settings import SettingCodes, Settings
+from hpack import Decoder, Encoder, HeaderTuple, HPACKError, OversizedHeaderListError
+from hpack.hpack import encode_integer
+from hyperframe.frame import ContinuationFrame, GoAwayFrame, HeadersFrame, SettingsFrame
+
+from ..wire.heads import Fields
+
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+HEADER_BYTES, SETTING_BYTES = 9, 6
+FRAME_BYTES = 16 * 1024
+"""The longest payload in both directions.  Short frames let the streams take turns."""
+STREAMS_MAX = 100
+WINDOW_BYTES = 65_535
+"""A client may send this much of each body before the backend has taken any of it.  It is the protocol's default."""
+SETTINGS_MAX = 256
+"""The most settings that a client may send on one connection.  `h2` remembers each one, even if it is unknown."""
+UNCHECKED = H2Configuration(
+    client_side=False,
+    validate_inbound_headers=False,
+    normalize_inbound_headers=False,
+    validate_outbound_headers=False,
+    normalize_outbound_headers=False,
+)
+"""messages.py checks the fields."""
+
+
+class Violation(Exception):
+    """The client has broken a rule or a limit, and its whole connection must end."""
+
+    def __init__(self, code: ErrorCodes, reason: str) -> None:
+        super().__init__(reason)
+        self.code = code
+
+
+class Codec(H2Connection):
+    """The server's side of one connection.  Its owner appends what arrives to `buffer`.
+
+    block_bytes_max   the limit of a header block, both as it is sent and as it is decoded
+    block_bytes       how much has come of a header block that has not ended
+    """
+
+    MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
+    decoder: "_Decoder"
+
+    def __init__(self, block_bytes_max: int) -> None:
+        super().__init__(UNCHECKED)
+        self.encoder, self.decoder = _Encoder(), _Decoder(block_bytes_max)
+        self.buffer, self.block_bytes = bytearray(), 0
+        self._preface_missing, self._settings = len(PREFACE), 0
+        limits = {SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: block_bytes_max}
+        self.local_settings = Settings(client=False, initial_values=limits)
+        self.initiate_connection()
+        # For one stream too many `h2` would end the connection, although the client may not know the limit yet.
+        del self.local_settings[SettingCodes.MAX_CONCURRENT_STREAMS]
+        # Stalled streams must never use up the connection's window, which `h2` refills only when half of it is free.
+        self.increment_flow_control_window(2 * STREAMS_MAX * WINDOW_BYTES)
+
+    @property
+    def in_head(self) -> bool:
+        """Whether a header block has begun and not ended.  Until it ends, no other frame may come."""
+        return self.block_bytes > 0 or (len(self.buffer) > 3 and self.buffer[3] == HeadersFrame.type)
+
+    def next_events(self) -> list[Event] | None:
+        """Take one frame and return its events, or return None until it is complete.  Raises Violation."""
+        buffer = self.buffer
+        if len(buffer) < self._preface_missing + HEADER_BYTES:
+            return None
+        if self._preface_missing:
+            self._feed(self._preface_missing)
+            self._preface_missing = 0
+        length, kind = int.from_bytes(buffer[:3]), buffer[3]
+        if length > FRAME_BYTES:
+            raise Violation(ErrorCodes.FRAME_SIZE_ERROR, f"a frame is longer than {FRAME_BYTES} bytes")
+        if len(buffer) < (size := HEADER_BYTES + length):
+            return None
+
+        if kind in (HeadersFrame.type, ContinuationFrame.type):
+            self.block_bytes += size
+            if self.block_bytes > self.decoder.max_header_list_size:
+                raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long")
+            if buffer[4] & 0x04:  # END_HEADERS
+                self.block_bytes = 0
+        elif kind == SettingsFrame.type:
+            self._settings += length // SETTING_BYTES
+            if self._settings > SETTINGS_MAX:
+                raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "too many settings")
+        elif kind == GoAwayFrame.type and not any(buffer[5:HEADER_BYTES]) and not self.block_bytes:
+            del buffer[:size]  # after a GOAWAY, `h2` would not let the open streams finish
+            return [ConnectionTerminated()]
+        return self._feed(size)
+
+    def _feed(self, size: int) -> list[Event]:
+        data = self.buffer[:size]
+        del self.buffer[:size]
+        try:
+            return self.receive_data(data)
+        except ProtocolError as error:
+            raise Violation(error.error_code, str(error)) from error
+
+    def goaway(self) -> bytes:
+        """Return a GOAWAY frame.  Unlike `close_connection`, this lets the open streams finish."""
+        return GoAwayFrame(last_stream_id=self.highest_inbound_stream_id).serialize()
+
+
+class _Decoder(Decoder):
+    """Keeps the last header block in `fields`, and shows `h2` an empty one.
+
+    `h2` would end the whole connection for a wrong Content-Length, which is the fault of one stream.
+    """
+
+    fields: Fields = ()
+    decoded = 0  # bytes of all blocks so far
+
+    def decode(self, data: bytes, raw: bool = True) -> Iterable[HeaderTuple]:
+        self.decoded += len(data)
+        try:
+            self.fields = tuple(super().decode(data, raw=True))
+        except OversizedHeaderListError:
+            raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long") from None
+        except HPACKError:
+            raise Violation(ErrorCodes.COMPRESSION_ERROR, "a header block cannot be decoded") from None
+        return ()
+
+
+class _Encoder(Encoder):
+    """Writes each field as it is (RFC 7541 §6.2.2).  In Python, compression would cost more than the rest of a request."""
+
+    def encode(self, headers: Any, huffman: bool = False) -> bytes:
+        # The first byte sets the size of the dynamic table to 0, which fits whatever the client has allowed.
+        block: list[bytes | bytearray] = [b"\x20"]
+        for name, value in headers:
+            block += b"\0", encode_integer(len(name), 7), name, encode_integer(len(value), 7), value
+        return b"".join(block)

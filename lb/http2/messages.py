@@ -1,0 +1,96 @@
+"""The fields of HTTP/2 become the heads of wire/heads.py, and back.
+
+HTTP/2 gives each name and each value a length, so they can hold any byte.  A backend reads lines.  If a value with CR LF were
+passed on, the backend would see a field, or a whole request, that the balancer has not seen.
+
+So a request is checked in two steps.  This file makes sure that each field becomes exactly one line.  Then the lines are read
+by the parser of HTTP/1, which refuses all that it refuses of an HTTP/1 client.
+
+Source: RFC 9113 §8.1.1 (malformed messages), §8.2 (fields), §8.3 (pseudo-header fields).
+"""
+
+import re
+from itertools import takewhile
+
+from h2.errors import ErrorCodes
+
+from ..config.listeners import ListenerSettings
+from ..wire.heads import HOP_BY_HOP, BadMessage, Field, Fields, RequestHead
+from ..wire.http1 import CHUNKED, encode_last_chunk, parse_request
+from ..wire.reader import ChunkedBody
+from ..wire.usual_heads import usual_request
+
+PSEUDO_NAMES = {b":method", b":scheme", b":authority", b":path"}
+NAME = re.compile(rb"[^\x00-\x20:A-Z]+")
+LINE_END = re.compile(rb"[\r\n]")
+
+
+class StreamError(BadMessage):
+    """A fault for which the stream is reset with `code`.  The client gets no response, so only the log shows the status."""
+
+    def __init__(self, reason: str, code: ErrorCodes = ErrorCodes.PROTOCOL_ERROR, status: int = 400) -> None:
+        super().__init__(status, reason)
+        self.code = code
+
+
+def request_head(block: Fields, has_body: bool, settings: ListenerSettings) -> RequestHead:
+    """Return the request in a header block.  Raises BadMessage."""
+    pseudo = dict(takewhile(lambda field: field[0] in PSEUDO_NAMES, block))
+    fields = block[len(pseudo) :]  # if a pseudo-header field is repeated, one is left here, and its name is refused
+    _check_lines(fields)
+    method, target, authority = pseudo.get(b":method"), pseudo.get(b":path", b""), pseudo.get(b":authority")
+    if method == b"CONNECT":
+        raise BadMessage(501, "CONNECT needs HTTP/1.1")
+    if not method or pseudo.get(b":scheme") not in (b"http", b"https") or target[:1] not in (b"/", b"*"):
+        raise StreamError(":method, :scheme or :path is missing or malformed")
+    if LINE_END.search(b"".join(pseudo.values())):
+        raise StreamError("a pseudo-header field holds CR or LF")
+
+    # Write the request as HTTP/1.1.  A Host that differs from :authority stays as a second Host, which the parser refuses.
+    lines = [(name, value) for name, value in fields if name != b"cookie"]
+    if authority is not None:
+        lines = [(b"host", authority), *(each for each in lines if not _repeats(each, authority))]
+    if cookies := [value for name, value in fields if name == b"cookie"]:  # they were split for better compression
+        lines.append((b"cookie", b"; ".join(cookies)))
+    if has_body and all(name != b"content-length" for name, _ in fields):
+        lines.append(CHUNKED)
+    text = b"\r\n".join([b"%b %b HTTP/1.1" % (method, target), *map(b": ".join, lines), b"\r\n"])
+
+    if len(target) > settings.max_target:
+        raise BadMessage(414, f"the target is longer than {settings.max_target} bytes")
+    if len(text) > settings.max_head:
+        raise BadMessage(431, f"the head is longer than {settings.max_head} bytes")
+    head = usual_request(text) or parse_request(text)
+    if head.length and not has_body:
+        raise StreamError("the body is shorter than Content-Length")
+    head.version, head.line = (
+        b"2",
+        b"%b %b HTTP/2.0" % (method, target),
+    )  # this head is not cached, so it may be changed
+    return head
+
+
+def request_trailers(block: Fields) -> Fields:
+    """Return the trailers in a header block.  Raises BadMessage."""
+    _check_lines(block)
+    body = ChunkedBody()
+    body.decode(encode_last_chunk(block))
+    return body.trailers or ()
+
+
+def response_fields(fields: Fields) -> list[Field]:
+    """Return the fields of a response as HTTP/2 demands them: in lower case, and none about the connection."""
+    return [(lower, value.strip()) for name, value in fields if (lower := name.lower()) not in HOP_BY_HOP]
+
+
+def _check_lines(fields: Fields) -> None:
+    """Raise StreamError unless each field makes one line of HTTP/1 that says nothing about the connection."""
+    for name, value in fields:
+        if not NAME.fullmatch(name) or LINE_END.search(value):
+            raise StreamError("a field is malformed or out of place")
+        if name in HOP_BY_HOP and (name, value.lower()) != (b"te", b"trailers"):
+            raise StreamError("HTTP/2 has no fields about the connection")
+
+
+def _repeats(field: Field, authority: bytes) -> bool:
+    return field[0] == b"host" and field[1].lower() == authority.lower()

@@ -1,0 +1,295 @@
+"""One connection that speaks HTTP/2: frames go to their streams, and the streams take turns to send.
+
+A reset stream no longer counts for the limit on streams, although it has cost the backend a request.  So a client that resets
+each stream at once could cause any amount of work ("rapid reset"), and it could also provoke us to do the resetting.  Against
+this, and against floods of small frames, a connection has a *credit*.  Resets and frames that carry no request lower it.
+Time and complete responses raise it.  When it is used up, the connection ends with ENHANCE_YOUR_CALM.
+
+    the connection waits for ...                         for at most       and then
+    its first request, or the rest of a header block     head_timeout      it is closed
+    the next request, while no stream is open            idle_timeout      it is closed; a PING does not extend the time
+
+Source: RFC 9113 §5 (streams), §6.8 (GOAWAY), §9.1.1 (reuse of a connection), §10.5 (denial of service).  Next: stream.py.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from math import inf
+from typing import TYPE_CHECKING
+
+from h2 import events
+from h2.errors import ErrorCodes
+from h2.exceptions import StreamClosedError
+
+from ..l7.forward import logs_in_on_connection
+from ..l7.forwarding_fields import Caller
+from ..l7.routes import host_of
+from ..leg import NOT_YET
+from ..wire.heads import BadMessage, RequestHead
+from .codec import STREAMS_MAX, Codec, Violation
+from .messages import StreamError
+from .stream import Stream
+
+if TYPE_CHECKING:
+    from .negotiation import EitherConnection
+
+CREDIT_MAX, CREDIT_PER_SECOND = 1000, 100
+RESET_COST = 4
+"""A reset costs this much credit, and a complete response earns as much.  A frame that carries no request costs 1."""
+FRAMES_PER_TURN = 32
+BLOCK_BYTES_PER_TURN = 4096
+"""Header blocks are decoded in Python, so they count by their size too."""
+UNREAD_BYTES_MAX = 1024 * 1024
+"""No frame is read while this much output waits.  Bodies stop much earlier, but heads and acknowledgements have no window."""
+LAST_FRAMES_SECONDS = 1.0
+
+
+class Session:
+    """The HTTP/2 side of the client's connection `leg`."""
+
+    def __init__(self, leg: EitherConnection) -> None:
+        self.leg, self.caller = leg, Caller(leg.endpoints, secure=leg.tls is not None)
+        self._shared = leg.port.frontend.shared
+        self.codec = Codec(block_bytes_max=2 * leg.port.frontend.settings.max_head)  # up to here, a long head gets 431
+        self.streams: dict[int, Stream] = {}
+        self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
+        self._credit, self._credit_at = float(CREDIT_MAX), leg.now()
+        self._idle_deadline, self._head_deadline = leg.deadline, inf
+        self._deliveries = 0
+        self._draining = self._stopped = self._will_flush = False
+        self.flush_soon()
+
+    # Reading
+
+    def received(self, data: bytes) -> None:
+        """Take bytes from the client, and work on as many frames as one turn allows."""
+        if self._stopped:
+            return
+        self.codec.buffer += data
+        try:
+            self._read_frames()
+        except Violation as violation:
+            self._fail(violation)
+        self.flush_soon()
+
+    def _read_frames(self) -> None:
+        codec, leg, frames, decoded = self.codec, self.leg, 0, self.codec.decoder.decoded
+        while not self._stopped and not leg.giving_way:
+            if leg.is_crowded and leg.unread_bytes >= UNREAD_BYTES_MAX:
+                leg.hold(NOT_YET, deaf=True)
+                break
+            if (found := codec.next_events()) is None:
+                break
+            if not codec.block_bytes:
+                self._head_deadline = inf
+            if not self._dispatch(found):
+                self._spend(1)
+            if self._credit < 0:
+                raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "too many resets, or frames that carry no request")
+            frames += 1
+            if frames >= FRAMES_PER_TURN or codec.decoder.decoded - decoded >= BLOCK_BYTES_PER_TURN:
+                leg.give_way()
+        if self._head_deadline == inf and codec.in_head:
+            self._head_deadline = self.deadline_in(leg.port.frontend.settings.head_timeout)
+
+    def _dispatch(self, found: list[events.Event]) -> bool:
+        """Act on the events of one frame, and return whether the frame was of use to a request."""
+        if not found:
+            return False
+        event = found[0]  # the others only repeat its flags
+        stream = self.streams.get(getattr(event, "stream_id", 0))
+        match event:
+            case events.RequestReceived():
+                self._open(event.stream_id, has_body=event.stream_ended is None)
+            case events.DataReceived() if stream is not None:
+                stream.data_received(event.data, event.flow_controlled_length)
+                if event.stream_ended is None:
+                    return bool(event.data)
+                if stream.id in self.streams:
+                    stream.end_received(())
+            case events.TrailersReceived() if stream is not None:
+                stream.end_received(self.codec.decoder.fields)
+            case events.StreamReset() if stream is not None:  # by the client, or by `h2` for a fault of the client
+                self._spend(RESET_COST)
+                self._forget(stream)
+            case events.WindowUpdated() | events.RemoteSettingsChanged():
+                for each in self.streams.values() if stream is None else (stream,):
+                    if each.has_output:
+                        self._turns[each] = None
+                return isinstance(event, events.WindowUpdated)
+            case events.ConnectionTerminated():
+                self.drain()
+                return False
+            case _:
+                return False
+        return True
+
+    def _open(self, id: int, has_body: bool) -> None:
+        if self._draining or len(self.streams) >= STREAMS_MAX:
+            self._spend(RESET_COST)
+            self.codec.reset_stream(id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
+            return
+        self._shared.extra_streams += bool(self.streams)
+        self.streams[id] = stream = Stream(self, id, has_body)
+        self._idle_deadline = inf
+        stream.begin(self.codec.decoder.fields)
+
+    def admit(self, head: RequestHead) -> None:
+        """Raise BadMessage if a request must not be served on this connection."""
+        leg, shared = self.leg, self._shared
+        if len(self.streams) > 1 and len(shared.clients) + shared.extra_streams > shared.clients_max:
+            raise BadMessage(503, "too many connections")  # a stream needs memory and a backend, as a connection does
+        if leg.server_name:  # a browser uses one connection for all hosts that its certificate covers
+            certificate_for = leg.port.frontend.settings.certificate_for
+            if certificate_for(host_of(head).decode().lower()) != certificate_for(leg.server_name):
+                raise BadMessage(421, "this host has another certificate, so it needs another connection")
+        if head.block is None and logs_in_on_connection(head.values):
+            raise StreamError("a login of the whole connection needs HTTP/1.1", ErrorCodes.HTTP_1_1_REQUIRED, 505)
+
+    def _spend(self, amount: int) -> None:
+        now = self.leg.now()
+        self._credit = min(CREDIT_MAX, self._credit + (now - self._credit_at) * CREDIT_PER_SECOND) - amount
+        self._credit_at = now
+
+    def refill_window(self, id: int, size: int) -> None:
+        """Let the client send `size` more bytes on the stream `id`."""
+        if not self._stopped:
+            self.codec.acknowledge_received_data(size, id)
+            self.flush_soon()
+
+    # Writing
+
+    def offer(self, stream: Stream) -> None:
+        """Give `stream` a turn to send."""
+        self._turns[stream] = None
+        self.flush_soon()
+
+    def flush_soon(self) -> None:
+        """Write at the end of this turn of the loop, so that the frames of many streams share one system call."""
+        if not self._will_flush:
+            self._will_flush = True
+            self.leg.loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        turns, leg = self._turns, self.leg
+        for _ in range(FRAMES_PER_TURN):
+            if not turns or leg.is_crowded:
+                break
+            del turns[stream := next(iter(turns))]
+            if stream.send_frame():
+                turns[stream] = None
+        self._will_flush = False
+        self._write()
+        if turns and not leg.is_crowded:
+            self.flush_soon()
+        elif self._draining and not self.streams and not self._stopped:
+            self.stop()
+            leg.write_eof()
+            self._linger()
+
+    def _write(self) -> None:
+        if (data := self.codec.data_to_send()) and not self._stopped:
+            self.leg.post(data)
+
+    def relieved(self) -> None:
+        """Go on writing and reading, since the client has taken its output."""
+        self.leg.resume(NOT_YET)
+        self.received(b"")
+
+    def deliveries(self) -> int:
+        """Return a number that grows while the client takes output.  Unlike `is_delivering`, every stream may ask it."""
+        self._deliveries += self.leg.is_delivering()
+        return self._deliveries
+
+    # Deadlines
+
+    def deadline_in(self, seconds: float) -> float:
+        """Return the time in `seconds` from now, and see that `timed_out` is called by then."""
+        deadline = self.leg.now() + seconds
+        if deadline < self.leg.deadline:
+            self.leg.expire_at(deadline)
+        return deadline
+
+    def timed_out(self) -> None:
+        """Act on the deadlines that have passed, and set the leg's one timer to the earliest of the others."""
+        leg, now = self.leg, self.leg.now()
+        if self._stopped:
+            if leg.is_delivering() and leg.undelivered:
+                self._linger()
+            else:
+                (leg.abort if leg.undelivered else leg.close)("")
+            return
+        if now >= self._head_deadline:
+            self._fail(Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block came too slowly"))
+            return
+        if now >= self._idle_deadline:
+            self._idle_deadline = inf
+            self.drain()
+        for stream in list(self.streams.values()):
+            if stream.id in self.streams:
+                stream.check_deadlines(now)
+        of_streams = (min(each.body_deadline, each.output_deadline) for each in self.streams.values())
+        leg.expire_at(min(self._head_deadline, self._idle_deadline, *of_streams))
+
+    # The end of a stream
+
+    def finished(self, stream: Stream) -> None:
+        """Forget a stream that has ended in both directions."""
+        self._credit += RESET_COST
+        self._forget(stream)
+
+    def reset(self, stream: Stream, code: ErrorCodes) -> None:
+        """End a stream with RST_STREAM, unless it has ended."""
+        if stream.id in self.streams:
+            self._spend(0 if code == ErrorCodes.NO_ERROR else RESET_COST)
+            with suppress(StreamClosedError):  # the frame at fault may have been its last one
+                self.codec.reset_stream(stream.id, code)
+            self._forget(stream)
+
+    def _forget(self, stream: Stream) -> None:
+        if self.streams.pop(stream.id, None) is None:
+            return
+        self._turns.pop(stream, None)
+        if self.streams:
+            self._shared.extra_streams -= 1
+        else:
+            self._idle_deadline = self.deadline_in(self.leg.port.frontend.settings.idle_timeout)
+        stream.closed()
+        self.flush_soon()
+
+    # The end of the connection
+
+    def drain(self) -> None:
+        """Tell the client to send no new request, and end the connection after those that have begun."""
+        if not self._draining and not self._stopped:
+            self._draining = True
+            self._write()
+            self.leg.post(self.codec.goaway())
+            self.flush_soon()
+
+    def _linger(self) -> None:
+        """Keep the socket open while the client reads.  If its WINDOW_UPDATE met a closed socket, it would lose the rest."""
+        leg = self.leg
+        leg.is_delivering()
+        leg.resume(NOT_YET)
+        leg.expire_at(leg.now() + (leg.port.frontend.settings.idle_timeout if leg.undelivered else LAST_FRAMES_SECONDS))
+
+    def input_ended(self) -> None:
+        """End the connection.  A client that sends nothing more cannot refill a window, so it has left."""
+        self._write()
+        self.stop()
+        self.leg.close("")
+
+    def _fail(self, violation: Violation) -> None:
+        if violation.__cause__ is None:  # otherwise `h2` has found the fault, and has made the GOAWAY
+            self.codec.close_connection(violation.code)
+        self._write()
+        self.stop()
+        self.leg.turn_away("HTTP/2", violation)
+
+    def stop(self) -> None:
+        """Give up all streams, and read and write no more frames."""
+        self._stopped = True
+        for stream in list(self.streams.values()):
+            self._forget(stream)

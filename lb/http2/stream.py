@@ -1,0 +1,277 @@
+"""One stream: a request and its response.  To its Exchange it is what a whole HTTP/1 connection is (l7/sides.py).
+
+HTTP/1 slows a peer down by not reading its socket.  Here the socket is shared, so each stream has a window in each direction.
+
+    the backend does not read ──▶ pause_request ──▶ the body waits here ──▶ the client's window is not refilled
+    the client refills no window ──▶ the response waits here ──▶ pause_answer ──▶ the backend's socket is not read
+
+    the stream waits for ...                   for at most       and then
+    the next KB of the body                    body_timeout      408
+    the end of a body that nobody needs        5 seconds         it is reset with NO_ERROR
+    the client to take more of the response    idle_timeout      it is reset with CANCEL
+
+Source: RFC 9113 §5.2 (flow control), §8.1 (a message as frames).
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from math import inf
+from typing import TYPE_CHECKING
+
+from h2.errors import ErrorCodes
+
+from ..config.pools import Timeouts
+from ..l7.client_connection import LINGER_SECONDS, PROGRESS_BYTES, UNREADABLE
+from ..l7.exchange import Exchange
+from ..l7.sides import Failure
+from ..leg import Leg
+from ..wire.heads import AnswerHead, BadMessage, Body, Fields, fields_in
+from .codec import FRAME_BYTES
+from .messages import StreamError, request_head, request_trailers, response_fields
+
+if TYPE_CHECKING:
+    from .session import Session
+
+CROWDED_BYTES, CROWDED_PIECES = 64 * 1024, 64
+"""The backend is not read while this much of its response waits in the stream."""
+
+
+class Stream:
+    """The stream `id` of a session.  It is in `session.streams` until both directions have ended, or until it is reset."""
+
+    def __init__(self, session: Session, id: int, has_body: bool) -> None:
+        self.id, self._session, self._codec = id, session, session.codec
+        self._frontend = session.leg.port.frontend
+        self._exchange: Exchange | None = None  # until it has given us the end of the response
+        self._head = UNREADABLE
+        self.body_deadline = self.output_deadline = inf
+
+        # The request.
+        self._input = bytearray()  # what has come of the body while the exchange was paused
+        self._owed = 0  # bytes by which the client's window is still to be refilled
+        self._received = self._progress = 0  # bytes of the body: in all, and since the deadline was last moved
+        self._trailers: Fields | None = None if has_body else ()  # None until the client has ended its direction
+        self._paused = self._forwarding = has_body  # the second: the exchange waits for the end of the body
+
+        # The response.
+        self._output: deque[memoryview] = deque()
+        self._queued = self._sent = 0  # bytes of the body
+        self._ending: Fields | None = None  # the trailers, once the whole response is in `_output` or has been sent
+        self._answered = False  # the last frame has been sent
+        self._told = self._checked = 0  # the values of `_deliveries` at the last `is_delivering` and the last deadline
+
+    # From frames to calls
+
+    def begin(self, block: Fields) -> None:
+        """Begin the exchange for the request in a header block."""
+        session, fault = self._session, None
+        try:
+            self._head = request_head(block, self._forwarding, self._frontend.settings)
+            session.admit(self._head)
+        except BadMessage as error:
+            fault = error
+        self._exchange = Exchange(self, self._frontend, session.caller, self._head, None if self._forwarding else b"")
+        if fault is None:
+            self._exchange.start()
+        else:
+            self._refuse(fault)
+
+    def data_received(self, data: bytes, window_bytes: int) -> None:
+        """Take a piece of the body.  With its padding, it has used `window_bytes` of the window."""
+        self._input += data
+        self._owed += window_bytes
+        self._received += len(data)
+        self._progress += len(data)
+        if self._exchange is not None and self._head.length is not None and self._received > self._head.length:
+            self._refuse(StreamError("the body is longer than Content-Length"))
+        else:
+            self._hand_on()
+
+    def end_received(self, block: Fields) -> None:
+        """Take the end of the request, and the header block of its trailers, which is mostly empty."""
+        try:
+            self._trailers = block and request_trailers(block)
+            if self._exchange is not None and self._received < (self._head.length or 0):
+                raise StreamError("the body is shorter than Content-Length")
+        except BadMessage as error:
+            self._refuse(StreamError(str(error)))
+            return
+        self.body_deadline = inf
+        if self._answered:  # curl 7.88 notices that the stream is over only when another frame arrives
+            self._codec.ping(bytes(8))
+        self._hand_on()
+        self._close_if_done()
+
+    def _hand_on(self) -> None:
+        """Give the exchange what has come of the body, unless it is paused.  Without an exchange, the body is dropped."""
+        exchange = self._exchange
+        if exchange is not None and self._paused:
+            return
+        data = bytes(self._input)
+        self._refill_window()
+        if exchange is None:
+            return
+        if self._progress >= PROGRESS_BYTES:
+            self._expect_body(self._frontend.settings.body_timeout)
+        if data:
+            exchange.request_data(data)
+        if self._trailers is not None and self._forwarding and self._exchange is exchange:
+            self._forwarding = False
+            exchange.request_end(self._trailers)
+
+    def _refill_window(self) -> None:
+        self._input.clear()
+        if self._owed:
+            self._session.refill_window(self.id, self._owed)
+            self._owed = 0
+
+    def _expect_body(self, seconds: float) -> None:
+        if self._trailers is None:
+            self._progress, self.body_deadline = 0, self._session.deadline_in(seconds)
+
+    def pause_request(self) -> None:
+        self._paused, self.body_deadline = True, inf
+
+    def resume_request(self) -> None:
+        if self._paused and self._exchange is not None:
+            self._paused = False
+            self._expect_body(self._frontend.settings.body_timeout)
+            self._hand_on()
+
+    # From calls to frames
+
+    def send_interim(self, head: AnswerHead) -> None:
+        if head.status != 100 or self._head.expects_continue:
+            self._send_head(head.status, head.fields, False)
+            self._offer()
+
+    def send_upgrade(self, head: AnswerHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
+        raise AssertionError("a request of HTTP/2 has no Upgrade field")
+
+    def send_head(self, head: AnswerHead, fields: Fields, body: Body | None, block: bytes = b"") -> None:
+        if self._exchange is None:  # the stream has been reset, and the response was only made for the log
+            return
+        self._answered = body is not None and not body
+        self._send_head(head.status, fields_in(block) + fields, self._answered)
+        if body:
+            self._queue(body)
+        if body is not None:
+            self.send_end(())
+
+    def send_data(self, data: bytes) -> None:
+        self._queue(data)
+        self._offer()
+
+    def send_end(self, trailers: Fields) -> None:
+        self._exchange, self._ending, self.body_deadline = None, trailers, inf
+        self._refill_window()
+        if self._trailers is None:  # a client that has its response may stop reading, and would miss further refills
+            self._codec.increment_flow_control_window(2**30, self.id)
+        if self._answered:
+            self._close_if_done()
+        else:
+            self._offer()
+
+    def send_abort(self) -> None:
+        self._exchange = None
+        self._session.reset(self, ErrorCodes.INTERNAL_ERROR)
+
+    def _send_head(self, status: int, fields: Fields, last: bool) -> None:
+        self._codec.send_headers(self.id, [(b":status", b"%d" % status), *response_fields(fields)], last)
+        self._session.flush_soon()
+
+    def _queue(self, data: Body) -> None:
+        self._output.append(memoryview(data))
+        self._queued += len(data)
+
+    def _offer(self) -> None:
+        """Ask for a turn to send, and pause the backend if much is waiting for one."""
+        self._session.offer(self)
+        if self.output_deadline == inf:
+            self.output_deadline = self._session.deadline_in(self._frontend.settings.idle_timeout)
+        crowded = self._queued - self._sent >= CROWDED_BYTES or len(self._output) >= CROWDED_PIECES
+        if self._exchange is not None and (crowded or self._session.leg.is_crowded):
+            self._exchange.pause_answer()
+
+    def send_frame(self) -> bool:
+        """Send the next frame of the body if the windows allow it.  Return whether the stream wants another turn."""
+        codec, output = self._codec, self._output
+        if output:
+            size = min(codec.local_flow_control_window(self.id), FRAME_BYTES)
+            if size <= 0:
+                return False
+            piece = output.popleft()
+            if len(piece) > size:
+                output.appendleft(piece[size:])
+            self._answered = not output and self._ending == ()
+            codec.send_data(self.id, piece[:size], self._answered)
+            self._sent += min(size, len(piece))
+            if output:
+                return True
+
+        # All that was waiting has been sent.
+        self.output_deadline = inf
+        if self._exchange is not None:
+            self._exchange.resume_answer()
+        elif not self._answered:
+            self._answered = True
+            if trailers := response_fields(self._ending or ()):
+                codec.send_headers(self.id, trailers, end_stream=True)
+            else:
+                codec.end_stream(self.id)
+        self._close_if_done()
+        return False
+
+    @property
+    def has_output(self) -> bool:
+        """Whether some of the response waits here."""
+        return bool(self._output)
+
+    def is_delivering(self) -> bool:
+        before, self._told = self._told, self._deliveries()
+        return self._told != before
+
+    def _deliveries(self) -> int:
+        """Return a number that grows while the client takes the response, be it from here or from the socket's buffers."""
+        return self._sent + self._session.deliveries()
+
+    # The ends
+
+    def _close_if_done(self) -> None:
+        if self._answered and self._trailers is not None:
+            self._session.finished(self)
+        elif self._answered:  # some clients lose the response if their upload is reset, so they get time to end it
+            self._expect_body(LINGER_SECONDS)
+
+    def check_deadlines(self, now: float) -> None:
+        """Act on the deadlines that have passed."""
+        if now >= self.output_deadline:
+            before, self._checked = self._checked, self._deliveries()
+            if self._checked != before:
+                self.output_deadline = now + self._frontend.settings.idle_timeout
+            else:
+                self._refuse(StreamError("the client does not read the answer", ErrorCodes.CANCEL, 408))
+        elif now >= self.body_deadline:
+            self.body_deadline = inf
+            if self._exchange is None:
+                self._session.reset(self, ErrorCodes.NO_ERROR)
+            else:
+                self._refuse(BadMessage(408, "the request came too slowly"))
+
+    def _refuse(self, fault: BadMessage) -> None:
+        """End the exchange for a fault of the client, with an error response or with a reset."""
+        exchange = self._exchange
+        if isinstance(fault, StreamError):
+            self._exchange = None
+            self._session.reset(self, fault.code)
+        if exchange is not None:
+            exchange.refuse(Failure(fault.status, str(fault)))
+
+    def closed(self) -> None:
+        """Called when the session has forgotten the stream.  A request that is still under way is given up."""
+        exchange, self._exchange = self._exchange, None
+        self._refill_window()
+        self._output.clear()
+        if exchange is not None:
+            exchange.request_abort()
