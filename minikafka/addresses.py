@@ -7,7 +7,7 @@
 
 A client connects to any broker, is told the addresses of all, and connects to those.  An address that leads nowhere is
 therefore refused at the start; otherwise each client would find it out for itself.  The name of a listener also says how it
-is protected, through `listener.security.protocol.map`.  This broker speaks plain text only, and refuses any other listener.
+is protected, through `listener.security.protocol.map`.  security/ builds these protections.
 
 Source: Kafka `SocketServerConfigs`, `EndPoint`, `QuorumConfig`, and the listeners' part of `KafkaConfig.validateValues`.
 """
@@ -42,6 +42,7 @@ class Listener:
     role         "broker" or "controller"
     advertised_  what others are told to connect to; port 0 there means the port that was bound
     advertised   False if `advertised.listeners` leaves it out: then nobody is told of it
+    protocol     PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL
     """
 
     name: str
@@ -51,6 +52,7 @@ class Listener:
     advertised_host: str
     advertised_port: int
     advertised: bool = True
+    protocol: str = PLAINTEXT
 
 
 def refused(settings: Any, name: str, value: str, reason: str) -> SettingError:
@@ -89,19 +91,16 @@ def protocols_of(settings: Any) -> dict[str, str]:
     return found
 
 
-def check_plain(settings: Any, protocols: dict[str, str], name: str, value: str) -> None:
-    """Refuse the listener `name` with a SettingError unless it is in plain text, which is all that this broker speaks."""
+def check_protocol(settings: Any, protocols: dict[str, str], name: str, value: str) -> None:
+    """Refuse the listener `name` with a SettingError unless it has a security protocol."""
     if name not in protocols:
         reason = f"this listener has no security protocol: add {name}:PLAINTEXT to listener.security.protocol.map"
         if PROTOCOL_MAP not in settings.where:
             reason += ", which must then name every listener"
         raise refused(settings, "listeners", value, reason)
-    if protocols[name] != PLAINTEXT:
-        reason = (
-            f"the listener {name} asks for {protocols[name]}, and minikafka has neither TLS nor logins: "
-            "make it a PLAINTEXT listener, and let only machines you trust reach it"
-        )
-        raise refused(settings, "listeners", value, reason)
+
+
+check_plain = check_protocol  # its name in a release
 
 
 # -- listeners ------------------------------------------------------------------------------------------------------------
@@ -119,16 +118,13 @@ def listeners_of(settings: Any) -> list[Listener]:
             if "listeners" in settings.where:
                 raise refused(settings, "listeners", each, f"this node is not a {role} (process.roles)")
             continue  # the default has a listener for each role
-        check_plain(settings, protocols, name, each)
+        check_protocol(settings, protocols, name, each)
         if any(other.name == name for other in found):
             raise refused(settings, "listeners", each, "each listener needs a name of its own")
         advertised_host, advertised_port = advertised.get(name, (host, port))
         left_out = role == "broker" and "advertised.listeners" in settings.where and name not in advertised
-        found.append(
-            Listener(
-                name, host or "*", port, role, advertised_host or "127.0.0.1", advertised_port, advertised=not left_out
-            )
-        )
+        told = advertised_host or "127.0.0.1", advertised_port
+        found.append(Listener(name, host or "*", port, role, *told, not left_out, protocols[name]))
     for role in settings.process_roles:
         if not any(listener.role == role for listener in found):
             reason = f"no listener for the {role}: controller.listener.names says which ones are the controller's"
@@ -243,9 +239,9 @@ def inter_broker_listener(settings: Any, listeners: list[Listener]) -> str:
     setting = "inter.broker.listener.name"
     names = [listener.name for listener in listeners if listener.role == "broker" and listener.advertised]
     if setting not in settings.where:
-        if PLAINTEXT in names:
-            return PLAINTEXT
-        reason = f"brokers talk through the listener {PLAINTEXT} unless {setting} names another of: {', '.join(names)}"
+        if (protocol := str(settings.security_inter_broker_protocol)) in names:
+            return protocol
+        reason = f"brokers talk through the listener {protocol} unless {setting} names another of: {', '.join(names)}"
         raise refused(settings, "listeners", ",".join(settings.listeners), reason)
     if "security.inter.broker.protocol" in settings.where:
         raise refused(settings, setting, settings.text(setting), "leave out security.inter.broker.protocol beside it")

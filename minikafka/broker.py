@@ -37,6 +37,7 @@ from minikafka.replication.isr_changes import IsrChanges
 from minikafka.replication.partition import Partition
 from minikafka.replication.sessions import Sessions
 from minikafka.replication.waiting import Deadlines
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.settings.effective import Effective
 from minikafka.settings.log_settings import TopicSettings
 from minikafka.transactions.service import Transactions
@@ -72,6 +73,7 @@ class Broker:
     admin        the channel for requests to the controller on behalf of clients
     inter_broker name of the listener that brokers use among themselves
     dial         id -> address to dial instead of the one advertised
+    dialler      opens connections to other brokers, with TLS and a login if their listener asks for these
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class Broker:
         inter_broker: str,
         dial: dict[int, Address],
         background: Background,
+        dialler: Dialler = UNPROTECTED,
     ) -> None:
         self.settings = settings
         self.me = me
@@ -96,6 +99,7 @@ class Broker:
         self.lifecycle = lifecycle
         self.inter_broker = inter_broker
         self.dial = dial
+        self.dialler = dialler
         self.background = background
         self.loop = asyncio.get_running_loop()
         # The metadata, and the replicas that it assigns to this broker.
@@ -128,6 +132,7 @@ class Broker:
             wall_ms=self.wall_ms,
             broker_epoch=lambda: lifecycle.epoch,
             address_of=self.address_of,
+            dialler=dialler,
             failed=self.log_failed,
             truncated=lambda partition: folders.truncated(partition.log),
             flush=self.flush_then,

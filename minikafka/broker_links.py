@@ -56,7 +56,8 @@ class BrokerLinks:
         link = None
         if (address := self.broker.address_of(node)) is not None:
             with suppress(OSError, TimeoutError):
-                link = self._links[node] = await connect(*address, self.client_id, lambda lost: None)
+                link = await connect(*address, self.client_id, lambda lost: None, dialler=self.broker.dialler)
+                self._links[node] = link
         for request, answered in self._dialling.pop(node):
             if link is not None and link.is_open:
                 self._send(link, request, answered)

@@ -18,9 +18,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Protocol
 
 from minikafka.peer_link import PeerLink, connect
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode, encode
 from minikafka.wire.errors import ErrorCode
@@ -95,12 +97,20 @@ class ControllerChannel:
     voters    id -> (host, port) to dial
     me        this node's id
     local     this node's own controller, if it has one
+    dialler   opens the connections, with TLS and a login if the controllers ask for these
     """
 
-    def __init__(self, voters: Mapping[int, tuple[str, int]], me: int, local: LocalController | None) -> None:
+    def __init__(
+        self,
+        voters: Mapping[int, tuple[str, int]],
+        me: int,
+        local: LocalController | None,
+        dialler: Dialler = UNPROTECTED,
+    ) -> None:
         self.voters = dict(voters)
         self.me = me
         self.local = local
+        self.dialler = dialler
         self.active: int | None = None
         """The id of the controller that answered last."""
         self.informed: ControllerChannel | None = None
@@ -216,7 +226,9 @@ class ControllerChannel:
             if link is None or not link.is_open:
                 host, port = self.voters[voter]
                 try:
-                    link = await connect(host, port, f"broker-{self.me}", lambda lost: self._lost(voter, lost))
+                    link = await connect(
+                        host, port, f"broker-{self.me}", partial(self._lost, voter), dialler=self.dialler
+                    )
                 except ConnectionRefusedError:
                     self._refusing.add(voter)
                     if self.has_no_majority():

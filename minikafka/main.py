@@ -23,6 +23,7 @@ from minikafka.node import Node
 from minikafka.settings import image_variables as images
 from minikafka.settings.broker_options import OF_A_LISTENER, refuse_if_lacking
 from minikafka.settings.java_values import trimmed
+from minikafka.settings.listener_settings import overridden
 from minikafka.settings.options import OPTIONS
 from minikafka.settings.security_options import NO_LIMIT
 from serving.clock import SystemClock
@@ -74,7 +75,7 @@ def known(given: Iterable[Given]) -> Iterator[Given]:
         elif each.name == PROVIDERS and value:
             reason = "minikafka has no config providers: write the values themselves, and leave config.providers out"
             raise SettingError(each.name, value, each.where, reason)
-        elif OPTIONS.find(each.name) is not None:
+        elif OPTIONS.find(each.name) is not None or overridden(each.name):
             yield each
         elif OF_A_LISTENER.fullmatch(each.name):
             try:

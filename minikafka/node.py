@@ -41,6 +41,7 @@ from minikafka.log.full_disk import share_of_reserve
 from minikafka.metadata_follower import MetadataFollower
 from minikafka.registration import registration_request
 from minikafka.replication.partition import Partition
+from minikafka.security.protection import Security
 from minikafka.server import Server
 from raft.storage import Unreadable, was_founded
 from serving.background import Background
@@ -88,6 +89,7 @@ class Node:
         self.voters = voters_of(settings)
         self.is_broker = "broker" in settings.process_roles
         self.is_controller = "controller" in settings.process_roles
+        self.security = Security(settings, self.listeners)
         self.server = Server(self)
         paths = (*(settings.log_dirs or [settings.log_dir]), settings.metadata_log_dir)
         self._reserved = {path.rstrip("/") for path in paths if path}
@@ -164,6 +166,7 @@ class Node:
         make_private(self.disk, log_dir)  # a dynamic setting may be a password
         quorum = self.quorum
         quorum.host.transport.cluster_id = lambda: quorum.image.cluster_id
+        quorum.host.transport.connect = self.security.to_controllers.connect
         for listener in self.listeners:
             if listener.role == "controller":
                 tcp = Tcp(listener.host, listener.port)
@@ -190,7 +193,7 @@ class Node:
             self.request_stop(1)
 
     def _channel(self) -> ControllerChannel:
-        channel = ControllerChannel(self.voters, self.me, self.quorum)
+        channel = ControllerChannel(self.voters, self.me, self.quorum, self.security.to_controllers)
         self._channels.append(channel)
         return channel
 
@@ -219,6 +222,7 @@ class Node:
             lifecycle=self.lifecycle,
             inter_broker=inter_broker,
             dial=self.dial,
+            dialler=self.security.to_brokers,
             background=self.background,
         )
         self.broker.coordination = self.coordination = Coordination(self.broker)

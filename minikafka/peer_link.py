@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import APIS, Api
 from minikafka.wire.frame import read_response, request_frame
 from minikafka.wire.types import WireError
@@ -90,19 +91,25 @@ LinkType = TypeVar("LinkType", bound=PeerLink)
 
 
 async def dial(
-    kind: type[LinkType], host: str, port: int, client_id: str, on_lost: Callable[[PeerLink], None]
+    kind: type[LinkType],
+    host: str,
+    port: int,
+    client_id: str,
+    on_lost: Callable[[PeerLink], None],
+    dialler: Dialler = UNPROTECTED,
 ) -> LinkType:
-    """Connect, and return a link of the class `kind`.  Raises OSError."""
-    connections = OpenConnections()
-    _, link = await asyncio.get_running_loop().create_connection(
-        lambda: kind(connections, client_id, on_lost), host, port
-    )
-    return link
+    """Connect, with the TLS and the login of `dialler`, and return a link of the class `kind`.  Raises OSError."""
+    return await dialler.connect(lambda: kind(OpenConnections(), client_id, on_lost), host, port)
 
 
 async def connect(
-    host: str, port: int, client_id: str, on_lost: Callable[[PeerLink], None], timeout_s: float = 2.0
+    host: str,
+    port: int,
+    client_id: str,
+    on_lost: Callable[[PeerLink], None],
+    timeout_s: float = 2.0,
+    dialler: Dialler = UNPROTECTED,
 ) -> PeerLink:
     """Dial another node.  Raises OSError, TimeoutError."""
     async with asyncio.timeout(timeout_s):
-        return await dial(PeerLink, host, port, client_id, on_lost)
+        return await dial(PeerLink, host, port, client_id, on_lost, dialler)

@@ -8,12 +8,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from minikafka.controller.features import FEATURES
+from minikafka.settings.security_options import PROTOCOLS
 from minikafka.wire.messages.controller import BrokerRegistrationRequest
 
 if TYPE_CHECKING:
     from minikafka.node import Node
 
-PLAINTEXT = 0
+PLAINTEXT = PROTOCOLS.index("PLAINTEXT")  # for programs that import this name
 
 
 def registration_request(node: Node) -> BrokerRegistrationRequest:
@@ -27,7 +28,7 @@ def registration_request(node: Node) -> BrokerRegistrationRequest:
                 name=listener.name,
                 host=listener.advertised_host,
                 port=listener.advertised_port or node.port_of(listener.name),
-                security_protocol=PLAINTEXT,
+                security_protocol=PROTOCOLS.index(listener.protocol),
             )
             for listener in node.listeners
             if listener.role == "broker" and listener.advertised

@@ -11,6 +11,8 @@ it, because the protocol promises the order.  When too many requests wait, the c
 As in Kafka, a connection is closed without a response if a frame is not a request, is larger than
 `socket.request.max.bytes`, or has an API key or version that is not served.  The exception is ApiVersions, which
 answers with its own versions.
+
+On a listener with logins, a connection comes here only after it has logged in: see security/.
 """
 
 from __future__ import annotations
@@ -18,20 +20,22 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from minikafka.connection_limit import NO_PLACE as NO_PLACE
 from minikafka.connection_limit import Places
 from minikafka.controller_door import ControllerDoor
 from minikafka.handlers import HANDLERS, quick_produce
+from minikafka.handlers.cluster import versions_response
 from minikafka.request_memory import RequestMemory
 from minikafka.request_order import rule_of, waits_for
+from minikafka.security.login import ServerLogin, unsupported_version
+from minikafka.security.protection import Protection
+from minikafka.security.sockets import LOGIN_S, Door
 from minikafka.wire.apis import API_VERSIONS, APIS, Api
 from minikafka.wire.compile import decoder
-from minikafka.wire.errors import ErrorCode
 from minikafka.wire.frame import RequestHeader, request_header, response_frame, response_parts
-from minikafka.wire.messages.cluster import ApiVersionsResponse
 from minikafka.wire.types import WireError
 from serving.connection import Limits
 from serving.frame_connection import BadFrame, Frame, FrameConnection
@@ -53,12 +57,13 @@ CONTEXTS_MAX = 100
 WAITING_MAX = 1000  # requests of one connection without a response
 WAITING_BYTES_MAX = 64 * 1024 * 1024  # responses of one connection that wait for an earlier one
 SMALLEST_HEADER = 8
+WITH_SECRETS = ("SaslAuthenticate", "AlterUserScramCredentials", "AlterConfigs", "IncrementalAlterConfigs", "Envelope")
 # The memory for large requests while they are read, unless queued.max.request.bytes is set.
 QUEUED_BYTES_MAX = 512 * 1024 * 1024
 
 
 class RequestContext:
-    """The sender of a request.  `listener` names the listener that it used; `principal` is reserved for authentication."""
+    """The sender of a request.  `listener` names the listener that it used; `principal` is reserved for an authorizer."""
 
     __slots__ = ("_client", "api_version", "client_host", "client_id", "listener", "principal")
 
@@ -176,7 +181,7 @@ class Client(FrameConnection):
         try:
             served.handle(self.listener.serves, request, self._context(version, header.client_id), reply)
         except Exception:
-            logger.exception("A request failed: %r", request)
+            logger.exception("A request failed: %r", served.api.name if served.api.name in WITH_SECRETS else request)
             self.abort("a request failed")
             return
         # Later requests may have to wait for this one.  Stop reading if too many responses are waiting.
@@ -234,9 +239,7 @@ class Client(FrameConnection):
 
     def _not_served(self, header: RequestHeader) -> None:
         if header.api_key == API_VERSIONS:  # a newer client: it asks again in one of these versions
-            own = ApiVersionsResponse.Api(api_key=API_VERSIONS, min_version=0, max_version=4)
-            response = ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[own])
-            self.replies.reserve().fill(response_frame(response, 0, header.correlation_id, tagged=False))
+            self.replies.reserve().fill(unsupported_version(header))
             return
         logger.info("Closing the connection of %s: API %d version %d is not served", self.host, *header[:2])
         self.abort("unsupported API or version")
@@ -298,6 +301,8 @@ class Server:
         queued = settings.queued_max_request_bytes
         self.memory = RequestMemory(queued if queued > 0 else QUEUED_BYTES_MAX)
         self.listeners: list[tuple[ListenerName, Listener]] = []
+        self._doors: list[Door] = []
+        self._gates_open = asyncio.Event()
 
     @property
     def addresses(self) -> Sequence[tuple[str, int] | str]:
@@ -326,11 +331,26 @@ class Server:
         def client() -> Client:
             return Client(self, named)
 
-        make = client if peers is None else lambda: ControllerDoor(client, peers)
+        make: Callable[[], asyncio.BaseProtocol] = client if peers is None else lambda: ControllerDoor(client, peers)
+        protection = self.node.security.protections[name]
+        if protection.mechanisms:
+            make = self._door(named, protection, make).accept
         listener = Listener(make, backlog=self.node.settings.socket_listen_backlog_size)
-        await listener.start([endpoint])
+        await listener.start([replace(endpoint, tls=protection.tls, handshake_seconds=LOGIN_S)])
         self.listeners.append((named, listener))
         return listener.port
+
+    def _door(self, named: ListenerName, protection: Protection, inside: Callable[[], asyncio.BaseProtocol]) -> Door:
+        """Return the door at which the connections of a listener log in."""
+        sides = protection.sides(lambda: named.serves.image)
+
+        def begin() -> ServerLogin:
+            return ServerLogin(sides, lambda request, version: versions_response(named.serves.image, request, version))
+
+        # A broker that is starting does not know its users yet, and a client that is refused does not try again.
+        ready = self._gates_open if named.held else None
+        self._doors.append(Door(begin, inside, protection.size_max, protection.delay_s, ready))
+        return self._doors[-1]
 
     def _is_for_brokers(self, name: str, broker: Broker) -> bool:
         """Return whether the listener `name` is for replication, and clients have another one.
@@ -344,12 +364,15 @@ class Server:
         """Start to serve clients, including those that connected before the broker was ready."""
         for named, _ in self.listeners:
             named.held = False
+        self._gates_open.set()
         for connection in self.connections:
             connection.resume(STARTING)
 
     def stop_accepting(self) -> None:
         for _, listener in self.listeners:
             listener.stop_accepting()
+        for door in self._doors:
+            door.close()
 
     async def stop(self, seconds: float) -> None:
         """Give clients up to `seconds` to read their remaining responses, then close their connections."""

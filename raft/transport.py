@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from random import Random
 from typing import cast
 
@@ -184,11 +184,26 @@ class Accepted(Frames):
             self.transport.write(EMPTY)
 
 
+Connect = Callable[[Callable[[], Dialled], str, int], Awaitable[Dialled]]
+"""Opens a connection to a host and a port, for a protocol that it creates.  Raises OSError."""
+
+
+async def connect_plainly(make: Callable[[], Dialled], host: str, port: int) -> Dialled:
+    return (await asyncio.get_running_loop().create_connection(make, host, port))[1]
+
+
 class Peer:
     """One other node: its address, and our connection to it if there is one."""
 
-    def __init__(self, address: Address, hello: bytes, random: Random, cluster_id: Callable[[], str] = str) -> None:
-        self.address, self.dropped = address, 0
+    def __init__(
+        self,
+        address: Address,
+        hello: bytes,
+        random: Random,
+        cluster_id: Callable[[], str] = str,
+        connect: Connect = connect_plainly,
+    ) -> None:
+        self.address, self.dropped, self._connect = address, 0, connect
         self.used = asyncio.get_running_loop().time()
         self._new_connection, self._random = lambda: Dialled(hello, cluster_id()), random
         self._connection: Dialled | None = None
@@ -204,12 +219,11 @@ class Peer:
             self.dropped += 1
 
     async def _keep_connected(self) -> None:
-        loop = asyncio.get_running_loop()
         wait_s, longest_s = BACKOFF_S
         while True:
             try:
                 async with asyncio.timeout(CONNECT_S):
-                    _, connection = await loop.create_connection(self._new_connection, *self.address)
+                    connection = await self._connect(self._new_connection, *self.address)
             except (OSError, TimeoutError):
                 pass
             else:
@@ -233,6 +247,7 @@ class Transport:
     accepted    the connections that peers dialled, including those without a hello yet
     peers       the peers that we dial; `peers[id].dropped` counts the frames that were not sent
     cluster_id  returns the id that the owner's log names, or "" while it is not known
+    connect     dials a peer; the owner may replace it with a function that adds TLS or a login
     """
 
     def __init__(self, node_id: int, receive: Receive, *, cluster: str, random: Random) -> None:
@@ -243,6 +258,7 @@ class Transport:
         """
         self.node_id, self.cluster, self.receive = node_id, cluster, receive
         self.cluster_id: Callable[[], str] = str
+        self.connect: Connect = connect_plainly
         self.addresses: dict[int, Address] = {}
         self.peers: dict[int, Peer] = {}
         self.accepted: dict[Accepted, None] = {}
@@ -283,7 +299,7 @@ class Transport:
         if node_id not in self.addresses:
             return None
         hello = cast(bytes, msgpack.packb(["mini-raft", VERSION, self.cluster, self.node_id, node_id]))
-        peer = self.peers[node_id] = Peer(self.addresses[node_id], hello, self._random, self.cluster_id)
+        peer = self.peers[node_id] = Peer(self.addresses[node_id], hello, self._random, self.cluster_id, self.connect)
         return peer
 
     def _hang_up_on(self, node_id: int) -> None:

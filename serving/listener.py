@@ -43,6 +43,7 @@ class Tcp:
     host: str
     port: int
     tls: ssl.SSLContext | None = None
+    handshake_seconds: float | None = None  # how long the handshake of TLS may take; None: the loop's 60 seconds
 
 
 @dataclass(frozen=True)
@@ -233,7 +234,10 @@ class Listener:
         while binding.bound:
             sock = binding.bound[0]
             server = await self._loop.create_server(
-                self.make_connection, sock=sock, backlog=self.backlog, **_tls(binding.endpoint.tls)
+                self.make_connection,
+                sock=sock,
+                backlog=self.backlog,
+                **_tls(binding.endpoint.tls, binding.endpoint.handshake_seconds),
             )
             if binding.bound:
                 binding.bound.remove(sock)
@@ -247,7 +251,11 @@ class Listener:
         optional, host = host.startswith("-"), host.removeprefix("-")
         try:
             server = await self._loop.create_server(
-                self.make_connection, EVERYWHERE.get(host, host), port, backlog=self.backlog, **_tls(tls)
+                self.make_connection,
+                EVERYWHERE.get(host, host),
+                port,
+                backlog=self.backlog,
+                **_tls(tls, endpoint.handshake_seconds),
             )
         except OSError as error:
             error.errno = error.errno or errno.EADDRNOTAVAIL  # a newer asyncio gives this error no number
@@ -293,8 +301,8 @@ class Listener:
         return asyncio.get_running_loop()
 
 
-def _tls(context: ssl.SSLContext | None) -> dict[str, Any]:
-    return {} if context is None else {"ssl": context}
+def _tls(context: ssl.SSLContext | None, handshake_seconds: float | None = None) -> dict[str, Any]:
+    return {} if context is None else {"ssl": context, "ssl_handshake_timeout": handshake_seconds}
 
 
 def _port_of(server: asyncio.AbstractServer) -> int:

@@ -81,6 +81,7 @@ MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
     "minikafka/compaction/child.py",  # the process that compacts large logs
+    "minikafka/security/tls.py",  # key stores, and the pipe through which `ssl` reads a key
     "miniredis/process/file_claims.py",  # a lock on the data folder
     "miniredis/process/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, random generator and disk

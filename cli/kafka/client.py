@@ -1,4 +1,4 @@
-"""What the tools of `mini kafka` share: the options for the address, and the reporting of failures.
+"""What the tools of `mini kafka` share: the options for the address and the login, and the reporting of failures.
 
 Exit codes: 0 done, 1 the cluster refused or cannot be reached, 2 the command line makes no sense, 130 Ctrl-C.
 """
@@ -7,13 +7,17 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 from random import Random, SystemRandom
-from typing import Any, TypeVar
+from typing import Any, BinaryIO, TypeVar
 
 import click
 
 from cli.addresses import Nodes, address_option
 from minikafka.client.cluster import Address, Cluster, Timeouts, parse_bootstrap
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.errors import KafkaError
+from serving.config import SettingError
+from serving.encodings import decode_properties
+from serving.readers import read_properties
 
 T = TypeVar("T")
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -41,7 +45,7 @@ def setting(text: str) -> tuple[str, str]:
 
 
 def bootstrap_option(command: Command, nodes: Nodes = "living") -> Command:
-    """Add the options `--address` and `--bootstrap-server` to a command."""
+    """Add the options `--address`, `--bootstrap-server` and `--command-config` to a command."""
     option = address_option(
         "kafka",
         "--bootstrap-server",
@@ -52,7 +56,37 @@ def bootstrap_option(command: Command, nodes: Nodes = "living") -> Command:
         default="127.0.0.1:9092",
         help="Brokers to ask first; one that answers is enough.",
     )
-    return option(command)
+    login = click.option(
+        "--command-config",
+        type=click.File("rb"),
+        metavar="FILE",
+        expose_value=False,
+        callback=read_command_config,
+        help="TLS and a login, as properties of a Java client.",
+    )
+    return option(login(command))
+
+
+def read_command_config(context: click.Context, _: click.Parameter, file: BinaryIO | None) -> None:
+    """Read the properties in `file`, and keep the result for `dialler`."""
+    if file is None or context.resilient_parsing:
+        return
+    from minikafka.security.protection import client_dialler  # only now: most commands have no such file
+    from minikafka.settings.security_options import CLIENT_OPTIONS
+
+    try:
+        lines = list(read_properties(decode_properties(file.read()), file.name))
+        context.meta["dialler"] = client_dialler(line for line in lines if CLIENT_OPTIONS.find(line.name))
+    except (SettingError, ValueError) as error:
+        raise click.BadParameter(str(error)) from None
+    if others := [line.where for line in lines if not CLIENT_OPTIONS.find(line.name)]:
+        click.echo(f"Only TLS and the login are read, so these are without effect: {'; '.join(others)}", err=True)
+
+
+def dialler() -> Dialler:
+    """Return what opens connections as the `--command-config` of the running command says."""
+    context = click.get_current_context(silent=True)
+    return context.meta.get("dialler", UNPROTECTED) if context else UNPROTECTED
 
 
 def with_cluster(
@@ -74,6 +108,7 @@ def with_cluster(
             client_id="mini-kafka",
             timeouts=Timeouts(dial=5.0, request=30.0, total=30.0),
             auto_create=auto_create,
+            dialler=dialler(),
         )
         explaining = asyncio.create_task(explain_waits(bootstrap, is_stuck))
         try:
@@ -106,7 +141,9 @@ async def troubles_of(bootstrap: list[Address]) -> list[str]:
     from lab.status.kafka import reading  # only now: most commands never wait
 
     try:
-        status = await reading([f"{host}:{port}" for host, port in bootstrap], EXPLAIN_S / 2, limit=0)
+        status = await reading(
+            [f"{host}:{port}" for host, port in bootstrap], EXPLAIN_S / 2, limit=0, dialler=dialler()
+        )
     except ConnectionError as error:
         return [str(error)]
     troubles = [f"broker {each['id']} does not answer" for each in status["brokers"] if not each["answers"]]

@@ -5,7 +5,7 @@ from functools import partial
 import click
 
 from cli.addresses import json_option
-from cli.kafka.client import bootstrap_option
+from cli.kafka.client import bootstrap_option, dialler
 from cli.status import limit_option, more, report
 from lab.status import kafka
 from lab.status.kafka import Status
@@ -30,10 +30,12 @@ def status(topic: str | None, bootstrap: list[Address], limit: int, as_json: boo
     addresses = [f"{host}:{port}" for host, port in bootstrap]
 
     def read() -> Status:
-        found = kafka.read(addresses, PATIENCE_S, limit, topic)
+        found = kafka.read(addresses, PATIENCE_S, limit, topic, dialler())
         if topic and not found["topics"]:
             raise click.ClickException(f"there is no topic {topic!r}")
-        return found | ({"records": kafka.last_records(addresses, topic, RECORDS, PATIENCE_S)} if topic else {})
+        return found | (
+            {"records": kafka.last_records(addresses, topic, RECORDS, PATIENCE_S, dialler())} if topic else {}
+        )
 
     report(read, lambda found: paragraphs(found, limit), as_json)
 

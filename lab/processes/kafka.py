@@ -199,7 +199,7 @@ def _cluster(
             kafka = _planned(size, overrides, command, Path(folder) / str(attempt))
             try:
                 prepare(kafka)
-                _start(kafka)
+                _start(kafka, any(each.startswith("sasl.enabled.mechanisms=") for each in overrides))
                 break
             except ChildError as error:
                 _stop(kafka)
@@ -255,11 +255,15 @@ def _format(kafka: Kafka) -> None:
         tool("kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config", settings)
 
 
-def _start(kafka: Kafka) -> None:
-    """Start the nodes, and wait until they know each other."""
+def _start(kafka: Kafka, has_logins: bool = False) -> None:
+    """Start the nodes, and wait until they know each other.  Nodes that ask for a login only show that they answer."""
     for node in kafka.nodes:
         node.child.start()
-    wait_formed(kafka)
+    if has_logins:
+        for node in kafka.nodes:
+            node.child.wait_ready(partial(kafka_answers, node.port), 60.0)
+    else:
+        wait_formed(kafka)
 
 
 def wait_formed(kafka: Kafka, deadline_s: float = 60.0) -> None:

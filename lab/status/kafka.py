@@ -22,6 +22,7 @@ from minikafka.client.offsets import EARLIEST, LATEST, Place
 from minikafka.controller_channel import wrap
 from minikafka.peer_link import dial
 from minikafka.records.batch import BadBatch
+from minikafka.security.sockets import UNPROTECTED, Dialler, NotAdmitted
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -46,28 +47,38 @@ _responses: dict[tuple[Address, type], tuple[tuple[str, int], Any]] = {}
 """The last responses that depend only on a broker's metadata.  Describing 3,000 partitions is costly."""
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100, topic: str | None = None) -> Status:
+def read(
+    addresses: Sequence[str],
+    patience_s: float = 1.0,
+    limit: int = 100,
+    topic: str | None = None,
+    dialler: Dialler = UNPROTECTED,
+) -> Status:
     """Return the brokers, the controller, the first `limit` partitions, the groups, and totals.
 
     The partitions are those of `topic`, or of all topics except Kafka's internal ones.  What no node has told is None.
     Raises ConnectionError if no broker answers.
     """
-    return asyncio.run(reading(addresses, patience_s, limit, topic))
+    return asyncio.run(reading(addresses, patience_s, limit, topic, dialler))
 
 
-async def reading(addresses: Sequence[str], patience_s: float, limit: int, topic: str | None = None) -> Status:
+async def reading(
+    addresses: Sequence[str], patience_s: float, limit: int, topic: str | None = None, dialler: Dialler = UNPROTECTED
+) -> Status:
     """Return the same as `read`, on the running loop."""
-    with closing(Nodes(patience_s)) as nodes:
+    with closing(Nodes(patience_s, dialler)) as nodes:
         await nodes.find(addresses)
         controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
         return {"controller": controller, **status}
 
 
-def last_records(addresses: Sequence[str], topic: str, count: int = 10, patience_s: float = 1.0) -> list[Status]:
+def last_records(
+    addresses: Sequence[str], topic: str, count: int = 10, patience_s: float = 1.0, dialler: Dialler = UNPROTECTED
+) -> list[Status]:
     """Return the newest `count` committed records of a topic, oldest first.  Raises ConnectionError."""
 
     async def run() -> list[Consumed]:
-        with closing(Nodes(patience_s)) as nodes:
+        with closing(Nodes(patience_s, dialler)) as nodes:
             await nodes.find(addresses)
             found = [each for each in await nodes.topics() if each.name == topic]
             tails = [tails_of(nodes, broker, each, count) for each in found for broker in nodes.brokers]
@@ -87,8 +98,9 @@ def last_records(addresses: Sequence[str], topic: str, count: int = 10, patience
 class Nodes:
     """A connection to each node that answers.  Unlike `Cluster`, it never retries, since a failure is a result here."""
 
-    def __init__(self, patience_s: float) -> None:
-        self.patience_s = patience_s
+    def __init__(self, patience_s: float, dialler: Dialler = UNPROTECTED) -> None:
+        self.patience_s, self.dialler = patience_s, dialler
+        self._refusal = ""  # why TLS or a login failed
         self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
         self._connections: dict[Address, ClientConnection | None] = {}
         self._metadata_offsets: dict[Address, int] = {}
@@ -105,10 +117,17 @@ class Nodes:
         with suppress(OSError, KafkaError):
             if address not in self._connections:
                 self._connections[address] = None
-                self._connections[address] = await connect(*address, "mini-status", lambda _: None, self.patience_s)
+                self._connections[address] = await self._connect(address)
             if (connection := self._connections[address]) is not None:
                 return await connection.ask(request, self.patience_s)
         return None
+
+    async def _connect(self, address: Address) -> ClientConnection:
+        try:
+            return await connect(*address, "mini-status", lambda _: None, self.patience_s, self.dialler)
+        except NotAdmitted as error:
+            self._refusal = f": {error}"
+            raise
 
     def address_of(self, broker: int) -> Address:
         return self.brokers[broker].host, self.brokers[broker].port
@@ -148,7 +167,7 @@ class Nodes:
             if response := await ask(address, request):
                 return response
         asked = ", ".join(f"{host}:{port}" for host, port in sorted(self._connections))
-        raise ConnectionError(f"no broker answers at {asked}")
+        raise ConnectionError(f"no broker answers at {asked}{self._refusal}")
 
 
 async def active_controller(nodes: Nodes) -> Status | None:
@@ -172,7 +191,9 @@ async def active_controller(nodes: Nodes) -> Status | None:
     request = DescribeQuorumRequest(
         topics=[Topic(topic_name=METADATA, partitions=[Topic.Partition(partition_index=0)])]
     )
-    responses = await asyncio.gather(*(ask_controller(voter, request, nodes.patience_s) for voter in voters))
+    responses = await asyncio.gather(
+        *(ask_controller(voter, request, nodes.patience_s, nodes.dialler) for voter in voters)
+    )
     if not any(responses):  # a single broker names no voters, and Apache Kafka's controllers take no such Envelope
         responses = [await nodes.ask(broker, request) for broker in answering[:1]]
     logs = [
@@ -182,10 +203,12 @@ async def active_controller(nodes: Nodes) -> Status | None:
     return max(claims, key=lambda claim: claim["epoch"], default=None)
 
 
-async def ask_controller(address: Address, request: DescribeQuorumRequest, patience_s: float) -> Any:
+async def ask_controller(
+    address: Address, request: DescribeQuorumRequest, patience_s: float, dialler: Dialler = UNPROTECTED
+) -> Any:
     """Return a controller's response, which is empty if it is not the active one.  Return None if it fails."""
     with suppress(OSError, KafkaError):
-        dialling = dial(ClientConnection, *address, "mini-status", lambda _: None)
+        dialling = dial(ClientConnection, *address, "mini-status", lambda _: None, dialler)
         with closing(await asyncio.wait_for(dialling, patience_s)) as connection:
             connection.versions[EnvelopeRequest.__api_key__] = (0, 0)  # it serves nothing else, not even ApiVersions
             envelope = await connection.ask(wrap(request), patience_s)

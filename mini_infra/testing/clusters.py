@@ -6,6 +6,7 @@ from typing import Any
 
 from mini_infra.our_packages import our_module
 from mini_infra.testing.cluster import DEADLINE_S, POLL_S, Cluster, Dial
+from mini_infra.testing.kafka_security import Security
 from mini_infra.testing.server import ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit
 
@@ -19,6 +20,17 @@ class KafkaCluster(Cluster[Kafka]):
     def url(self) -> str:
         """The value for `bootstrap.servers`, which names all brokers."""
         return ",".join(node.address for node in self.nodes)
+
+    @property
+    def client_settings(self) -> dict[str, str]:
+        """The addresses, the login and the certificates, by librdkafka's names."""
+        return {**self.nodes[0].client_settings, "bootstrap.servers": self.url}
+
+    def status(self, **options: object) -> Any:
+        """Return the state of the cluster as plain data.  lab/status/kafka.py explains it, and the `options`."""
+        properties = Security.of(self.settings).of_java()
+        given = [our_module("serving.config").Given(name, [value], "") for name, value in properties.items()]
+        return super().status(dialler=our_module("minikafka.security.protection").client_dialler(given), **options)
 
     def leader_of(self, topic: str, partition: int = 0, *, timeout_s: float = DEADLINE_S) -> Kafka:
         """Return the broker that leads a partition.  Raises ServerError if there is none after `timeout_s`.
@@ -51,6 +63,10 @@ class KafkaCluster(Cluster[Kafka]):
         return {**settings, "override": dialled}
 
     def _is_formed(self) -> bool:
+        if Security.of(self.settings).protocol != "PLAINTEXT":
+            with suppress(ConnectionError):
+                return sum(broker["answers"] for broker in self.status()["brokers"]) == len(self.nodes)
+            return False
         brokers_alive = our_module("lab.processes.kafka").brokers_alive
         return all(brokers_alive(node.port) == len(self.nodes) for node in self.nodes)
 

@@ -56,7 +56,8 @@ def become_kafka(settings: Pairs) -> NoReturn:
     with tempfile.NamedTemporaryFile("w", dir=data, suffix=".properties", delete=False) as file:
         file.writelines(f"{name}={value}\n" for name, value in (properties | given).items())
     if not (data / "meta.properties").exists():
-        words = ("format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
+        words: tuple[str, ...] = ("format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
+        words += tuple(f"--add-scram={user}" for user in given.get("mini.add.scram", "").split())
         subprocess.run(kafka.java_command("kafka.tools.StorageTool", *words), check=True)
     os.execv(kafka.java(), kafka.java_command("kafka.Kafka", file.name, log_level="INFO"))
 
@@ -111,7 +112,9 @@ def run(engine: Engine, arguments: list[str]) -> NoReturn:
         os.waitpid(child, 0)
         engine.become([(name, value) for name, value in settings if name != "drain-seconds"])
     if not os.fork():
-        while not engine.answers(int(port), host):
+        # A Kafka with TLS or logins would not answer us.  It opens its port when it is ready.
+        is_protected = dict(settings).get("security.inter.broker.protocol", "PLAINTEXT") != "PLAINTEXT"
+        while not (rabbit.accepts(int(port)) if is_protected else engine.answers(int(port), host)):
             time.sleep(POLL_S)
         Path(ready_file).touch()
     os._exit(0)

@@ -1,8 +1,10 @@
 """The six servers for tests: the settings that each gets unless the test gives others, and the URL that follows from them."""
 
+from pathlib import Path
 from urllib.parse import quote
 
 from mini_infra import PARTS
+from mini_infra.testing.kafka_security import Security
 from mini_infra.testing.server import Server, Settings
 
 
@@ -48,11 +50,26 @@ class Redis(Server):
 
 
 class Kafka(Server):
-    """A minikafka cluster of one node.  Its `url` is the value for `bootstrap.servers`."""
+    """A minikafka cluster of one node.  Its `url` is the value for `bootstrap.servers`.
+
+    The settings `security.protocol` and `sasl.mechanism` turn on TLS and logins: see kafka_security.py.
+    """
 
     package = "minikafka"
     engine = "Apache Kafka"
     url_format = "{}"
+
+    @property
+    def client_settings(self) -> dict[str, str]:
+        """The address, the login and the certificates, by librdkafka's names."""
+        return {"bootstrap.servers": self.url, **Security.of(self.settings).of_librdkafka()}
+
+    @property
+    def command_config(self) -> Path:
+        """A file with the login and the certificates, for Java's clients and for `mini kafka ... --command-config`."""
+        path = self.folder.with_name("client.properties")
+        path.write_text("".join(f"{name}={value}\n" for name, value in Security.of(self.settings).of_java().items()))
+        return path
 
     def reset(self) -> None:
         """Start a new cluster on new ports.  On the old ones, forgotten clients would create their topics again."""
@@ -68,7 +85,8 @@ class Kafka(Server):
         return [each for each in listeners if each not in controllers] or [""], controllers
 
     def _usual_listeners(self) -> str:
-        return f"PLAINTEXT://{self.host}:{self._port('clients')},CONTROLLER://{self.host}:{self._port('controller')}"
+        name = Security.of(self.settings).protocol
+        return f"{name}://{self.host}:{self._port('clients')},CONTROLLER://{self.host}:{self._port('controller')}"
 
     def _given_address(self) -> str:
         return self._listeners()[0][0].partition("://")[2]
@@ -89,7 +107,14 @@ class Kafka(Server):
             "group.initial.rebalance.delay.ms": 0,  # Kafka's default makes each new group wait 3 seconds
             "offsets.topic.num.partitions": 1,
             "transaction.state.log.num.partitions": 1,
+            **Security.of(self.settings).of_node(),
         }
+
+    def _arguments(self) -> list[str]:
+        """Return the command line, without the two settings that are the fixture's own."""
+        words = super()._arguments()
+        pairs = zip(words[::2], words[1::2], strict=True)
+        return [word for pair in pairs if pair[0] not in ("--security.protocol", "--sasl.mechanism") for word in pair]
 
 
 class Rabbit(Server):

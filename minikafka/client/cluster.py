@@ -27,6 +27,7 @@ from typing import Any, TypeVar
 
 from minikafka.client.connection import ClientConnection, connect
 from minikafka.peer_link import PeerLink
+from minikafka.security.sockets import Dialler
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.groups import FindCoordinatorRequest, FindCoordinatorResponse
 from minikafka.wire.messages.metadata import MetadataRequest, MetadataResponse
@@ -97,6 +98,7 @@ class Cluster:
 
     bootstrap  addresses to ask first; one that answers is enough
     random     varies the pauses, and chooses a broker to ask
+    dialler    adds TLS and a login: see `client_dialler` in security/protection.py
     """
 
     bootstrap: Sequence[Address]
@@ -104,6 +106,7 @@ class Cluster:
     client_id: str = "mini"
     timeouts: Timeouts = field(default_factory=Timeouts)
     auto_create: bool = True  # whether asking for a topic may create it, if the broker allows that
+    dialler: Dialler = field(default_factory=Dialler)
 
     def __post_init__(self) -> None:
         self.brokers: dict[int, Broker] = {}
@@ -160,7 +163,7 @@ class Cluster:
         failures = []
         for host, port in self.bootstrap:
             try:
-                connection = await connect(host, port, self.client_id, _forget, self.timeouts.dial)
+                connection = await connect(host, port, self.client_id, _forget, self.timeouts.dial, self.dialler)
             except (OSError, TimeoutError, KafkaError) as error:
                 failures.append(f"{host}:{port}: {_reason(error)}")
                 continue
@@ -226,7 +229,9 @@ class Cluster:
                     del self._coordinators[group]
 
             try:
-                connection = await connect(broker.host, broker.port, self.client_id, lost, self.timeouts.dial)
+                connection = await connect(
+                    broker.host, broker.port, self.client_id, lost, self.timeouts.dial, self.dialler
+                )
             except (OSError, TimeoutError) as error:
                 where = f"broker {node_id} at {broker.host}:{broker.port}"
                 raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"{where}: {_reason(error)}") from None

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from minikafka.peer_link import PeerLink, dial
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import API_VERSIONS, APIS, Api
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.frame import request_frame
@@ -88,11 +89,16 @@ class ClientConnection(PeerLink):
 
 
 async def connect(
-    host: str, port: int, client_id: str, on_lost: Callable[[PeerLink], None], timeout_s: float
+    host: str,
+    port: int,
+    client_id: str,
+    on_lost: Callable[[PeerLink], None],
+    timeout_s: float,
+    dialler: Dialler = UNPROTECTED,
 ) -> ClientConnection:
-    """Dial and agree on versions.  Raises OSError, TimeoutError, KafkaError."""
+    """Dial, log in if `dialler` says so, and agree on versions.  Raises OSError, TimeoutError, KafkaError."""
     async with asyncio.timeout(timeout_s):
-        connection = await dial(ClientConnection, host, port, client_id, on_lost)
+        connection = await dial(ClientConnection, host, port, client_id, on_lost, dialler)
         try:
             name, version = SOFTWARE
             hello = ApiVersionsRequest(client_software_name=name, client_software_version=version)

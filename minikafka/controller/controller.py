@@ -36,6 +36,8 @@ from minikafka.controller.sessions import Overheard, Sessions
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.controller.topics import create_partitions, create_topics, delete_topics
 from minikafka.records.metadata import MetadataRecord
+from minikafka.security.founding import founding_users
+from minikafka.security.users import alter_credentials
 from minikafka.wire.messages.cluster import UnregisterBrokerRequest, UpdateFeaturesRequest
 from minikafka.wire.messages.configs import AlterConfigsRequest, IncrementalAlterConfigsRequest
 from minikafka.wire.messages.controller import (
@@ -45,6 +47,7 @@ from minikafka.wire.messages.controller import (
     BrokerHeartbeatRequest,
     BrokerRegistrationRequest,
 )
+from minikafka.wire.messages.security import AlterUserScramCredentialsRequest
 from minikafka.wire.messages.topics import (
     AlterPartitionReassignmentsRequest,
     CreatePartitionsRequest,
@@ -70,6 +73,7 @@ DECIDE: dict[type, Callable[[ControllerState, Any, int], Decision]] = {
     IncrementalAlterConfigsRequest: incremental_alter_configs,
     AllocateProducerIdsRequest: allocate,
     UpdateFeaturesRequest: update_features,
+    AlterUserScramCredentialsRequest: alter_credentials,
 }
 """The handler of each request.  A handler returns records and a response, and changes nothing but sessions."""
 
@@ -102,7 +106,7 @@ class Controller:
         if self.image.cluster_id:
             return []
         first = bootstrap_records(settings, cluster_id or new_cluster_id(self.state.random))
-        return [decided(first, None)]
+        return [decided([*first, *founding_users(settings.add_scram, self.state.random)], None)]
 
     def decide(self, request: Any, now_ms: int) -> Decision:
         """Return the records and the response for a request.

@@ -36,9 +36,11 @@ from minikafka.records.metadata import (
     ProducerIdsRecord,
     RegisterBrokerRecord,
     RemoveTopicRecord,
+    RemoveUserScramCredentialRecord,
     TopicRecord,
     UnfenceBrokerRecord,
     UnregisterBrokerRecord,
+    UserScramCredentialRecord,
 )
 
 NO_LEADER = -1
@@ -219,6 +221,7 @@ class MetadataImage:
     topic_ids: dict[str, bytes] = field(default_factory=dict)
     configs: dict[tuple[int, str], dict[str, str]] = field(default_factory=dict)
     next_producer_id: int = 0
+    credentials: dict[tuple[str, int], UserScramCredentialRecord] = field(default_factory=dict)  # by user and mechanism
 
     def topic(self, name: str) -> Topic | None:
         topic_id = self.topic_ids.get(name)
@@ -247,6 +250,7 @@ class MetadataImage:
             topic_ids=dict(self.topic_ids),
             configs={resource: dict(settings) for resource, settings in self.configs.items()},
             next_producer_id=self.next_producer_id,
+            credentials=dict(self.credentials),
         )
 
     def apply(self, records: Iterable[MetadataRecord], offset: int, epoch: int) -> Delta:
@@ -254,7 +258,7 @@ class MetadataImage:
         delta = Delta()
         for record in records:
             follow = APPLY.get(type(record))
-            if follow is not None:  # Kafka's other records (quotas, credentials) are ignored
+            if follow is not None:  # Kafka's other records (quotas, ACLs) are ignored
                 follow(self, record, offset, delta)
         self.offset, self.epoch = offset, epoch
         return delta
@@ -274,6 +278,7 @@ class MetadataImage:
         for (resource_type, resource_name), settings in self.configs.items():
             for name, value in settings.items():
                 yield ConfigRecord(resource_type=resource_type, resource_name=resource_name, name=name, value=value)
+        yield from self.credentials.values()
         if self.next_producer_id:
             yield ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=self.next_producer_id)
 
@@ -470,6 +475,14 @@ def set_next_producer_id(image: MetadataImage, record: ProducerIdsRecord, offset
     image.next_producer_id = record.next_producer_id
 
 
+def set_credential(image: MetadataImage, record: UserScramCredentialRecord, offset: int, delta: Delta) -> None:
+    image.credentials[record.name, record.mechanism] = record
+
+
+def remove_credential(image: MetadataImage, record: RemoveUserScramCredentialRecord, offset: int, delta: Delta) -> None:
+    del image.credentials[record.name, record.mechanism]
+
+
 APPLY: dict[type[MetadataRecord], Callable[[MetadataImage, Any, int, Delta], None]] = {
     ClusterIdRecord: set_cluster_id,
     FeatureLevelRecord: set_feature,
@@ -485,4 +498,6 @@ APPLY: dict[type[MetadataRecord], Callable[[MetadataImage, Any, int, Delta], Non
     RemoveTopicRecord: remove_topic,
     ConfigRecord: set_config,
     ProducerIdsRecord: set_next_producer_id,
+    UserScramCredentialRecord: set_credential,
+    RemoveUserScramCredentialRecord: remove_credential,
 }

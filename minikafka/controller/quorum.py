@@ -35,6 +35,7 @@ from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.sessions import Overheard
 from minikafka.controller.state import ControllerSettings, Decision
 from minikafka.records.metadata_entries import decode_records, encode_entry, encode_records
+from minikafka.security.founding import warn_of_missing_users
 from minikafka.settings.broker_options import BrokerOptions
 from minikafka.settings.group_options import GROUP_OPTIONS
 from minikafka.settings.options import given
@@ -227,6 +228,8 @@ class Quorum:
         logger.info("Node %d is the active controller of term %d", self.me, term, extra={"event": "controller elected"})
         for decision in self.mind.activate(self.now_ms(), self.settings.cluster_id, self._overheard):
             self._carry_out(decision)
+        if self.mind is not None:
+            warn_of_missing_users(self.settings.mini_add_scram, self.mind.image.credentials)
 
     def _resign(self) -> None:
         if self.mind is not None:
@@ -312,6 +315,7 @@ def controller_settings(settings: Any) -> ControllerSettings:
         auto_leader_rebalance_enable=settings.auto_leader_rebalance_enable,
         leader_imbalance_check_interval_ms=settings.leader_imbalance_check_interval_seconds * 1000,
         delete_topic_enable=settings.delete_topic_enable,
+        add_scram=settings.mini_add_scram,
         broker_values=given(settings),
         options={
             ResourceType.TOPIC: TOPIC_OPTIONS,

@@ -34,13 +34,18 @@ from minikafka.handlers.groups import (
 from minikafka.handlers.leader_epochs import offset_for_leader_epoch
 from minikafka.handlers.list_offsets import list_offsets
 from minikafka.handlers.log_dirs import describe_log_dirs
+from minikafka.handlers.logins import (
+    alter_user_scram_credentials,
+    describe_user_scram_credentials,
+    sasl_authenticate,
+    sasl_handshake,
+)
 from minikafka.handlers.metadata import metadata
 from minikafka.handlers.nothing_there import (
     create_acls,
     delete_acls,
     describe_acls,
     describe_client_quotas,
-    describe_user_scram_credentials,
 )
 from minikafka.handlers.offsets import offset_commit, offset_delete, offset_fetch
 from minikafka.handlers.produce import produce
@@ -73,6 +78,7 @@ BROKER: dict[int, Handler] = {
     14: sync_group,
     15: describe_groups,
     16: list_groups,
+    17: sasl_handshake,
     18: api_versions,
     19: forward,  # CreateTopics
     20: forward,  # DeleteTopics
@@ -90,6 +96,7 @@ BROKER: dict[int, Handler] = {
     32: describe_configs,
     33: alter_configs,
     35: describe_log_dirs,
+    36: sasl_authenticate,
     37: forward,  # CreatePartitions
     42: delete_groups,
     43: forward,  # ElectLeaders
@@ -99,6 +106,7 @@ BROKER: dict[int, Handler] = {
     47: offset_delete,
     48: describe_client_quotas,
     50: describe_user_scram_credentials,
+    51: alter_user_scram_credentials,
     55: forward,  # DescribeQuorum
     57: forward,  # UpdateFeatures
     60: describe_cluster,

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from minikafka.controller.features import FEATURES
+from minikafka.controller.image import MetadataImage
 from minikafka.handlers.metadata import CLUSTER_OPERATIONS, NOT_ASKED
 from minikafka.wire.apis import APIS
 from minikafka.wire.errors import ErrorCode
@@ -34,33 +35,31 @@ def api_versions(
     broker: Broker, request: ApiVersionsRequest, context: RequestContext, reply: Callable[[ApiVersionsResponse], None]
 ) -> None:
     """Answer with every API that clients may use, and its versions."""
-    version = context.api_version
+    reply(versions_response(broker.image, request, context.api_version))
+
+
+def versions_response(image: MetadataImage, request: ApiVersionsRequest, version: int) -> ApiVersionsResponse:
+    """Return the response to ApiVersions.  A client may ask for it before it has logged in."""
     if version >= NAMED_SINCE and not (
         SOFTWARE.fullmatch(request.client_software_name) and SOFTWARE.fullmatch(request.client_software_version)
     ):
-        reply(ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST))
-        return
-    image = broker.image
-    reply(
-        ApiVersionsResponse(
-            api_keys=[
-                ApiVersionsResponse.Api(
-                    api_key=api.key, min_version=api.offered.first, max_version=api.offered.last or 0
-                )
-                for api in APIS.values()
-                if api.offered.first in api.offered
-            ],
-            supported_features=[
-                ApiVersionsResponse.SupportedFeature(name=name, min_version=each.minimum, max_version=each.maximum)
-                for name, each in FEATURES.items()
-                if each.minimum > 0 or version >= MINIMUM_ZERO_SINCE
-            ],
-            finalized_features_epoch=image.offset,
-            finalized_features=[
-                ApiVersionsResponse.FinalizedFeature(name=name, max_version_level=level, min_version_level=level)
-                for name, level in image.features.items()
-            ],
-        )
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    return ApiVersionsResponse(
+        api_keys=[
+            ApiVersionsResponse.Api(api_key=api.key, min_version=api.offered.first, max_version=api.offered.last or 0)
+            for api in APIS.values()
+            if api.offered.first in api.offered
+        ],
+        supported_features=[
+            ApiVersionsResponse.SupportedFeature(name=name, min_version=each.minimum, max_version=each.maximum)
+            for name, each in FEATURES.items()
+            if each.minimum > 0 or version >= MINIMUM_ZERO_SINCE
+        ],
+        finalized_features_epoch=image.offset,
+        finalized_features=[
+            ApiVersionsResponse.FinalizedFeature(name=name, max_version_level=level, min_version_level=level)
+            for name, level in image.features.items()
+        ],
     )
 
 

@@ -1,7 +1,6 @@
-"""Requests about ACLs, logins and quotas.  minikafka has none of these.
+"""Requests about ACLs and quotas.  minikafka has none of these.
 
     DescribeAcls                     SECURITY_DISABLED: no authorizer
-    DescribeUserScramCredentials     no user has any
     DescribeClientQuotas             no client has any
 
 Tools and user interfaces send these along with others, and give up if an API is not offered.  An Apache Kafka
@@ -15,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from minikafka.handlers.logins import describe_user_scram_credentials as describe_user_scram_credentials
 from minikafka.handlers.reassignments import list_partition_reassignments as list_partition_reassignments
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
@@ -25,8 +25,6 @@ from minikafka.wire.messages.security import (
     DeleteAclsResponse,
     DescribeAclsRequest,
     DescribeAclsResponse,
-    DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse,
 )
 
 if TYPE_CHECKING:
@@ -63,25 +61,6 @@ def delete_acls(
         error_code=ErrorCode.SECURITY_DISABLED, error_message=f"{NO_AUTHORIZER}.", matching_acls=[]
     )
     reply(DeleteAclsResponse(filter_results=[refused] * len(request.filters)))
-
-
-def describe_user_scram_credentials(
-    broker: Broker,
-    request: DescribeUserScramCredentialsRequest,
-    context: RequestContext,
-    reply: Callable[[DescribeUserScramCredentialsResponse], None],
-) -> None:
-    """Answer that no user has credentials, and RESOURCE_NOT_FOUND for each user that is asked for by name."""
-    missing = [
-        DescribeUserScramCredentialsResponse.Result(
-            user=user.name,
-            error_code=ErrorCode.RESOURCE_NOT_FOUND,
-            error_message=f"Attempt to describe a user credential that does not exist: {user.name}",
-            credential_infos=[],
-        )
-        for user in request.users or ()
-    ]
-    reply(DescribeUserScramCredentialsResponse(error_message="", results=missing))
 
 
 def describe_client_quotas(

@@ -11,8 +11,9 @@ decision is a list of records that takes effect as a whole.
 Kafka wraps each in a record of a batch in __cluster_metadata; ours travel as entries of our own Raft, with the same
 frames inside.  Delegation tokens, which Kafka has records for, do not exist here.
 
-Our controller never writes the records from RegisterControllerRecord to ZkMigrationStateRecord below.  They let
-`decode_record` read the records of a real Kafka, and the tests compare them with Kafka's definitions.
+Our controller never writes the records from RegisterControllerRecord to ZkMigrationStateRecord below, except those of
+SCRAM.  They let `decode_record` read the records of a real Kafka, and the tests compare them
+with Kafka's definitions.
 
 Source: KIP-631 (the quorum's controller), KIP-746 (versions), KIP-858 (directories), KIP-966 (eligible leader replicas),
 and the records' definitions in Apache Kafka 4.1.1.

@@ -20,6 +20,7 @@ from minikafka.peer_link import PeerLink, connect
 from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.partition import Partition
 from minikafka.replication.throttle import Throttle
+from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.fetch import FetchResponse
 from serving.background import Background
@@ -65,7 +66,8 @@ class LeaderLink:
             if address is not None:
                 self._lost.clear()
                 try:
-                    self.link = await connect(*address, f"replica-fetcher-{self.owner.me}", self._on_lost)
+                    name = f"replica-fetcher-{self.owner.me}"
+                    self.link = await connect(*address, name, self._on_lost, dialler=self.owner.dialler)
                 except (OSError, TimeoutError):
                     pass
                 else:
@@ -166,6 +168,7 @@ class Fetchers:
         truncated: Callable[[Partition], None],
         flush: Callable[[list[Partition], Callable[[], None]], None],
         flush_counts: bool,
+        dialler: Dialler = UNPROTECTED,
     ) -> None:
         self.me = me
         self.settings = settings
@@ -175,6 +178,7 @@ class Fetchers:
         self.wall_ms = wall_ms
         self.broker_epoch = broker_epoch
         self.address_of = address_of
+        self.dialler = dialler
         self.failed = failed
         self.truncated = truncated
         self.flush = flush

@@ -18,11 +18,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from minikafka.addresses import PROTOCOL_MAP, listeners_of
+from minikafka.addresses import PLAINTEXT, PROTOCOL_MAP, listeners_of
+from minikafka.controller.image import ResourceType
 from minikafka.settings.java_values import Type, trimmed
 from minikafka.settings.kinds import type_of
+from minikafka.settings.listener_settings import overridden
 from minikafka.settings.security_options import NO_LIMIT
 from minikafka.settings.setting_rules import check_rules
 from minikafka.settings.topic_options import FOLLOWED
@@ -37,6 +39,8 @@ OF_A_LISTENER = re.compile(r"listener\.name\.[^.]*\.(.*)")
 
 OF_EACH_BROKER = re.compile(r"(ssl|sasl)\..*|principal\.builder\.class|listeners|listener\.security\.protocol\.map")
 """The settings that differ from broker to broker, and cannot be set for all of them."""
+
+ONLY_AT_THE_START = "minikafka reads the settings of TLS and logins only at the start: change the file, and restart"
 
 THREADS = (
     "num.io.threads",
@@ -132,13 +136,25 @@ def check_change(effective: Effective, broker: str, after: Mapping[str, str]) ->
     then = effective.settings_with(broker, after)
     try:
         check_rules(then)
-        if PROTOCOL_MAP in after:  # it must not promise TLS or logins for a listener
-            then.where = {**then.where, PROTOCOL_MAP: ""}
-            listeners_of(then)
+        check_protections_stay(effective, broker, after, then)
     except SettingError as error:
         raise invalid(f"{error.name}: {error.reason}") from None
     for name in THREADS:
         check_threads(name, effective.broker_value(name), getattr(then, table.named[name].attribute))
+
+
+def check_protections_stay(effective: Effective, broker: str, after: Mapping[str, str], then: Any) -> None:
+    """Raise SettingError if a change promises other TLS or logins than the listeners have had since the start."""
+    listeners = listeners_of(effective.settings)
+    if PROTOCOL_MAP in after:
+        then.where = {**then.where, PROTOCOL_MAP: ""}
+        if listeners_of(then) != listeners:
+            raise SettingError(PROTOCOL_MAP, "", "", ONLY_AT_THE_START)
+    if any(listener.protocol != PLAINTEXT for listener in listeners):
+        before = effective.image.configs.get((ResourceType.BROKER, broker), {})
+        for name, value in after.items():
+            if value != before.get(name) and (overridden(name) or name.startswith("sasl.")):
+                raise SettingError(name, "", "", ONLY_AT_THE_START)
 
 
 def settings_of_each(table: Table, names: Iterable[str]) -> Iterable[str]:

@@ -29,6 +29,7 @@ from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import told
 from minikafka.settings.options import defaults, given
+from minikafka.settings.security_options import OF_LISTENERS
 from minikafka.settings.topic_options import TOGETHER, TOPIC_OPTIONS, WITHOUT_EFFECT, Source, TopicOption
 from serving.config import Settings
 
@@ -141,7 +142,8 @@ class Effective:
         if kind == ResourceType.TOPIC:
             return [each for each in own if each in WITHOUT_EFFECT]
         options = self.settings.table.options if kind == ResourceType.BROKER else ()
-        followed = {option.name for option in options if option.effect and not option.ours} - {PROTOCOL_MAP}
+        followed = {option.name for option in options if option.effect and not option.ours}
+        followed -= {PROTOCOL_MAP, *(option.name for option in OF_LISTENERS)}  # these are read only at the start
         return [each for each in own if each not in followed]
 
     @cached_property

@@ -32,6 +32,7 @@ from minikafka.settings.feature_options import FEATURE_OPTIONS
 from minikafka.settings.image_variables import without_value
 from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
+from minikafka.settings.listener_settings import dotted, overridden
 from minikafka.settings.security_options import SECURITY_OPTIONS
 from minikafka.settings.setting_rules import check_rules
 from minikafka.settings.silent_options import DOUBLE_MAX, SILENT_OPTIONS, with_classic
@@ -91,7 +92,7 @@ NETWORK = [
         "listener.security.protocol.map",
         Text,
         "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
-        "NAME:protocol, comma-separated, for listeners of other names; this broker speaks only PLAINTEXT.",
+        "NAME:protocol, comma-separated, for listeners that are not named after their protocol.",
     ),
     fixed("inter.broker.listener.name", Text, "", "Which listener brokers use among themselves; if unset, PLAINTEXT."),
     fixed(
@@ -280,7 +281,9 @@ class KafkaTable(Table):
     def load(self, *sources: Iterable[Given]) -> Settings:
         """Apply `sources` in order, and return the checked settings.  Raises SettingError, which names file and line."""
         try:
-            settings = super().load(*(map(without_blanks, source) for source in sources))
+            lines = [without_blanks(line) for source in sources for line in source]
+            settings = super().load(line for line in lines if not overridden(line.name))
+            settings.of_listeners = {dotted(line.name): line for line in lines if overridden(line.name)}
             one_node_id(settings)
             check_rules(settings)
             check_addresses(settings)

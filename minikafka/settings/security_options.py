@@ -1,19 +1,22 @@
-"""Settings that protect a broker: TLS, logins, ACLs, limits for clients.  This broker has none of these protections.
+"""Settings that protect a broker.  It has TLS and logins (minikafka/security/), but no ACLs and no limits for clients.
 
     authorizer.class.name=...                     refuses the start: an operator who asks for ACLs relies on them
-    listeners=SSL://:9093                         refuses the start, see minikafka/addresses.py
+    ssl.provider=..., and a listener with TLS     refuses the start, see minikafka/security/tls.py
     ssl.keystore.location=..., all listeners in plain text      accepted: Apache Kafka does not look at it either
 
-A setting that protects by itself is `lacking` here: it refuses the start with a sentence that says what to do.  Others only
-describe a protection that another setting turns on.  They are without effect, as in an Apache Kafka where it is off.
+A setting that protects by itself is `lacking` here: it refuses the start with a sentence that says what to do.  A `silent`
+one describes something that this broker does not have, such as Kerberos.  It is without effect, as in an Apache Kafka where
+that is off.  Apache Kafka lets clients change many of these settings; here they are read at the start.
 
 Source: Kafka `BrokerSecurityConfigs`, `SslConfigs`, `SaslConfigs`, `SocketServerConfigs`, `StandardAuthorizer`.
 """
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
+from minikafka.security.founding import founding_users
 from minikafka.settings.kinds import (
     Boolean,
     ClassName,
@@ -29,15 +32,16 @@ from minikafka.settings.kinds import (
     Short,
 )
 from minikafka.settings.silent_options import silent
-from serving.config import Option
+from serving.config import Option, Table
 from serving.kinds import Kind, Text
 
 INT_MAX = 2**31 - 1
-PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-TRUSTED = "leave the setting out, and let only machines you trust reach the listeners"
+PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")  # in the order of their numbers on the wire
+JAAS_FILE = "java.security.auth.login.config"
+TRUSTED = "leave the setting out, and let in only those whom you trust"
 
-NO_ENCRYPTION = f"minikafka has neither TLS nor logins: it speaks PLAINTEXT with anybody who can connect; {TRUSTED}"
-NO_RIGHTS = f"minikafka checks no rights: anybody who can connect may read, write and delete everything; {TRUSTED}"
+NO_ENCRYPTION = f"a PLAINTEXT listener has neither TLS nor logins; {TRUSTED}"  # for programs that import this name
+NO_RIGHTS = f"minikafka checks no rights: every user may read, write and delete everything; {TRUSTED}"
 NO_POLICY = "minikafka runs no Java classes, so this policy would refuse nothing; leave the setting out"
 NO_QUOTAS = "minikafka has no quotas: no client is slowed down; leave the setting out"
 NO_LIMIT = "minikafka limits connections only as a whole; leave the setting out, and set max.connections"
@@ -50,12 +54,15 @@ def lacking(
     return Option(name, kind, default, "", mutable=mutable, lacking=sentence, **more)
 
 
+def check_founding_users(text: str) -> None:
+    founding_users(text, Random(0))
+
+
 # fmt: off
 PROTECTIONS = [
     lacking("authorizer.class.name", EmptyText, "", NO_RIGHTS),
     lacking("principal.builder.class", ClassName,
             "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", NO_RIGHTS, mutable=True),
-    lacking("security.inter.broker.protocol", OneOf, "PLAINTEXT", NO_ENCRYPTION, choices=PROTOCOLS),
     lacking("create.topic.policy.class.name", ClassName, "", NO_POLICY),
     lacking("alter.config.policy.class.name", ClassName, "", NO_POLICY),
     lacking("client.quota.callback.class", ClassName, "", NO_QUOTAS),
@@ -65,36 +72,47 @@ PROTECTIONS = [
 ]
 
 TLS = [
+    Option("ssl.cipher.suites", JavaList, "", "The suites that TLS may use, by Java's names; if empty, Python's choice."),
+    Option("ssl.client.auth", OneOf, "none",
+           "Whether clients must show a certificate.", choices=("required", "requested", "none")),
+    Option("ssl.enabled.protocols", JavaList, "TLSv1.2,TLSv1.3", "The versions of TLS."),
+    Option("ssl.endpoint.identification.algorithm", Text, "https",
+           "If empty, a node that dials does not check the host name in a certificate."),
+    Option("ssl.key.password", Password, "", "The password of a key in PEM.", secret=True),
+    Option("ssl.keystore.certificate.chain", Password, "", "This node's certificates in PEM, its own first.", secret=True),
+    Option("ssl.keystore.key", Password, "", "This node's key in PEM.", secret=True),
+    Option("ssl.keystore.location", Text, "", "A file in PEM or PKCS12 with this node's key and certificates."),
+    Option("ssl.keystore.password", Password, "", "The password of a key store in PKCS12.", secret=True),
+    Option("ssl.protocol", Text, "TLSv1.3", "The newest version of TLS that a node offers when it dials."),
+    Option("ssl.truststore.certificates", Password, "", "The trusted certificates in PEM.", secret=True),
+    Option("ssl.truststore.location", Text, "",
+           "A file in PEM or PKCS12 with the trusted certificates; if unset, the system's."),
+    Option("ssl.truststore.password", Password, "", "The password of a trust store in PKCS12.", secret=True),
+    silent("security.providers", Text, ""),
     silent("ssl.allow.dn.changes", Boolean, "false"),
     silent("ssl.allow.san.changes", Boolean, "false"),
-    silent("ssl.cipher.suites", JavaList, "", mutable=True),
-    silent("ssl.client.auth", OneOf, "none", mutable=True, choices=("required", "requested", "none")),
-    silent("ssl.enabled.protocols", JavaList, "TLSv1.2,TLSv1.3", mutable=True),
-    silent("ssl.endpoint.identification.algorithm", Text, "https", mutable=True),
     silent("ssl.engine.factory.class", ClassName, "", mutable=True),
-    silent("ssl.key.password", Password, "", mutable=True, secret=True),
     silent("ssl.keymanager.algorithm", Text, "SunX509", mutable=True),
-    silent("ssl.keystore.certificate.chain", Password, "", mutable=True, secret=True),
-    silent("ssl.keystore.key", Password, "", mutable=True, secret=True),
-    silent("ssl.keystore.location", Text, "", mutable=True),
-    silent("ssl.keystore.password", Password, "", mutable=True, secret=True),
     silent("ssl.keystore.type", Text, "JKS", mutable=True),
     silent("ssl.principal.mapping.rules", Text, "DEFAULT"),
-    silent("ssl.protocol", Text, "TLSv1.3", mutable=True),
     silent("ssl.provider", Text, "", mutable=True),
     silent("ssl.secure.random.implementation", Text, "", mutable=True),
     silent("ssl.trustmanager.algorithm", Text, "PKIX", mutable=True),
-    silent("ssl.truststore.certificates", Password, "", mutable=True, secret=True),
-    silent("ssl.truststore.location", Text, "", mutable=True),
-    silent("ssl.truststore.password", Password, "", mutable=True, secret=True),
     silent("ssl.truststore.type", Text, "JKS", mutable=True),
 ]
 
 LOGINS = [
+    Option("sasl.enabled.mechanisms", JavaList, "GSSAPI", "Any of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512."),
+    Option("sasl.jaas.config", Password, "",
+           "Names and passwords.  It needs the prefix listener.name.LISTENER.MECHANISM.", secret=True),
+    Option("sasl.mechanism.controller.protocol", Text, "GSSAPI", "How nodes log in to controllers.", mutable=False),
+    Option("sasl.mechanism.inter.broker.protocol", Text, "GSSAPI", "How brokers log in to each other."),
+    Option("sasl.server.max.receive.size", Int, 524_288, "The largest request before the login.", mutable=False),
+    Option("connection.failed.authentication.delay.ms", Int, 100,
+           "The pause before a login is refused.", mutable=False, minimum=0),
+    Option(JAAS_FILE, Text, "", "A JAAS file, for listeners without sasl.jaas.config.", mutable=False, ours=True),
     silent("connections.max.reauth.ms", Long, 0),
     silent("sasl.client.callback.handler.class", ClassName, ""),
-    silent("sasl.enabled.mechanisms", JavaList, "GSSAPI", mutable=True),
-    silent("sasl.jaas.config", Password, "", mutable=True, secret=True),
     silent("sasl.kerberos.kinit.cmd", Text, "/usr/bin/kinit", mutable=True),
     silent("sasl.kerberos.min.time.before.relogin", Long, 60_000, mutable=True),
     silent("sasl.kerberos.principal.to.local.rules", JavaList, "DEFAULT", mutable=True),
@@ -111,8 +129,6 @@ LOGINS = [
     silent("sasl.login.refresh.window.jitter", Double, 0.05, mutable=True),
     silent("sasl.login.retry.backoff.max.ms", Long, 10_000),
     silent("sasl.login.retry.backoff.ms", Long, 100),
-    silent("sasl.mechanism.controller.protocol", Text, "GSSAPI"),
-    silent("sasl.mechanism.inter.broker.protocol", Text, "GSSAPI", mutable=True),
     silent("sasl.oauthbearer.assertion.algorithm", OneInAnyCase, "RS256", choices=("ES256", "RS256")),
     silent("sasl.oauthbearer.assertion.claim.aud", Text, ""),
     silent("sasl.oauthbearer.assertion.claim.exp.seconds", Int, 300, minimum=0, maximum=86_400),
@@ -142,7 +158,6 @@ LOGINS = [
     silent("sasl.oauthbearer.sub.claim.name", Text, "sub"),
     silent("sasl.oauthbearer.token.endpoint.url", Text, ""),
     silent("sasl.server.callback.handler.class", ClassName, ""),
-    silent("sasl.server.max.receive.size", Int, 524_288),
     silent("delegation.token.expiry.check.interval.ms", Long, 3_600_000, minimum=1),
     silent("delegation.token.expiry.time.ms", Long, 86_400_000, minimum=1),
     silent("delegation.token.max.lifetime.ms", Long, 604_800_000, minimum=1),
@@ -150,9 +165,11 @@ LOGINS = [
 ]
 
 AROUND_THEM = [
-    silent("connection.failed.authentication.delay.ms", Int, 100, minimum=0),
+    Option("security.inter.broker.protocol", OneOf, "PLAINTEXT", "Brokers talk through the listener of this name.",
+           mutable=False, choices=PROTOCOLS),
+    Option("mini.add.scram", Password, "", "The users of a new cluster: SCRAM-SHA-256=[name=ann,password=secret] ...",
+           mutable=False, secret=True, ours=True, check=check_founding_users),
     silent("early.start.listeners", Text, ""),
-    silent("security.providers", Text, ""),
 ]
 
 OF_THE_AUTHORIZER = [
@@ -163,3 +180,15 @@ OF_THE_AUTHORIZER = [
 # fmt: on
 
 SECURITY_OPTIONS = [*PROTECTIONS, *TLS, *LOGINS, *AROUND_THEM, *OF_THE_AUTHORIZER]
+
+OF_LISTENERS = [*TLS, *LOGINS]
+"""The settings that may have a listener's prefix: see listener_settings.py."""
+
+CLIENT_OPTIONS = Table(
+    [
+        Option("security.protocol", OneInAnyCase, "PLAINTEXT", choices=PROTOCOLS),
+        Option("sasl.mechanism", Text, "GSSAPI"),
+        *OF_LISTENERS,
+    ]
+)
+"""The properties with which our own client logs in.  They have the names that Java's client uses."""

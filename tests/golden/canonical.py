@@ -35,14 +35,16 @@ RECENTLY_MS = 1_750_000_000_000
 """Times after this were read off a clock; those before it are the stories' own."""
 
 UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+OF_ONE_LOGIN = re.compile(rb"\b([rpv])=[^,]*")
+"""The nonce, the proof and the signature in a message of SCRAM."""
 
 IDENTITY = (
     "name", "topic", "topic_name", "group_id", "resource_type", "resource_name", "api_key", "node_id", "broker_id", "key",
     "index", "partition_index", "partition", "partition_id", "group_instance_id", "member_id", "client_id", "metadata",
-    "transactional_id",
+    "transactional_id", "user", "mechanism",
 )  # fmt: skip
 """The fields by which the items of a list are sorted, because servers list them in any order."""
-SETS = {"isr_nodes", "offline_replicas", "eligible_leader_replicas"}
+SETS = {"mechanisms", "isr_nodes", "offline_replicas", "eligible_leader_replicas"}
 
 
 class HandedOut(str):
@@ -122,6 +124,8 @@ def _single(field: Field, value: Any) -> Any:
     kind = getattr(field.item, "name", "")
     if field.name in TEXTS:
         return "<text>"
+    if field.name == "auth_bytes":
+        return OF_ONE_LOGIN.sub(rb"\1=<any>", value)
     if kind == "records":
         return list(_batches(bytes(value)))
     if kind == "uuid":

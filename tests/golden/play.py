@@ -262,6 +262,11 @@ class Connection:
         """Send raw bytes.  An answer is decoded as a response of API `name`."""
         return self._sent(Step(self.who, f"({what}) {name} {version}", frame), BY_NAME[name], version)
 
+    def bare(self, token: bytes) -> bytes:
+        """Send a frame without a header, and return the content of the next frame.  Neither is recorded."""
+        self._socket.sendall(struct.pack(">i", len(token)) + token)
+        return self.read()[4:]
+
     def _sent(self, step: Step, api: Api, version: int) -> "Held":
         if self.who:
             self._stage.scene.steps.append(step)

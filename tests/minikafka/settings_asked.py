@@ -42,6 +42,7 @@ sasl.enabled.mechanisms=PLAIN | sasl.jaas.config=secret
 super.users=User:admin
 delegation.token.secret.key=secret
 security.inter.broker.protocol=PLAINTEXT
+listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT
 early.start.listeners=PLAINTEXT
 listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://[::1]:9092
 listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0
@@ -104,6 +105,7 @@ REFUSED = {
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT": "add CONTROLLER:PLAINTEXT",
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:TLS": "expected NAME:protocol",
     "controller.listener.names=CONTROLLER,OTHER": "no listener has this name",
+    "security.inter.broker.protocol=SSL": "brokers talk through the listener SSL unless",
     "inter.broker.listener.name=OTHER": "no advertised listener has this name: there are PLAINTEXT",
     "inter.broker.listener.name=": "no advertised listener has this name",
     "inter.broker.listener.name=CONTROLLER": "no advertised listener has this name",
@@ -128,7 +130,6 @@ REFUSED = {
 
 REFUSED_HERE = {
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer": "minikafka checks no rights",
-    "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT": "the listener PLAINTEXT asks for SSL",
     "max.connections.per.ip=5": "minikafka limits connections only as a whole",
     "remote.log.storage.system.enable=true": "minikafka has no tiered storage",
     "!controller.quorum.voters | controller.quorum.bootstrap.servers=one:9093,two:9093": "name each in controller.quorum",

@@ -199,7 +199,7 @@ def test_an_unknown_property_of_a_file_is_a_warning_with_its_line(tmp_path, monk
     output = (tmp_path / "output").read_text()
     assert "server.properties, line 2: unknown property no.such.property" in output
     assert "server.properties, line 3: listener.name.internal.ssl.keystore.location is without effect here" in output
-    assert "Without effect here: ssl.client.auth\n" in output
+    assert "No listener uses these settings: ssl.client.auth\n" in output
 
 
 def test_the_side_door_tells_metrics_and_health(tmp_path):

@@ -49,7 +49,6 @@ def test_what_protects_and_is_lacking_refuses_the_start_and_says_what_to_do():
         "max.connections.per.ip.overrides",
         "principal.builder.class",
         "remote.log.storage.system.enable",
-        "security.inter.broker.protocol",
     }
     assert all("leave the setting out" in sentence for sentence in lacking.values())
 

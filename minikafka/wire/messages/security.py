@@ -1,8 +1,7 @@
 """Authentication and authorization: SASL, access control lists (ACLs), SCRAM credentials.
 
-minikafka has none of these, but tools ask about them.  handlers/nothing_there.py answers the ACL requests and
-DescribeUserScramCredentials as a Kafka without security does.  SaslHandshake, SaslAuthenticate and
-AlterUserScramCredentials have no handlers; they serve `mini kafka show` and the tests (see apis.py).
+minikafka/security/ uses those for logins.  There are no ACLs here, but tools ask about them, so handlers/nothing_there.py
+answers as a Kafka without an authorizer does.
 
 Source: KIP-43 and KIP-152 (SASL), KIP-368 (sessions that end), KIP-140 and KIP-290 (ACLs, prefixes), KIP-554 (SCRAM).
 """

@@ -16,13 +16,15 @@ from tests.lab.waiting import until
 SOURCE = Code(
     ("minikafka", "raft"),
     passive=("*/setting_rules.py", "*/settings/effective.py", "minikafka/handlers/configs.py"),
+    not_read={"ssl.keystore.key ssl.keystore.certificate.chain java.*": "security/ reads them through a variable"},
     followers={
         follows.name: [by_key(option.name)] for option in TOPIC_OPTIONS.options.values() for follows in option.follows
     },
 )
 TABLES = {}
 HARMLESS = {
-    "ssl.* sasl.* delegation.* connection*.*auth* security.providers": "a listener that needs them refuses the start",
+    "sasl.* delegation.* connection*.*auth* security.providers": "a listener that would use them refuses the start",
+    "ssl.*": "the same, or they tune Java's code; a store's type is told by its bytes",
     "super.users allow.everyone.*": "authorizer.class.name refuses the start",
     "remote.*": "remote.log.storage.system.enable refuses the start",
     "group.consumer.* group.share.* share.* group.streams.* telemetry.*": "clients that ask for these are refused",
@@ -117,6 +119,7 @@ OF_GROUPS = {
 def table(kind, name, names, values, **more):
     """Describe dynamic settings.  Only a read by name can see them: an attribute has the value of the file."""
     reads = {each: [by_key(each), *(SOURCE.followers.get(each, ()) if kind == "broker" else ())] for each in names}
+    reads |= {each: [] for each in names if each.startswith("sasl.")}  # they are read only at the start
     return Changed(reads, partial(change, kind, name, values), partial(described, kind, name), **more)
 
 

@@ -7,6 +7,7 @@ from tests.golden.stories import (
     consumer_protocol,
     fetch,
     groups,
+    logins,
     moves,
     offsets,
     pipelined,
@@ -31,6 +32,7 @@ MODULES = (
     unusual,
     cluster,
     moves,
+    logins,
 )
 
 THEMES: dict[str, Theme] = {module.theme.name: module.theme for module in MODULES}

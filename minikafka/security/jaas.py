@@ -1,0 +1,96 @@
+"""JAAS, the text in which Java programs are told names and passwords.
+
+    sasl.jaas.config    org.apache.kafka.common.security.plain.PlainLoginModule required
+                            username="ann" password="secret"       the login of this program, when it dials
+                            user_ann="secret" user_bob="other";    the users whom it accepts with PLAIN
+
+    a file              KafkaServer { MODULE required OPTIONS; MODULE required OPTIONS; };  KafkaClient { ... };
+
+An error names no part of the text, because any part may be a password.
+
+Source: `javax.security.auth.login.Configuration`; Kafka `JaasConfig`.
+"""
+
+import re
+from collections import deque
+from typing import NamedTuple
+
+PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
+SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
+FLAGS = ("required", "requisite", "sufficient", "optional")
+TOKEN = re.compile(
+    r"""\s++ | //[^\n]*+ | /\*.*?\*/
+      | (?P<sign>[{};=])
+      | "(?P<double>(?:[^"\\\n]|\\.)*)"
+      | '(?P<single>(?:[^'\\\n]|\\.)*)'
+      | (?P<word>[^\s{};="'/]++)""",
+    re.VERBOSE | re.DOTALL,
+)
+ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
+
+
+class Module(NamedTuple):
+    """One entry: the name of a Java class, and its options."""
+
+    name: str
+    options: dict[str, str]
+
+
+class Tokens:
+    """The words and signs of a text, without its comments.  All methods raise ValueError."""
+
+    def __init__(self, text: str) -> None:
+        self.left: deque[tuple[str, str]] = deque()  # a sign and "", or "" and a word
+        position = 0
+        while position < len(text):
+            if (match := TOKEN.match(text, position)) is None:
+                raise ValueError("invalid JAAS text: a quotation or a comment does not end")
+            position = match.end()
+            if match.lastgroup == "sign":
+                self.left.append((match[0], ""))
+            elif match.lastgroup is not None:
+                word = re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), match[match.lastgroup])
+                self.left.append(("", word))
+
+    def skip(self, sign: str) -> bool:
+        """Return whether `sign` comes next, and take it if so."""
+        if found := bool(self.left) and self.left[0][0] == sign:
+            self.left.popleft()
+        return found
+
+    def take(self, sign: str, expected: str) -> str:
+        """Take `sign`.  If `sign` is empty, take a word and return it."""
+        if not self.left or self.left[0][0] != sign:
+            raise ValueError(f"invalid JAAS text: expected {expected}")
+        return self.left.popleft()[1]
+
+    def module(self) -> Module:
+        module = Module(self.take("", "the class of a login module"), {})
+        if self.take("", "`required` after the class").lower() not in FLAGS:
+            raise ValueError("invalid JAAS text: expected `required` after the class")
+        while not self.skip(";"):
+            name = self.take("", "an option or `;`")
+            self.take("=", "`=` after the name of an option")
+            module.options[name] = self.take("", "a value after `=`")
+        return module
+
+
+def read_setting(text: str) -> Module:
+    """Return the module in a value of sasl.jaas.config.  Raises ValueError."""
+    tokens = Tokens(text)
+    module = tokens.module()
+    if tokens.left:
+        raise ValueError("invalid JAAS text: expected one login module, and nothing after its `;`")
+    return module
+
+
+def read_file(text: str) -> dict[str, list[Module]]:
+    """Return the modules of each section of a file.  Raises ValueError."""
+    tokens, sections = Tokens(text), dict[str, list[Module]]()
+    while tokens.left:
+        modules = sections[tokens.take("", "the name of a section")] = []
+        tokens.take("{", "`{` after the name of a section")
+        while not tokens.skip("}"):
+            modules.append(tokens.module())
+        tokens.take(";", "`;` after `}`")
+    return sections
