@@ -133,6 +133,7 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
 	$(BIN)/mini simulate kafka --transactions --seeds $(SEEDS) --resume .transactions.seeds
+	$(BIN)/mini simulate kafka --moves --seeds $(SEEDS) --resume .moves.seeds
 	$(BIN)/mini simulate rabbit --seeds $(SEEDS) --resume .rabbit.seeds
 	$(BIN)/mini simulate rabbit-cluster --seeds $(SEEDS) --resume .rabbit-cluster.seeds
 	$(BIN)/mini simulate kv --seeds $(SEEDS) --resume .kv.seeds

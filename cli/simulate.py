@@ -136,6 +136,7 @@ STRESS = click.Option(
 TRANSACTIONS = click.Option(
     ["--transactions"], is_flag=True, help="Run transactional workers and the log cleaner in every seed."
 )
+MOVES = click.Option(["--moves"], is_flag=True, help="Move partitions between brokers in every seed.")
 
 # fmt: off
 redis = command(
@@ -148,7 +149,7 @@ raft = command(
     "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,
     help="Crashes, power failures, pauses, cuts, slow disks, drifting clocks, and membership changes during all of it.")
 kafka = command(
-    "kafka", simulated_kafka.judge_kafka, simulated_kafka.UNTIL_S, TRANSACTIONS,
+    "kafka", simulated_kafka.judge_kafka, simulated_kafka.UNTIL_S, TRANSACTIONS, MOVES,
     help="Crashes, power failures, pauses, cuts, slow disks, drifting clocks, rolling restarts, data folders that are "
     "missing or put back; and every log read back.")
 rabbit = command(

@@ -16,7 +16,7 @@ import asyncio
 import struct
 from collections.abc import Callable
 from random import Random
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from lab.faults.frame import Violated, wait_until
 from lab.faults.kafka import outage, wire
@@ -24,10 +24,13 @@ from lab.faults.kafka.clients import TIMESTAMP_MS, Client, Pace, Place
 from lab.faults.kafka.compression import CODECS
 from lab.faults.kafka.nemesis import Nemesis
 
+if TYPE_CHECKING:
+    from lab.faults.kafka.moves import Mover
+
 ACTIONS = ("delete_records", "alter_configs", "add_partitions", "recreate_topic", "elect_preferred")
 OWN_TOPIC = "scratch"
 TIMEOUT_MS, ATTEMPTS = 500, 3
-TOPIC_RESOURCE, SET = 2, 0
+TOPIC_RESOURCE, SET, DELETE = 2, 0, 1
 PREFERRED, UNCLEAN = 0, 1
 CONFIGS = {
     "compression.type": ("producer", "uncompressed", *CODECS[1:]),
@@ -69,9 +72,13 @@ class Operator(Client):
         self._gone: set[bytes] = set()  # those after which the topic was deleted
         self._records = 0
 
-    async def act_during(self, nemesis: Nemesis, patience_s: float) -> None:
-        """Run the nemesis, and act until it has ended.  An action may fail because of the faults.  Raises Violated."""
+    async def act_during(self, nemesis: Nemesis, patience_s: float, mover: "Mover | None" = None) -> None:
+        """Run the nemesis, and act until it has ended.  An action may fail because of the faults.  Raises Violated.
+
+        mover   acts beside this operator
+        """
         faults = asyncio.create_task(nemesis.run())
+        moves = asyncio.create_task(mover.act_during(nemesis, faults)) if mover else faults
         try:
             while not faults.done():
                 await asyncio.sleep(self.random.uniform(0, nemesis.weather.between_s[1]))
@@ -79,9 +86,11 @@ class Operator(Client):
                 if await getattr(self, action)():
                     self.cluster.met("operator", action)
             await faults
+            await moves
             await self._verify(patience_s)
         finally:
             faults.cancel()
+            moves.cancel()
             self.close()
 
     async def _verify(self, patience_s: float) -> None:
@@ -119,10 +128,7 @@ class Operator(Client):
         # The nemesis relies on the first min.insync.replicas, so the value never goes below that.
         min_isrs = tuple(map(str, range(min(self.cluster.min_isr(topic), self.replicas), self.replicas + 1)))
         name, values = self.random.choice([*CONFIGS.items(), ("min.insync.replicas", min_isrs)])
-        change = one(name) + bytes([SET]) + wire.string(self.random.choice(values))
-        body = struct.pack(">ib", 1, TOPIC_RESOURCE) + wire.string(topic) + change + b"\0"
-        response = await self.ask_anyone(wire.INCREMENTAL_ALTER_CONFIGS, body)
-        return response is not None and response.raw(10)[8:] == b"\0\0"  # the error follows a time and a count
+        return await configure(self, TOPIC_RESOURCE, topic, name, self.random.choice(values))
 
     async def add_partitions(self) -> bool:
         topic = self.random.choice([OWN_TOPIC, *self.topics])
@@ -176,6 +182,14 @@ class Operator(Client):
                 return False
             self._written.append(value)
         return bool(leaders)
+
+
+async def configure(client: Client, kind: int, resource: str, name: str, value: str | None) -> bool:
+    """Set one setting of a topic or a broker, or delete it if `value` is None.  Return whether that was acknowledged."""
+    change = one(name) + bytes([DELETE if value is None else SET]) + wire.string(value)
+    body = struct.pack(">ib", 1, kind) + wire.string(resource) + change + b"\0"
+    response = await client.ask_anyone(wire.INCREMENTAL_ALTER_CONFIGS, body)
+    return response is not None and response.raw(10)[8:] == b"\0\0"  # the error follows a time and a count
 
 
 def unclean_election_request(topic: str, partition: int) -> bytes:

@@ -43,6 +43,8 @@ class Layout:
     controllers   the first so many nodes are controllers as well as brokers
     flushed       each write gets an fsync
     compression   the `compression.type` of the brokers
+    moves         partitions move during the faults (moves.py)
+    spare         so many more brokers are started for them
     """
 
     nodes: int = 3
@@ -53,6 +55,8 @@ class Layout:
     flushed: bool = False
     compression: str = "producer"
     segments: str = "1 GiB"
+    moves: bool = False
+    spare: int = 0
 
     @property
     def slowness(self) -> int:
@@ -61,7 +65,7 @@ class Layout:
     def apply_to(self, shape: Shape) -> None:
         """Give `shape`, which has short timeouts, the nodes and the settings of this layout."""
         shape.nodes = tuple(range(1, self.nodes + 1))
-        shape.voters = shape.nodes[: self.controllers]
+        shape.voters, shape.spare = shape.nodes[: self.controllers], self.spare
         shape.slowness, shape.rebuilds_indexes = self.slowness, True
         if self.settings == "short":
             shape.settings |= self._internal_topics(self.replicas, self.min_isr) | SEGMENTS[self.segments]
@@ -118,14 +122,16 @@ class Layout:
         return range_s[0] * self.slowness, range_s[1] * self.slowness
 
 
-def draw_layout(world: World) -> Layout:
-    """Return the layout that the seed of `world` draws."""
+def draw_layout(world: World, moves: bool = False) -> Layout:
+    """Return the layout that the seed of `world` draws.  With `moves`, partitions move whatever it draws."""
     nodes = world.draw("nodes", (1, 2, 2, 3, 3, 3, 3, 4, 5))
     controllers = world.draw("controllers", [each for each in (1, 2, 3, 3, 3, 3, 5, 5) if each <= nodes])
     replicas = world.draw("replication factor", [each for each in (1, 2, 2, 2, 3, 3, 3, 3, 4, 5) if each <= nodes])
     settings = world.draw("settings", ("defaults",) * 3 + ("unset",) + ("short",) * 7)
+    moves = moves or world.draw("moves", ("no", "yes")) == "yes"
+    spare = world.draw("spare brokers", (1, 2) if nodes < 3 else (0, 1, 1, 2)) if moves else 0
     if settings != "short":
-        return Layout(nodes, controllers, replicas, settings)
+        return Layout(nodes, controllers, replicas, settings, moves=moves, spare=spare)
     return Layout(
         nodes,
         controllers,
@@ -134,4 +140,6 @@ def draw_layout(world: World) -> Layout:
         flushed=world.draw("flush", ("never", "each write")) == "each write",
         compression=world.draw("compression.type", ("producer", "producer", "uncompressed", *CODECS[1:])),
         segments=world.draw("segments", tuple(SEGMENTS)),
+        moves=moves,
+        spare=spare,
     )

@@ -17,7 +17,7 @@ from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from lab.faults.kafka.transactions import planted_bugs as transactions
 from lab.faults.planted import Bug, Change
 from minikafka.broker import Broker
-from minikafka.controller import elections, image, isr, partitions
+from minikafka.controller import elections, image, isr, partitions, reassignments
 from minikafka.controller.features import FEATURES, TRANSACTION_VERSION
 from minikafka.coordination import Coordinating
 from minikafka.groups import group_records
@@ -98,6 +98,19 @@ async def large_segments(world: World) -> object:
         return await judge_layout(world, Layout(min_isr=2, segments="6 batches"))
 
 
+def while_moving(*faults: str) -> Scenario[object]:
+    """Return the scenario in which partitions move between four brokers under these faults.  No group runs."""
+
+    async def judge(world: World) -> object:
+        layout, shape = Layout(replicas=2, moves=True, spare=1), Shape(world.random("shape"), flushed=False)
+        layout.apply_to(shape)
+        plan = replace(drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=Ways())
+        weather = replace(plan.weather, faults=faults, min_isr=1)
+        return await kafka_run(world, replace(plan, weather=weather, operator=True, moves=True, calm_s=10.0), shape)
+
+    return without_transactions(judge)
+
+
 # fmt: off
 BUGS = [
     # When a record counts as committed
@@ -169,6 +182,25 @@ BUGS = [
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
         Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),
         verdict="went back", needs=under(*KILLS, *CUTS), seed=24),
+
+    # Moves
+    Bug("move-completes-early", "A move is completed although the new replicas are not in sync yet.",
+        Change(elections.completed, "if partition.moving and set(partition.target) <= set(partition.isr):",
+               "if partition.moving:\n    partition = partition._replace(isr=partition.target)"),
+        verdict="in sync", needs=while_moving(*KILLS), seed=1),
+    Bug("move-ends-on-old-target", "A second target does not replace the replicas that the first one removes.",
+        Change(reassignments.moving_to, "removing=tuple(removing)", "removing=partition.removing or tuple(removing)"),
+        verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=1),
+    Bug("move-never-completes", "A move waits for the old replicas to leave the in-sync set, which nothing makes them do.",
+        Change(elections.completed, "<= set(partition.isr)", "== set(partition.isr)"),
+        verdict="every move to end", needs=while_moving(*KILLS), seed=2),
+    Bug("directories-not-reordered", "A move changes the order of the replicas, but not that of their log directories.",
+        Change(reassignments.moving_to, "directories=directories",
+               "directories=(*partition.directories, *directories)[: len(replicas)]"),
+        verdict="to be served|takes no records|not every replica is in sync", needs=while_moving(*KILLS), seed=1),
+    Bug("moved-log-kept", "A broker that was down while its replica moved away keeps the log.",
+        Change(DataFolders.set_strays_aside, "self.delete(log)", "pass"),
+        verdict="logs of removed replicas", needs=while_moving(*KILLS), seed=1),
 
     # Indexes
     Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",

@@ -5,6 +5,7 @@
     a group     shares the partitions among members that come and go                     groups/clients.py
     outage      some brokers are down, and all that the settings allow must go on        outage.py
     operator    deletes records, changes settings and topics, and asks for elections     admin.py
+    mover       adds brokers, and moves partitions between them                          moves.py
     nemesis     breaks brokers, links, disks and clocks, then heals them all             nemesis.py
     recovery    within `calm_s` every producer is served again; all replicas copy what they lack and are in sync
     drained     every record that was sent is acknowledged
@@ -27,7 +28,7 @@ from typing import Protocol
 
 from lab.faults import frame
 from lab.faults.frame import Violated, cancel, fork, wait_until
-from lab.faults.kafka import admin, wire
+from lab.faults.kafka import admin, moves, wire
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
 from lab.faults.kafka.groups.checker import GroupHistory
@@ -41,7 +42,7 @@ GROUP = "g"
 OFFSETS_TOPIC = "__consumer_offsets"
 
 
-class Cluster(admin.Cluster, Protocol):
+class Cluster(moves.Cluster, Protocol):
     """Brokers that the nemesis can break, and that clients and the checker can read."""
 
     async def connect(self, node: int) -> wire.Streams: ...
@@ -64,6 +65,7 @@ class Plan:
     replicas: int = 3
     outage: str = ""  # how brokers are taken down before the other faults; one of outage.WAYS, or nothing
     operator: bool = False
+    moves: bool = False  # whether partitions move while the operator acts
 
 
 @dataclass
@@ -89,6 +91,7 @@ class Arena:
         self.history = History()
         self.group = GroupHistory(GROUP, plan.partitions)
         self._random = random
+        self._mover: moves.Mover | None = None
         self._now = asyncio.get_running_loop().time
 
     async def connect(self, node: int) -> wire.Streams:
@@ -171,7 +174,11 @@ class Arena:
             await outage(self.cluster, self.plan.outage, self._demands(producers), self._random, self.plan.calm_s)
         if self.plan.operator:
             operator = admin.Operator(self, self.plan.pace, fork(self._random), self.cluster, [TOPIC], self._give_up)
-            await operator.act_during(nemesis, self.plan.calm_s)
+            if self.plan.moves:
+                self._mover = moves.Mover(
+                    self, self.plan.pace, fork(self._random), self.cluster, [TOPIC, OFFSETS_TOPIC]
+                )
+            await operator.act_during(nemesis, self.plan.calm_s, self._mover)
         else:
             await nemesis.run()
         await self._recover(producers, consumers, report)
@@ -214,6 +221,8 @@ class Arena:
         await self._until("every producer to be served after everything was mended", served)
         self.draining = True
         await self._caught_up()
+        if self._mover is not None:
+            await self._mover.verify(self.plan.calm_s)
         report.calm_after_s = self._now() - began
         await self._until("what was sent to be acknowledged", lambda: all(p.idle for p in producers))
         try:

@@ -6,7 +6,7 @@
 
 A seed draws the shape of the cluster (layout.py), the faults, and how the network and the disks behave.  One seed in
 four changes the brokers' data folders instead: folders/simulated.py.  Another one in four runs transactions and the log
-cleaner: transactions/.
+cleaner: transactions/.  In half of the seeds that leave the folders alone, partitions move: moves.py.
 """
 
 from dataclasses import replace
@@ -21,6 +21,8 @@ from lab.faults.kafka.folders.scenario import INCIDENTS
 from lab.faults.kafka.folders.simulated import judge_folders
 from lab.faults.kafka.groups.clients import Ways
 from lab.faults.kafka.layout import Layout, draw_layout
+from lab.faults.kafka.moves import ACTIONS as MOVES
+from lab.faults.kafka.moves import OUTCOMES
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, Weather
 from lab.faults.kafka.outage import OUTAGES, WAYS
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
@@ -37,7 +39,10 @@ SESSION_S = 10.0  # of a group's members, if the brokers keep their default mini
 WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
 some seeds lower the limit to reach the code for large ones."""
-POSSIBLE = {"fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap"), "operator": (*ACTIONS, *INCIDENTS)}
+POSSIBLE = {
+    "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap"),
+    "operator": (*ACTIONS, *INCIDENTS, *MOVES, *OUTCOMES),
+}
 NOT_WITH_TRANSACTIONS = (*INCIDENTS, "outage by cut_off")
 
 
@@ -87,6 +92,7 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
         topic_settings=(),
         outage=random.choice(WAYS),
         operator=True,
+        moves=layout.moves,
         calm_s=plan.calm_s * slowness,
         weather=layout.weather(plan.weather),
         pace=layout.pace(pace),
@@ -124,16 +130,21 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     return await kafka_run(world, plan, shape)
 
 
-async def judge_kafka(world: World, transactions: bool = False) -> object:
-    """Run the scenario and the shape that the seed of `world` draws.  With `transactions`, only the shape is drawn."""
-    layout, chance = draw_shape(world), world.random("course").random()
+async def judge_kafka(world: World, transactions: bool = False, moves: bool = False) -> object:
+    """Run the scenario and the shape that the seed of `world` draws.
+
+    transactions   run the transactional workers, whatever the seed draws
+    moves          move partitions under producers and groups, or with `transactions` under those workers
+    """
+    layout, chance = draw_layout(world, moves), world.random("course").random()
     world.note(f"layout {layout}")
+    left_out = NOT_WITH_TRANSACTIONS if transactions else (*INCIDENTS, "crash_in_swap") if moves else ()
     for kind, names in POSSIBLE.items():
-        world.met[kind] = {name: False for name in names if not (transactions and name in NOT_WITH_TRANSACTIONS)}
+        world.met[kind] = {name: False for name in names if name not in left_out}
     with patch.object(segment, "WALKED_BELOW", WALKED_BELOW[world.draw("indexes rebuilt", tuple(WALKED_BELOW))]):
-        if transactions or chance >= 1 - WITH_TRANSACTIONS:
+        if transactions or (chance >= 1 - WITH_TRANSACTIONS and not moves):
             return await judge_transactions(world, layout=layout)
-        if chance < AT_THE_FOLDERS:
+        if chance < AT_THE_FOLDERS and not moves:
             return await judge_folders(world, layout)
         return await judge_layout(world, layout)
 

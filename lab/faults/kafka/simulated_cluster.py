@@ -38,12 +38,14 @@ class Shape:
     """How this seed's brokers are set up; times in milliseconds.  layout.py changes it to other sizes and settings.
 
     voters             the nodes that are controllers as well as brokers
+    spare              how many more brokers may be added
     slowness           how many times longer than the short timeouts here its timeouts are
     rebuilds_indexes   whether the checks of invariants_of_logs.py run too
     """
 
     nodes: tuple[int, ...] = NODES
     voters: tuple[int, ...] = NODES
+    spare = 0
     slowness = 1
     rebuilds_indexes = False
 
@@ -106,6 +108,19 @@ class SimulatedCluster(Nodes):
         image = newest_image(self.running_nodes)
         assert image is not None
         return [tuple(partition.replicas) for each, _, partition in image.partitions() if each.name == topic]
+
+    def moving(self) -> list[tuple[str, int]]:
+        image = newest_image(self.running_nodes)
+        assert image is not None
+        return [(topic.name, index) for topic, index, partition in image.partitions() if partition.moving]
+
+    def add_broker(self) -> bool:
+        if not self.shape.spare:
+            return False
+        self.shape.spare -= 1
+        self.shape.nodes += (len(self.shape.nodes) + 1,)
+        self.start(self.shape.nodes[-1])
+        return True
 
     def min_isr(self, topic: str) -> int:
         name, default = MIN_ISR_SETTINGS.get(topic, ("min.insync.replicas", 1))

@@ -26,6 +26,7 @@ ours.  The versions are old ones, from before the compact layout: counts have fo
      42  1         DeleteGroups
      43  1         ElectLeaders
      44  0         IncrementalAlterConfigs
+     45  0         AlterPartitionReassignments    in moves.py; it has only the compact layout
 
 Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: clients.py decides what to ask and what a response means.
 """
@@ -48,10 +49,12 @@ PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH = 0, 1, 2, 3
 FIND_COORDINATOR, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID, DELETE_GROUPS = 10, 19, 20, 22, 42
 JOIN_GROUP, HEARTBEAT, LEAVE_GROUP, SYNC_GROUP = 11, 12, 13, 14
 DELETE_RECORDS, CREATE_PARTITIONS, ELECT_LEADERS, INCREMENTAL_ALTER_CONFIGS = 21, 37, 43, 44
+ALTER_PARTITION_REASSIGNMENTS = 45
 VERSIONS = {
     PRODUCE: 7, FETCH: 11, LIST_OFFSETS: 5, METADATA: 7, OFFSET_COMMIT: 7, OFFSET_FETCH: 5, FIND_COORDINATOR: 2,
     JOIN_GROUP: 5, HEARTBEAT: 3, LEAVE_GROUP: 3, SYNC_GROUP: 3, CREATE_TOPICS: 4, DELETE_TOPICS: 3, INIT_PRODUCER_ID: 1,
     DELETE_RECORDS: 1, CREATE_PARTITIONS: 1, ELECT_LEADERS: 1, INCREMENTAL_ALTER_CONFIGS: 0, DELETE_GROUPS: 1,
+    ALTER_PARTITION_REASSIGNMENTS: 0,
 }  # fmt: skip
 LATEST = ALL = -1
 BATCH = struct.Struct(">qiibIhiqqqhii")

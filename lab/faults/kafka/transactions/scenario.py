@@ -30,6 +30,7 @@ from lab.faults.frame import Violated, fork
 from lab.faults.kafka import admin, wire
 from lab.faults.kafka import scenario as kafka
 from lab.faults.kafka.clients import OUT_OF_RANGE, Pace
+from lab.faults.kafka.moves import Mover
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.outage import Demand, outage
 from lab.faults.kafka.transactions.clients import (
@@ -117,6 +118,7 @@ class Run:
 
     outage   how brokers are taken down before the other faults; if it is empty, there is no outage and no operator
     calm_s   how long each step may take
+    moves    whether partitions move while the operator acts
     """
 
     def __init__(
@@ -129,6 +131,7 @@ class Run:
         replicas: int = 3,
         outage: str = "",
         calm_s: float = CALM_S,
+        moves: bool = False,
     ) -> None:
         self.replicas, self.outage, self.calm_s = replicas, outage, calm_s
         self.cluster, self.weather, self.pace, self.random = cluster, weather, pace, random
@@ -139,6 +142,7 @@ class Run:
         self._checked = self._output_start = 0, [0] * WORKERS
         self._clients: list[Transactor] = []
         self._checker = self._client(Transactor, "judge")
+        self._mover = Mover(self, pace, fork(random), cluster, list(TOPICS)) if moves else None
 
     async def connect(self, node: int) -> wire.Streams:
         return await self.cluster.connect(node)
@@ -211,7 +215,7 @@ class Run:
         demand = Demand("the way from the input to the reader of the output", needs, lambda: sum(self.inputs), checked)
         await outage(self.cluster, self.outage, [demand], self.random, self.calm_s)
         operator = admin.Operator(self, self.pace, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
-        await operator.act_during(nemesis, self.calm_s)
+        await operator.act_during(nemesis, self.calm_s, self._mover)
 
     def _give_up(self, random: Random) -> admin.Deletion:
         """Choose records that the operator may delete."""
@@ -273,6 +277,8 @@ class Run:
 
     async def _verify(self, with_tombstones: bool) -> None:
         await until("every replica to be in sync", self.cluster.all_in_sync, self.calm_s)
+        if self._mover is not None:
+            await self._mover.verify(self.calm_s)
         rows = {(key, value) for key, value in self._last_rows().items() if value or with_tombstones}
         start, before = self._output_start
         for node in self._brokers_of(OUTPUT):

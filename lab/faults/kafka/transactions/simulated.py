@@ -111,6 +111,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout:
         replicas=fitted.replicas,
         outage=random.choice(OUTAGE_WAYS) if layout else "",
         calm_s=CALM_S * fitted.slowness,
+        moves=fitted.moves,
     )
     try:
         async with asyncio.TaskGroup() as tasks:
