@@ -68,7 +68,7 @@ class Caches:
                 name=settings.name.encode(),
                 counts=self.counts,
                 has_edits=bool(edits),
-                names_client=False,
+                names_client=any(each.names_client for each in edits),
                 trusts_proxies=bool(listener.trusted_proxies),
                 is_cdn=True,
             )
