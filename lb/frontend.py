@@ -12,7 +12,7 @@ request sees half of the old configuration and half of the new one.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from copy import copy
 from dataclasses import dataclass, field, replace
 
@@ -25,8 +25,21 @@ from .cache.caches import Caches
 from .config.configuration import ListenerConfig
 from .config.listeners import RouteTimeouts
 from .config.pools import PoolSettings
+from .leg import Leg
 from .pool import Pool
 from .stores import Stores
+
+
+@dataclass(frozen=True)
+class Outside:
+    """How a forward proxy reaches the servers that its clients name.  machine.py has the real one.
+
+    resolve   returns the addresses of a name; raises OSError
+    connect   connects a leg to an address and a port; raises OSError
+    """
+
+    resolve: Callable[[str], Awaitable[list[str]]]
+    connect: Callable[[Leg, str, int], Awaitable[None]]
 
 
 @dataclass(slots=True)
@@ -46,6 +59,8 @@ class Shared:
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
     caches: Caches = field(default_factory=Caches)
     extra_streams: int = 0  # the open streams of HTTP/2, without the first of each connection
+    outside: Outside | None = None
+    own_ports: Collection[int] = ()  # of all TCP listeners, and the admin port
 
 
 class Frontend:

@@ -9,6 +9,7 @@ from serving.listener import Listener, ListenError, Tcp, Unix, listen_error
 from .client_leg import ClientLeg
 from .config.configuration import ListenerConfig
 from .config.values import EveryAddress, UnixAddress
+from .forward_proxy.requests import ProxyConnection
 from .frontend import Frontend, Port
 from .l4.tcp_proxy import TcpClient
 from .l4.udp_proxy import UdpListener
@@ -35,6 +36,8 @@ class Listening:
             from .http2.negotiation import EitherConnection  # only such a listener needs the library
 
             return EitherConnection(self.port)
+        if settings.forward_proxy is not None:
+            return ProxyConnection(self.port)
         return (ClientConnection if settings.mode == "http" else TcpClient)(self.port)
 
     async def open(self) -> None:
@@ -106,4 +109,5 @@ async def _has_listener(path: str) -> bool:
 def _admission(config: ListenerConfig) -> object:
     """Return all that decides who may open a connection.  An authority may be replaced in a file that keeps its name."""
     settings = config.settings
-    return settings.mode, settings.http2, bool(settings.tls), config.authorities, frozenset(settings.accept_proxy)
+    protocol = settings.mode, settings.http2, settings.forward_proxy is not None
+    return protocol, bool(settings.tls), config.authorities, frozenset(settings.accept_proxy)

@@ -1,7 +1,9 @@
 """The real machine under the balancer: its files, its clocks and its limits.  The simulation leaves this file out."""
 
+import asyncio
 import errno
 import os
+import socket
 import ssl
 import sys
 import time
@@ -17,6 +19,8 @@ from serving.open_files import allow_many_files
 
 from .config.configuration import ConfigError, Files
 from .config.pools import BackendTls
+from .frontend import Outside
+from .leg import Leg
 from .server import Machine
 
 SPARE_FILES = 200
@@ -26,8 +30,19 @@ SPARE_FILES = 200
 def real_machine(folder: Path, access_log: str) -> Machine:
     """Return this machine.  Relative paths of the configuration start in `folder`.  Raises OSError for the log."""
     return Machine(
-        time.monotonic, SystemClock().now_ms, Random(), os.urandom(32), files_in(folder), _writer(access_log)
+        time.monotonic,
+        SystemClock().now_ms,
+        Random(),
+        os.urandom(32),
+        files_in(folder),
+        _writer(access_log),
+        Outside(_resolve, Leg.connect),
     )
+
+
+async def _resolve(name: str) -> list[str]:
+    found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(address[0]) for *_, address in found))
 
 
 def files_in(folder: Path) -> Files:

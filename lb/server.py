@@ -33,7 +33,8 @@ from .backend import Backend
 from .config.configuration import ConfigError, Configuration, Files
 from .config.pools import BackendSettings, Check, PoolSettings
 from .discovery.following import Discovery
-from .frontend import Frontend, Shared
+from .forward_proxy.connecting import ProxyFrontend
+from .frontend import Frontend, Outside, Shared
 from .health.probes import keep_checking
 from .listening import Listening
 from .pool import Pool
@@ -60,6 +61,7 @@ class Machine:
     secret: bytes  # signs sticky cookies if the configuration has no secret
     files: Files
     write_log: Callable[[bytes], None] | None
+    outside: Outside | None = None  # only a forward proxy needs it
 
 
 class Server:
@@ -82,6 +84,7 @@ class Server:
             log=AccessLog(machine.write_log, settings.access_log_format == "json", machine.now, machine.wall_ms),
             stores=Stores(settings.store, settings.store_timeout_ms, self._steady_ms, machine.random),
             request_ids=map(id_format.__mod__, count(1)),
+            outside=machine.outside,
         )
         self.pools: dict[str, Pool] = {}
         self.listeners: list[Listening] = []
@@ -162,7 +165,12 @@ class Server:
             if name not in self.pools:
                 pool.configure(settings, discovered[name], self.shared.now())
             pools[name] = pool, settings
-        frontends = [Frontend(config, pools, self.shared) for config in configuration.listeners]
+        frontends = [
+            ProxyFrontend(config, self.shared)
+            if config.settings.forward_proxy
+            else Frontend(config, pools, self.shared)
+            for config in configuration.listeners
+        ]
         listeners = await self._listen(frontends)
 
         # Switch.
@@ -185,6 +193,7 @@ class Server:
             if listening not in listeners:
                 listening.close()
         self.listeners = listeners
+        self.shared.own_ports = {self.settings.admin_port, *(each.address.port for each in listeners if not each.udp)}
         self._update_probes()
         self.discovery.follow(self.pools.values())
         if isinstance(store := self.shared.stores.limits, MemoryStore):

@@ -70,7 +70,7 @@ class Caches:
                 has_edits=bool(edits),
                 names_client=any(each.names_client for each in edits),
                 trusts_proxies=bool(listener.trusted_proxies),
-                is_cdn=True,
+                is_cdn=listener.forward_proxy is None,
             )
         return self._routes[own_keys, route]
 

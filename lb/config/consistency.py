@@ -13,8 +13,9 @@ from typing import Any
 from ratelimit.config.toml_reading import Place, meant
 
 from ..balancing import ALGORITHMS
+from ..forward_proxy.destinations import kind_of
 from .declaring import keys_of
-from .listeners import Handling, ListenerSettings, Route
+from .listeners import ForwardProxy, Handling, ListenerSettings, Route
 from .pools import BACKENDS_MAX, Check, PoolSettings
 from .values import KeySource, UnixAddress
 
@@ -22,6 +23,7 @@ Mistakes = Iterator[tuple[Place, str]]
 Pools = Mapping[str, PoolSettings]
 POOL_NAME = r"[A-Za-z0-9_-]{1,64}"
 THIS_MACHINE = {"127.0.0.1", "localhost", "0.0.0.0"}
+NOT_IN_A_FORWARD_PROXY = ("pool", "redirect", "answer", "routes", "backend_host", "idempotency", "http2")
 
 
 def contradictions(listeners: Sequence[ListenerSettings], pools: Pools) -> Mistakes:
@@ -59,7 +61,9 @@ def _with_fallbacks(name: str | None, pools: Pools) -> list[str]:
 
 def _of_listener(key_path: Place, listener: ListenerSettings, pools: Pools) -> Mistakes:
     yield from _without_effect(key_path, listener, {listener.mode})
-    yield from _of_handling(key_path, listener, pools, needed=not listener.routes)
+    yield from _of_handling(key_path, listener, pools, needed=not listener.routes and not listener.forward_proxy)
+    if listener.forward_proxy is not None:
+        yield from _of_forward_proxy(key_path, listener, listener.forward_proxy)
     for index, route in enumerate(listener.routes):
         yield from _of_handling((*key_path, "routes", index), route, pools, needed=True)
         if not (route.host or route.path or route.method or route.wanted) and route is not listener.routes[-1]:
@@ -73,6 +77,21 @@ def _of_listener(key_path: Place, listener: ListenerSettings, pools: Pools) -> M
             yield (*key_path, "listen"), "a Unix socket needs the mode http or tcp"
     elif listener.socket_mode is not None:
         yield (*key_path, "socket_mode"), "only a Unix socket has permissions"
+
+
+def _of_forward_proxy(key_path: Place, listener: ListenerSettings, proxy: ForwardProxy) -> Mistakes:
+    for name in NOT_IN_A_FORWARD_PROXY:
+        if getattr(listener, name):
+            yield (*key_path, name), "a forward proxy cannot have this; use a second listener"
+    if proxy.destinations == ():
+        yield (*key_path, "forward_proxy"), "there are no destinations, so every request would be refused"
+    if (listen := listener.listen) is not None and listener.allow is None:
+        is_local = listen.host_name == "localhost" or kind_of(listen.host) == "loopback"
+        if not is_local or listener.accept_proxy or listener.trusted_proxies:
+            yield (
+                (*key_path, "forward_proxy"),
+                'other machines can reach it; list its clients, as in allow = "10.0.0.0/8"',
+            )
 
 
 def _of_handling(key_path: Place, handling: Handling, pools: Pools, needed: bool) -> Mistakes:

@@ -10,7 +10,7 @@ from ..pool import algorithm_of
 from .configuration import Configuration
 from .consistency import pools_used
 from .declaring import ANY_MODE, REQUIRED, keys_of
-from .listeners import Handling, ListenerSettings, Route
+from .listeners import ForwardProxy, Handling, ListenerSettings, Route
 from .pools import BackendSettings, BackendTls, PoolSettings, Timeouts
 from .values import UnixAddress
 
@@ -51,10 +51,22 @@ def _listener(listener: ListenerSettings) -> Iterator[str]:
         yield f"Each client address may send {' and '.join(listener.limit)}."
     if listener.limit_rules:
         yield f"Requests are limited by the rules in {listener.limit_rules}."
+    if listener.forward_proxy:
+        yield from _forward_proxy(listener.forward_proxy, listener)
+        return
     for route in listener.routes:
         yield f"Traffic with {_conditions(route)} {_handling(route, listener)}."
         yield from (f"  {line}" for line in (*_restrictions(route, listener), *_changes(route)))
     yield f"All {'other ' if listener.routes else ''}traffic {_handling(listener, listener)}."
+
+
+def _forward_proxy(proxy: ForwardProxy, listener: ListenerSettings) -> Iterator[str]:
+    yield f"It is a forward proxy to {'; '.join(map(str, proxy.destinations))}."
+    yield "All other destinations get 403.  So does a name whose address is neither public nor in this list."
+    if listener.cache:
+        yield f"Responses over plain HTTP go through a cache of {listener.cache.size / 2**20:g} MB."
+    if proxy.timeouts.given():
+        yield _timeouts(proxy.timeouts.given())
 
 
 def _restrictions(handling: Handling, listener: ListenerSettings) -> Iterator[str]:

@@ -8,6 +8,7 @@ from ratelimit.config.toml_reading import choice, number, one_or_more, text, tru
 from ratelimit.matching.paths import Where
 from ratelimit.matching.who import Network, pack
 
+from ..forward_proxy.destinations import Rule, read_rule
 from ..wire.heads import Fields
 from .declaring import ANY_MODE, HTTP, REQUIRED, STREAMS, key
 from .pools import REQUEST_PART, FixedAnswer
@@ -113,6 +114,19 @@ class Certificate:
     host: tuple[str, ...] = key(HOSTS, [], "The server names that get it.  All others get the first certificate.")
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ForwardProxy:
+    """A listener that goes where its clients ask: forward_proxy/README.md."""
+
+    destinations: tuple[Rule, ...] = key(
+        one_or_more(read_rule),
+        REQUIRED,
+        'All that clients may reach: "example.org", "*.example.org:443", "10.0.0.0/8:*".',
+    )
+    connect_timeout: float = key(duration, "10s", "For looking a name up and connecting to it.")
+    timeouts: RouteTimeouts = key(RouteTimeouts, {}, "Further timeouts.  Their defaults are those of a pool.")
+
+
 @dataclass(frozen=True, kw_only=True)
 class Handling:
     """What is done with a request.  A route says it for the requests that it matches, and a listener for all others."""
@@ -194,6 +208,7 @@ class ListenerSettings(Handling):
     body_timeout: float = key(timeout, "30s", "For each KB of a request's body.", HTTP)
     idle_timeout: float = key(duration, "1m", "Between the requests of a connection.", HTTP)
     tls: tuple[Certificate, ...] = key(Certificate, [], "Certificates with which TLS is terminated.", STREAMS)
+    forward_proxy: ForwardProxy | None = key(ForwardProxy, None, "Makes the listener a forward proxy.", HTTP)
     routes: tuple[Route, ...] = key(Route, [], "The first route that matches counts.", STREAMS)
 
     def certificate_for(self, host: str) -> int:

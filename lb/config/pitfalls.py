@@ -13,6 +13,7 @@ from ratelimit.config.toml_reading import Place
 from ratelimit.matching.paths import PART, Where, normal_path
 from ratelimit.matching.who import Network, pack
 
+from ..forward_proxy.destinations import Rule, may_dial
 from ..wire.heads import CLAIMS, BadMessage
 from ..wire.http1 import parse_request
 from .consistency import Pools, pools_used
@@ -62,6 +63,8 @@ def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
     for index, listener in enumerate(listeners):
         key_path = ("listeners", index)
         yield from _of_handling(key_path, listener, listener)
+        if listener.forward_proxy is not None:
+            yield from _of_destinations((*key_path, "forward_proxy"), listener.forward_proxy.destinations or ())
         for number, route in enumerate(listener.routes):
             yield from _of_handling((*key_path, "routes", number), route, listener)
             yield from _of_route((*key_path, "routes", number), route, listener.routes[:number])
@@ -100,6 +103,19 @@ def _of_handling(key_path: Place, handling: Handling, listener: ListenerSettings
         yield from _of_source((*key_path, "split"), handling.split.by, [listener])
     if handling.idempotency is not None:
         yield from _of_source((*key_path, "idempotency"), handling.idempotency.who, [listener])
+
+
+def _of_destinations(key_path: Place, rules: Sequence[Rule]) -> Pitfalls:
+    for rule in rules:
+        if isinstance(rule.hosts, Network) and rule.hosts.text.endswith("/0"):
+            yield (
+                key_path,
+                f'{rule.hosts.text} also opens this machine and its network; "*" is every public host',
+                False,
+            )
+        port = rule.ports[0] if rule.ports else 80
+        if rule.hosts == "localhost" and not any(may_dial(rules, each, port) for each in ("127.0.0.1", "::1")):
+            yield key_path, f'localhost is refused unless its address is listed too, as in "127.0.0.1:{port}"', False
 
 
 def _is_within(inner: Network, outer: Network) -> bool:

@@ -48,6 +48,7 @@ class ClientConnection(ClientLeg):
         "_caller", "_chunked", "_exchange", "_head", "_head_begun", "_last", "_paused", "_progress", "_reader",
         "_sent_early", "_streaming", "_unframed", "_working",
     )  # fmt: skip
+    exchange_type = Exchange
 
     def __init__(self, port: Port) -> None:
         super().__init__(port)
@@ -157,7 +158,7 @@ class ClientConnection(ClientLeg):
         self._head, self.deadline = head, inf
         body = reader.begin_body(head.length, head.length is None)
         self._paused = body is None  # until a step is ready for the body
-        self._exchange = exchange = Exchange(self, frontend, self._caller, head, body)
+        self._exchange = exchange = self.exchange_type(self, frontend, self._caller, head, body)
         exchange.start()
         return True
 

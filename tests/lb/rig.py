@@ -168,6 +168,7 @@ class Origin:
 class Rig:
     def __init__(self, folder):
         self.folder, self.origins, self.server, self._clients, self._log = folder, [], None, [], []
+        self.outside = None  # the resolver and the dialler of a forward proxy
 
     async def origin(self, name="a", script=None, **options):
         self.origins.append(Origin(name, script))
@@ -188,7 +189,7 @@ class Rig:
         self.configure(listener, pool, backends)
         settings, files = OPTIONS.load(), files_in(self.folder)
         vars(settings).update({"access_log_format": "json", "drain_seconds": 0, **options})
-        machine = Machine(now, lambda: 1_800_000_000_000, Random(1), b"secret", files, self._log.append)
+        machine = Machine(now, lambda: 1_800_000_000_000, Random(1), b"secret", files, self._log.append, self.outside)
         self.server = Server(settings, lambda: read_configuration(self.content, files), machine, Background())
         await self.server.start()
         self.port, self.pool = self.server.addresses()[0][1], self.server.pools["web"]

@@ -185,6 +185,30 @@ def test_restrictions_prefixes_and_tls_are_told_in_words(check):
     ])  # fmt: skip
 
 
+PROXY = "[[listeners]]\nlisten = {}\nforward_proxy.destinations = {}\n{}"
+
+
+@pytest.mark.parametrize(
+    ("listen", "destinations", "more", "code", "said"),
+    [
+        (1, ["a.test", "[::1]:*"], "", 0, "to a.test on port 80 and 443; ::1/128 on every port."),
+        ('"*:1"', ["a.test"], 'allow = "10.0.0.0/8"', 0, "Clients outside 10.0.0.0/8 get 403."),
+        ('"*:1"', ["a.test"], 'deny = "10.0.0.0/8"', 1, "list its clients"),
+        (1, ["a.test"], 'accept_proxy = "127.0.0.1"', 1, "list its clients"),
+        (1, ["a.test"], 'redirect = "/"', 1, "use a second listener"),
+        (1, ["a.test"], 'mode = "tcp"', 1, "no effect in mode tcp"),
+        (1, [], "", 1, "no destinations"),
+        (1, ["https://a.test"], "", 1, 'expected "example.org"'),
+        (1, ["127.1"], "", 1, "is not an address"),
+        (1, ["0.0.0.0/0"], "", 0, "also opens this machine"),
+        (1, ["localhost:8001"], "", 0, 'as in "127.0.0.1:8001"'),
+    ],
+)
+def test_a_forward_proxy_is_checked(check, listen, destinations, more, code, said):
+    found, lines = check(PROXY.format(listen, destinations, more))
+    assert found == code and said in "\n".join(lines)
+
+
 def paths_of(table):
     for name, key in keys_of(table).items():
         yield (name,)

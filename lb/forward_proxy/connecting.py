@@ -1,0 +1,127 @@
+"""From a destination to a connection: the look-up, the check of each address, and the connections that are kept.
+
+A name is looked up once, and the address that was checked is the one that is dialled.  A second look-up could give another
+address, which is the attack called DNS rebinding.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+from typing import TypeVar
+
+from ratelimit.matching.who import pack
+
+from ..backend import Backend, reason_of
+from ..config.configuration import ListenerConfig
+from ..config.pools import EjectionSettings, PoolSettings, Retry, Timeouts
+from ..config.values import Address
+from ..frontend import Frontend, Shared
+from ..l7.sides import Failure
+from ..leg import Leg
+from ..pool import Pool
+from .destinations import kind_of, may_dial
+
+AnyLeg = TypeVar("AnyLeg", bound=Leg)
+
+POOL = "forward proxy"
+"""The name of the empty pool in whose name requests are forwarded.  No pool of a configuration can have it."""
+LOOKUPS_MAX = 32
+"""The most names that are being looked up.  A look-up cannot be stopped, so it counts even when its client has left."""
+ADDRESSES_MAX = 4
+DESTINATIONS_MAX, IDLE_MAX = 64, 8
+"""Unused connections are kept to this many destinations, and this many to each."""
+
+
+class NoConnection(Exception):
+    """A destination must not or cannot be reached.  `failure` is what the client is told."""
+
+    def __init__(self, status: int, reason: str) -> None:
+        super().__init__(reason)
+        self.failure = Failure(status, reason)
+
+
+class ProxyFrontend(Frontend):
+    """The frontend of a forward proxy.  A reload makes a new one, so no connection that old rules have allowed is reused."""
+
+    __slots__ = ("_backends", "_lookups", "_outside", "proxy", "timeouts")
+
+    def __init__(self, config: ListenerConfig, shared: Shared) -> None:
+        assert config.settings.forward_proxy is not None and shared.outside is not None
+        self.proxy, self._outside = config.settings.forward_proxy, shared.outside
+        self.timeouts = replace(Timeouts(), **self.proxy.timeouts.given())
+        self._lookups: dict[str, asyncio.Future[list[str]]] = {}
+        self._backends: dict[Address, Backend] = {}  # the most recently used one is last
+
+        # No other server can stand in for a destination, so none is ejected and no other one is tried.
+        pool = Pool(POOL, Random(0), b"", asyncio.get_running_loop().call_soon)
+        pool.settings = PoolSettings(
+            timeouts=self.timeouts, ejection=EjectionSettings(failures=0), retry=Retry(attempts=1)
+        )
+        config = replace(config, settings=replace(config.settings, pool=POOL))
+        super().__init__(config, {POOL: (pool, pool.settings)}, shared)
+
+    def backend_for(self, destination: Address) -> Backend:
+        """Return the backend that holds the unused connections to `destination`."""
+        backend = self._backends.pop(destination) if destination in self._backends else Backend(destination)
+        self._backends[destination] = backend
+        if len(self._backends) > DESTINATIONS_MAX:
+            oldest = self._backends.pop(next(iter(self._backends)))
+            oldest.mode = "disabled"  # the connections that it is using now are not kept either
+            oldest.close_idle()
+        return backend
+
+    async def connect(self, destination: Address, new_leg: Callable[[], AnyLeg]) -> AnyLeg:
+        """Return a leg that is connected to a listed `destination`.  Raises NoConnection."""
+        (host, port), deadline = destination, self.now() + self.proxy.connect_timeout
+        try:
+            async with asyncio.timeout(self.proxy.connect_timeout):
+                found = [host] if pack(host) else await self._look_up(host)
+            allowed = [address for address in found if may_dial(self.proxy.destinations, address, port)][:ADDRESSES_MAX]
+            if not allowed:
+                raise NoConnection(
+                    403, f"the name has a {kind_of(found[0])} address, which is not among the destinations"
+                )
+
+            # The addresses share the time, so that a silent one does not use it all up.
+            for index, address in enumerate(allowed[:-1]):
+                with suppress(OSError):
+                    return await self._dial(new_leg(), address, port, (deadline - self.now()) / (len(allowed) - index))
+            return await self._dial(new_leg(), allowed[-1], port, deadline - self.now())
+        except OSError as error:
+            status = 504 if isinstance(error, TimeoutError) else 502
+            raise NoConnection(status, f"cannot connect: {reason_of(error)}") from None
+
+    async def _look_up(self, name: str) -> list[str]:
+        """Return the addresses of `name`.  Requests for one name share a look-up.  Raises NoConnection."""
+        if name not in self._lookups:
+            if len(self._lookups) >= LOOKUPS_MAX:
+                raise NoConnection(503, "too many names are being looked up")
+            self._lookups[name] = asyncio.get_running_loop().create_future()
+            self.shared.background.start(self._resolve(name), "looking a name up")
+        if not (found := await asyncio.shield(self._lookups[name])):
+            raise NoConnection(502, "the name has no address")
+        return found
+
+    async def _resolve(self, name: str) -> None:
+        found = []
+        try:
+            with suppress(OSError):
+                found = await self._outside.resolve(name)
+        finally:
+            self._lookups.pop(name).set_result(found)
+
+    async def _dial(self, leg: AnyLeg, address: str, port: int, seconds: float) -> AnyLeg:
+        """Connect `leg`, and return it.  Raises OSError and NoConnection."""
+        async with asyncio.timeout(seconds):
+            await self._outside.connect(leg, address, port)
+        peer, own = leg.transport.get_extra_info("peername"), leg.transport.get_extra_info("sockname")
+        if leg.closing or not peer or not own:
+            leg.close()
+            raise ConnectionError("the server has closed the connection at once")
+        # A machine has many addresses.  Only a connection shows whether an address is one of them: both its ends have it.
+        if peer[1] in self.shared.own_ports and (peer[0] == own[0] or kind_of(peer[0]) == "loopback"):
+            leg.close()
+            raise NoConnection(403, "the destination is the balancer itself")
+        return leg

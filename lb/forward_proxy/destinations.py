@@ -1,0 +1,108 @@
+"""Where a forward proxy may go.  There is no socket and no resolver here.
+
+    what the client writes ──▶ destination_of ──▶ is_listed ──▶ (the look-up) ──▶ may_dial, for each address
+                               one spelling       or 403                          or 403
+
+A proxy stands inside a network, so a client could use it to reach what a firewall hides.  That is called server-side request
+forgery.  A list of names alone does not prevent it, because the owner of a name decides which address it has.  So the address
+is judged too.
+
+Sources: IANA's registries of special-purpose addresses (RFC 6890); RFC 6052 §2.1 (NAT64); WHATWG URL, "ends in a number".
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ratelimit.config.toml_reading import text
+from ratelimit.matching.who import Network, pack, unpack
+
+from ..config.values import LABELS, Address, host_matches
+
+KINDS = {
+    "loopback": "127.0.0.0/8 ::1",
+    "private": "10.0.0.0/8 100.64.0.0/10 172.16.0.0/12 192.168.0.0/16 fc00::/7",
+    "link-local": "169.254.0.0/16 fe80::/10",
+    # Most systems take 0.0.0.0 for loopback.  The rest is for protocols, tunnels, examples, benchmarks and multicast.
+    "reserved": "0.0.0.0/8 192.0.0.0/24 192.0.2.0/24 192.88.99.0/24 198.18.0.0/15 198.51.100.0/24 203.0.113.0/24"
+    " 224.0.0.0/3 2001::/23 2001:db8::/32 2002::/16 3fff::/20",
+    "public": "0.0.0.0/0 2000::/3",
+}
+"""The kinds of addresses.  The first network that holds an address counts, and an address in none of them is reserved."""
+NETWORKS = [(Network(each), kind) for kind, networks in KINDS.items() for each in networks.split()]
+NAT64 = Network("64:ff9b::/96")
+"""A gateway sends what goes to such an address to the IPv4 address in its last four bytes."""
+
+WEB_PORTS = (80, 443)
+NAME_BYTES_MAX = 253
+HOST_AND_PORT = re.compile(r"(?:\[([0-9a-f.]*:[0-9a-f:.]*(?:/\d+)?)\]|([^:\[\]]+))(?::(\d{0,5}|\*))?", re.ASCII)
+ENDS_IN_A_NUMBER = re.compile(r"(.*\.)?(\d+|0x[0-9a-f]*)")
+"""Resolvers read 2130706433, 127.1, 0177.0.0.1 and 0x7f.1 as 127.0.0.1, but not all in the same way."""
+
+
+class Rule(NamedTuple):
+    """One entry of the list.  `hosts` is a network, a pattern of names, or "*".  Empty `ports` mean every port."""
+
+    hosts: Network | str
+    ports: tuple[int, ...]
+
+    def __str__(self) -> str:
+        hosts = self.hosts.text if isinstance(self.hosts, Network) else self.hosts
+        return f"{hosts} on {'port ' + ' and '.join(map(str, self.ports)) if self.ports else 'every port'}"
+
+
+def read_rule(value: Any) -> Rule:
+    """Read an entry such as "example.org", "*.example.org:443" or "10.0.0.0/8:*".  Raises ValueError."""
+    match = HOST_AND_PORT.fullmatch(text(value).lower())
+    if match is None or "://" in value or (match[3] not in (None, "*") and not 0 < int(match[3] or 0) < 65536):
+        raise ValueError(f'expected "example.org", "*.example.org:443", "10.0.0.0/8:*" or "[::1]:8080", not {value!r}')
+    host = (match[1] or match[2]).removesuffix(".")
+    ports = WEB_PORTS if match[3] is None else () if match[3] == "*" else (int(match[3]),)
+    is_pattern = host == "*" or _is_name(host.removeprefix("*."))
+    return Rule(host if is_pattern else Network(host), ports)
+
+
+def destination_of(authority: bytes) -> Address | None:
+    """Return the host and the port that a request names, in their one spelling, or None if they are malformed."""
+    match = HOST_AND_PORT.fullmatch(authority.decode("latin-1").lower())
+    if match is None or match[3] == "*" or not 0 < (port := int(match[3] or 80)) < 65536:
+        return None
+    host = (match[1] or match[2]).removesuffix(".")
+    if (packed := pack(host)) is not None:
+        return Address(unpack(packed), port)
+    return Address(host, port) if _is_name(host) else None
+
+
+def _is_name(host: str) -> bool:
+    is_well_formed = len(host) <= NAME_BYTES_MAX and re.fullmatch(LABELS, host, re.ASCII) is not None
+    return is_well_formed and not ENDS_IN_A_NUMBER.fullmatch(host)
+
+
+def kind_of(address: str) -> str:
+    """Return which of the KINDS an address is.  An IPv4 address inside an IPv6 address counts as itself."""
+    packed = pack(address) or b""
+    if packed in NAT64:
+        packed = packed[12:]
+    return next((kind for network, kind in NETWORKS if packed in network), "reserved")
+
+
+def is_listed(rules: Sequence[Rule], destination: Address) -> bool:
+    """Return whether a client may ask for `destination`.  "*" stands for every name and every public address."""
+    host, port = destination
+    patterns = tuple(hosts for hosts in _hosts_on(rules, port) if isinstance(hosts, str))
+    if pack(host) is None:
+        return host_matches(patterns, host)
+    return _has_address(rules, host, port) or ("*" in patterns and kind_of(host) == "public")
+
+
+def may_dial(rules: Sequence[Rule], address: str, port: int) -> bool:
+    """Return whether an address of a listed destination may be dialled: it is public, or it is listed itself."""
+    return kind_of(address) == "public" or _has_address(rules, address, port)
+
+
+def _has_address(rules: Sequence[Rule], address: str, port: int) -> bool:
+    return any(isinstance(hosts, Network) and (pack(address) or b"") in hosts for hosts in _hosts_on(rules, port))
+
+
+def _hosts_on(rules: Sequence[Rule], port: int) -> list[Network | str]:
+    return [rule.hosts for rule in rules if not rule.ports or port in rule.ports]

@@ -1,0 +1,109 @@
+"""A client of the forward proxy: how its requests are read, and what is taken out of them.
+
+A reverse proxy tells its backends who the client is.  A forward proxy speaks to strangers, so it does the opposite.
+
+Source: RFC 9112 §3.2.2 and §3.2.3 (the two forms of a target); RFC 9110 §7.6.3 (Via), §11.7 (Proxy-Authorization).
+"""
+
+import re
+from dataclasses import replace
+
+from ..config.pools import Timeouts
+from ..frontend import Port
+from ..l7.client_connection import ClientConnection
+from ..l7.edits import without_names
+from ..l7.exchange import Exchange
+from ..l7.forward import Forward
+from ..l7.forwarding_fields import Caller
+from ..l7.sides import Asker, Failure
+from ..leg import Leg
+from ..wire.heads import CLAIMS, AnswerHead, BadMessage, Body, Fields, RequestHead, without
+from ..wire.http1 import parse_request
+from ..wire.reader import Reader
+from .connecting import ProxyFrontend
+from .destinations import destination_of, is_listed
+from .steps import ESTABLISHED, ProxyForward, Tunnel
+
+CONNECT = re.compile(rb"CONNECT ([^\s/?]+:\d+)( HTTP/\d\.\d\r\n)")
+
+
+def parse_proxy_request(data: bytes) -> RequestHead:
+    """Parse the head of a request that names its destination in the request line.  Raises BadMessage."""
+    if connect := CONNECT.match(data):  # its fields have the same rules as those of any request
+        head = parse_request(b"GET http://%b/%b" % (connect[1], data[connect.start(2) :]))
+        if head.length != 0:
+            raise BadMessage(400, "a CONNECT request has no body")
+        # After a refusal, what the client has sent for the tunnel must not be read as a further request.
+        return replace(head, method=b"CONNECT", line=connect[0].rstrip(), keep_alive=False)
+    if data.partition(b" ")[2][:7].lower() != b"http://" or data.startswith(b"CONNECT "):
+        raise BadMessage(400, "this is a forward proxy; it takes a URL with http://, or CONNECT with a host and a port")
+    return parse_request(data)
+
+
+def _hidden(fields: Fields) -> Fields:
+    """Return `fields` without those that name the client or are meant for a proxy."""
+    kept = without_names(fields, [b"proxy-authorization"])
+    return tuple(field for field in kept if not CLAIMS.match(b"\n" + field[0].lower()))
+
+
+class ProxyExchange(Exchange):
+    """One request to a forward proxy.  The list of destinations comes before the cache, and before any look-up."""
+
+    __slots__ = ("_destination",)
+    frontend: ProxyFrontend
+
+    def admitted(self) -> None:
+        head, destination = self.head, destination_of(self.head.authority)
+        if destination is None:
+            self.answer_abort(Failure(400, "the host or the port is malformed"))
+        elif not is_listed(self.frontend.proxy.destinations, destination):
+            self.answer_abort(Failure(403, "this host and port are not among the destinations"))
+        elif head.method == b"CONNECT":
+            self._next = Tunnel(self, self.frontend, destination)
+        else:
+            self._destination = destination
+            self.fields = (*_hidden(head.fields), (b"Via", head.version + b" mini-lb"))
+            self.added += ((b"Via", b"1.1 mini-lb"),)
+            super().admitted()
+
+    def forward(self, asker: Asker) -> Forward:
+        self._forward = ProxyForward(self, asker, self._destination, self._began)
+        return self._forward
+
+    def request_end(self, trailers: Fields) -> None:
+        super().request_end(_hidden(trailers))
+
+    def request_abort(self) -> None:
+        if self.head.method == b"CONNECT" and self._status:
+            self._finish("")  # this is the usual end of a tunnel
+        else:
+            super().request_abort()
+
+    def answer_head(self, head: AnswerHead, body: Body | None) -> None:
+        if b"proxy-authenticate" in head.values:  # a browser would ask its user for the password of this proxy
+            head = replace(head, fields=without(head.fields, {b"proxy-authenticate"}))
+        super().answer_head(head, body)
+
+
+class ProxyConnection(ClientConnection):
+    """A client of a listener with `forward_proxy`."""
+
+    __slots__ = ()
+    exchange_type = ProxyExchange
+
+    def __init__(self, port: Port) -> None:
+        super().__init__(port)
+        self._reader = Reader(parse_proxy_request, parse_proxy_request)
+
+    def opened(self) -> None:
+        self._caller = Caller(
+            self.endpoints, secure=False
+        )  # its URLs have http://, even if it reaches the proxy by TLS
+
+    def send_upgrade(self, head: AnswerHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
+        if head is ESTABLISHED:
+            self.post(self._encode(head, fields))
+            self.early, self._reader.buffer = self._reader.buffer, b""
+            self.join(upstream, timeouts)
+        else:
+            super().send_upgrade(head, fields, upstream, timeouts)

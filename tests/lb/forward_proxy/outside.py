@@ -1,0 +1,52 @@
+"""A resolver and a dialler for tests.  Whatever the proxy decides, they reach nothing but the test's own servers."""
+
+import asyncio
+import socket
+
+from lb.frontend import Outside
+from tests.lb.rig import HOST
+
+PUBLIC, OTHER_PUBLIC = "11.0.0.1", "11.0.0.2"
+
+
+class FakeOutside:
+    """Records each look-up and each dial.
+
+    names     the addresses of each name
+    servers   for an address and a port, the port on loopback that stands in for it; None never answers
+    """
+
+    def __init__(self, names, servers):
+        self.names, self.servers, self.looked_up, self.dialled = names, servers, [], []
+        self.gate = asyncio.Event()
+        self.gate.set()
+
+    async def resolve(self, name):
+        self.looked_up.append(name)
+        await self.gate.wait()
+        if name not in self.names:
+            raise socket.gaierror(socket.EAI_NONAME, "no such name")
+        return self.names[name]
+
+    async def connect(self, leg, address, port):
+        self.dialled.append((address, port))
+        if (address, port) not in self.servers:
+            raise ConnectionRefusedError
+        if self.servers[address, port] is None:
+            await asyncio.Event().wait()
+        await leg.connect(HOST, self.servers[address, port])
+
+
+def proxy(destinations, more=""):
+    """Return the lines of a second listener that is a forward proxy."""
+    return f"[[listeners]]\nlisten = 0\nforward_proxy.destinations = {destinations}\n{more}"
+
+
+async def start_proxy(rig, destinations, more="", names=None, servers=None):
+    """Start a forward proxy as `rig.port`, and return its outside.  By default a.test is the rig's first origin."""
+    first = (rig.origins or [await rig.origin()])[0].port
+    fake = FakeOutside(names or {"a.test": [PUBLIC]}, servers or {(PUBLIC, 80): first, (PUBLIC, 443): first})
+    rig.outside = Outside(fake.resolve, fake.connect)
+    await rig.start(proxy(destinations, more))
+    rig.port = rig.server.addresses()[1][1]
+    return fake
