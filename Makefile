@@ -7,7 +7,7 @@ REAL_KAFKA := .real-kafka
 CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup up bytecode test test-thorough test-quick lint check test-java test-redis-node test-page picture test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
+.PHONY: help setup up example bytecode test test-thorough test-quick lint check test-java test-redis-node test-page picture test-newest-python bench simulate format peers plots real-kafka record-kafka bench-kafka \
         real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean
 
 help:           ## list what can be made
@@ -36,6 +36,14 @@ peers:
 
 up: $(VENV)/.servers  ## start all servers, and print where to connect; Ctrl-C stops them
 	@$(BIN)/mini up
+
+$(VENV)/.examples: $(VENV)/.servers
+	@echo "Installing what the examples need into $(VENV) ..."
+	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[examples]'
+	@touch $@
+
+example: $(VENV)/.examples  ## NAME=shortener starts an application on the stack; without NAME, list them
+	@$(BIN)/mini example $(NAME)
 
 # Riak's Python client depends on an old fork of protobuf, so it gets a folder of its own.
 $(VENV)/riak: | $(VENV)/.installed

@@ -9,6 +9,7 @@ import click
 
 from cli.words import Choice, Group
 from lab.faults import real
+from lab.faults.examples.stage import UnknownPattern
 from lab.faults.frame import report_lines
 from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
@@ -50,7 +51,7 @@ def list_drills() -> None:
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="The number of faults (redis, rabbit, kv, lb).  Each drill has its own default.",
+    help="The number of faults (redis, rabbit, kv, lb, examples).  Each drill has its own default.",
 )
 @click.option(
     "--seconds",
@@ -58,6 +59,7 @@ def list_drills() -> None:
     help="How long to cause faults (kafka, a rabbit cluster).  [default: 120]",
 )
 @click.option("--outage", type=float, help="The seconds that a partition may be unavailable (kafka).  [default: 5]")
+@click.option("--without", metavar="PATTERN", help="Take this out of an example, to see the drill fail.")
 @click.option("--seed", default=1, show_default=True, help="Decides the workload and the targets of faults.")
 @click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")
 @click.option(
@@ -76,7 +78,7 @@ def run(drill: str, seed: int, file: Path | None = None, **options: Any) -> None
     try:
         play = partial(run_and_report, file=file) if file else real.run
         report = play(chosen, seed=seed, note=click.echo, **given)
-    except (ChildError, PeerMissing) as error:
+    except (ChildError, PeerMissing, UnknownPattern) as error:
         raise click.ClickException(str(error)) from None
     click.echo("\n".join(["", *report_lines(report)]))
     click.echo("kept every promise" if not report.violations else "BROKEN: see the violations above")

@@ -23,7 +23,13 @@ def open_page(data: Path, only_print: bool) -> None:
     if not (address := address_of(data)):
         raise click.ClickException(f"the lab in {data} has no page yet; `{mini()} wait` waits for its start")
     click.echo(address)
+    if not only_print:
+        open_in_browser(address)
+
+
+def open_in_browser(address: str) -> None:
+    """Open `address` in a browser, or say that there is none."""
     # Without a display, Python would start a text browser, which cannot show the page.
     has_display = sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
-    if not only_print and not (has_display and webbrowser.open(address)):
+    if not (has_display and webbrowser.open(address)):
         click.echo("No browser was opened.  Copy the address into one.", err=True)

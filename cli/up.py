@@ -5,6 +5,7 @@ import re
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -16,7 +17,7 @@ from lab.up import control, detached, finding
 from lab.up.data_folder import move_in
 from lab.up.overview import data_flag, mini, table
 from lab.up.page.address import announcement
-from lab.up.servers import ALL_SERVERS, with_dependencies
+from lab.up.servers import ALL_SERVERS, Server, with_dependencies
 
 if TYPE_CHECKING:
     from lab.up.supervisor import Supervisor
@@ -115,7 +116,7 @@ def up(
 
     # Be the supervisor, ask the one that runs, or start one in the background.
     if not detach:
-        supervise(Supervisor(data, servers, say=say, on_offer=lambda: read_project(file).servers, page=True, **how))
+        supervise(Supervisor(data, servers, say=say, on_offer=partial(on_offer, file), page=True, **how))
     if control.is_held(data):
         answer = done(data, "up", [server.name for server in servers], **how)
         click.echo(answer["text"] or f"They run already in {data}.", err=True)
@@ -126,6 +127,14 @@ def up(
     show(answer, as_json)
     if not as_json:
         click.echo(f"\nData and logs: {data}.  To stop: {mini()} down{data_flag(data)}{announcement(data)}")
+
+
+def on_offer(file: Path) -> list[Server]:
+    """Return all that a lab can grow by: the servers as the project's `file` wants them, and those of the examples."""
+    from lab.up.examples import example_servers
+    from lab.up.project import read_project
+
+    return [*read_project(file).servers, *example_servers()]
 
 
 def supervise(supervisor: "Supervisor") -> NoReturn:
@@ -144,11 +153,11 @@ def settle_in(data: Path) -> None:
         click.echo(notice, err=True)
 
 
-def start_detached(data: Path, arguments: list[str]) -> control.Answer:
+def start_detached(data: Path, arguments: list[str], command: str = "up") -> control.Answer:
     """Run `mini up` in the background, and copy its progress to stderr until it is ready."""
     settle_in(data)
     try:
-        answer = detached.start(data, arguments, lambda news: click.echo(news, nl=False, err=True))
+        answer = detached.start(data, arguments, lambda news: click.echo(news, nl=False, err=True), command)
     except control.AlreadyRunning as error:
         raise click.ClickException(str(error)) from None
     if answer is None:
@@ -161,9 +170,9 @@ def say(text: str) -> None:
     sys.stdout.flush()  # also when the output is a file or a pipe
 
 
-def parsed(ports: tuple[str, ...]) -> dict[str, int]:
+def parsed(ports: tuple[str, ...], servers: Sequence[str] = tuple(SERVER_NAMES)) -> dict[str, int]:
     """Return NAME=PORT words as a dict.  Raises click.BadParameter."""
-    wanted, names = {}, [*SERVER_NAMES, "page"]
+    wanted, names = {}, [*servers, "page"]
     for word in ports:
         name, _, number = word.partition("=")
         if name not in names or not number.isdecimal() or int(number) > 65535:

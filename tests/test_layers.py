@@ -17,6 +17,7 @@ ROOT = Path(__file__).parent.parent
 PACKAGES = (
     "cli",
     "durable",
+    "examples",
     "hashring",
     "kvstore",
     "lab",
@@ -44,7 +45,8 @@ MAY_IMPORT = {
     "hashring": set(),
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
-    "lab": set(PACKAGES) - {"cli", "learn"},
+    "examples": {"mini_infra", "ratelimit"},
+    "lab": set(PACKAGES) - {"cli", "examples", "learn"},
     "mini_infra": {"cli", "durable", "lab", "miniredis", "serving"},
     "learn": set(PACKAGES) - {"cli", "mini_infra"},
     "cli": set(PACKAGES),

@@ -107,7 +107,9 @@ def test_the_readme_of_a_package_links_each_of_its_files(package):
         for link in LINK.finditer(prose(page))
     }
     if package == "lab":  # the folders of the servers are all alike, so a link to a folder is enough there
-        folders = [folder / name for name in linked if re.fullmatch(r"(faults|bench)/\w+|status", name)]
+        folders = [
+            folder / name for name in linked if re.fullmatch(r"(faults|bench)/\w+|status|processes/examples", name)
+        ]
         linked |= {os.path.relpath(path, folder) for each in folders for path in each.rglob("*.py")}
     if package == "mini_infra" and "former" in linked:  # nobody needs to read the adapters for former names
         linked |= {os.path.relpath(path, folder) for path in (folder / "former").rglob("*.py")}

@@ -11,8 +11,8 @@ from lab.processes.child import POLL_S, our_program, python_path
 from lab.up import control
 
 
-def start(data: Path, arguments: list[str], show: Callable[[str], None]) -> control.Answer | None:
-    """Run `mini up` in the background, and `show` its progress until it is ready.
+def start(data: Path, arguments: list[str], show: Callable[[str], None], command: str = "up") -> control.Answer | None:
+    """Run `mini up`, or another `command` like it, in the background, and `show` its progress until it is ready.
 
     Returns its list of servers, or None if they did not start.  Raises AlreadyRunning.
     """
@@ -23,7 +23,7 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None]) -> cont
     log.chmod(0o600)  # the address of the page, with its token, is printed there
     with log.open("a") as output, log.open(errors="replace") as progress:
         supervisor = subprocess.Popen(
-            our_program("cli.main", "up", f"--data={data}", *arguments),
+            our_program("cli.main", command, f"--data={data}", *arguments),
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,

@@ -44,6 +44,9 @@ class Server:
     options: tuple[str, ...] = ()  # the user's words, which follow each command
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
     prepare: Callable[[Mapping[str, int]], Awaitable[None]] = _nothing  # gets the first node's ports once all answer
+    beside_by_name: bool = (
+        False  # `command` gets the ports of each of `beside` as a list, under the name of that server
+    )
 
     @property
     def kind(self) -> str:
@@ -78,7 +81,7 @@ class Server:
         port: int,
         folder: Path,
         beside: Sequence[int] = (),
-        further: Mapping[str, int] | None = None,
+        further: Mapping[str, Any] | None = None,
         dial: Dial | None = None,
     ) -> list[str]:
         """Return the command of process `number`, counted from 1.  `port` and `further` are the first process's ports."""

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import count
+from itertools import chain, count
 from typing import Any
 
 from lab.processes import demo
@@ -159,8 +159,11 @@ class Start:
         # A command counts its own ports from those of the first node.
         port = member.port - (number - 1) * server.ports_each
         further = {purpose: own - (number - 1) for purpose, own in member.further.items()}
-        beside = [each.port for other in server.beside for each in self.lab.members_of(other)]
-        member.child.command = server.command_of(number, port, folder, beside, further, dial)
+        beside = {other: [each.port for each in self.lab.members_of(other)] for other in server.beside}
+        if server.beside_by_name:
+            member.child.command = server.command_of(number, port, folder, (), {**further, **beside}, dial)
+        else:
+            member.child.command = server.command_of(number, port, folder, [*chain(*beside.values())], further, dial)
 
     # Waiting
 

@@ -1,0 +1,106 @@
+"""`mini example NAME` starts one of the applications in examples/, with the servers that it needs."""
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import click
+
+from cli.open import open_in_browser
+from cli.up import done, on_offer, parsed, say, start_detached, supervise
+from cli.words import Choice
+from lab.processes.examples import NEEDS, SOURCES, Example, all_examples
+from lab.processes.peer import PeerMissing
+from lab.terminal import table
+from lab.up import control, finding
+from lab.up.examples import servers_of
+from lab.up.overview import data_flag, mini
+from lab.up.page.address import announcement
+from lab.up.project import ProjectError, read_project
+from lab.up.servers import with_dependencies
+from lab.up.supervisor import Supervisor
+
+EXAMPLES = all_examples()
+OPTIONS = {"redis": "redis", "kafka": "kafka", "rabbit": "rabbit-cluster", "kv": "kv"}
+"""For each option that gives an address, the lab's server that is not started then."""
+
+
+def variable_of(option: str) -> str:
+    """Return the environment variable that stands for an option.  It keeps a password off the command line."""
+    return f"MINI_EXAMPLE_{option.upper()}"
+
+
+def address_options(function: Callable[..., None]) -> Callable[..., None]:
+    """Add an option for each server that may run elsewhere."""
+    for option, server in reversed(OPTIONS.items()):
+        doc = f"Use a server of your own, such as {NEEDS[server].address.format(port='PORT')}."
+        function = click.option(f"--{option}", metavar="ADDRESS", envvar=variable_of(option), help=doc)(function)
+    return function
+
+
+@click.command()
+@click.argument("name", type=Choice(list(EXAMPLES)), metavar="[NAME]", required=False)
+@click.option(
+    "--data",
+    type=click.Path(file_okay=False, path_type=Path),
+    envvar="MINI_DATA",
+    help="The folder of the lab, as for `mini up`.",
+)
+@click.option("--port", "ports", multiple=True, metavar="NAME=PORT", help="As for `mini up`; 0 lets the kernel choose.")
+@click.option("-d", "--detach", is_flag=True, help="Return when it is ready.")
+@click.option("--no-browser", is_flag=True, help="Only print the address of its page.")
+@address_options
+def example(
+    name: str | None, data: Path | None, ports: tuple[str, ...], detach: bool, no_browser: bool, **addresses: str | None
+) -> None:
+    """Start an application with the servers that it needs, and open its page.  Without a NAME, list them.
+
+    Its processes are nodes of the lab.  If a lab runs already, they are added to it.
+    """
+    if name is None:
+        click.echo(table(("example", "what it shows"), ((each.name, each.doc) for each in EXAMPLES.values())))
+        click.echo(f"\nTheir source is in {SOURCES}.")
+        return
+
+    # Find out what is to start.
+    chosen, file = EXAMPLES[name], finding.project_for_up() / finding.PROJECT_FILE
+    data = (data or file.parent / finding.DATA).absolute()
+    given = {option: address for option, address in addresses.items() if address and OPTIONS[option] in chosen.needs}
+    try:
+        chosen.require_libraries()
+        own = servers_of(chosen, {OPTIONS[option]: address for option, address in given.items()})
+        servers = with_dependencies([server.name for server in own], [*read_project(file).servers, *own])
+    except (PeerMissing, ProjectError) as error:
+        raise click.ClickException(str(error)) from None
+    wanted_ports = parsed(ports, [server.name for server in servers])
+
+    # Add it to the lab that runs, start a lab in the background, or be its supervisor.
+    if control.is_held(data):
+        if given:
+            raise click.ClickException(
+                f"a lab runs in {data} already; for other addresses, stop it or name another --data"
+            )
+        answer = done(data, "up", [server.name for server in own], ports=wanted_ports)
+        click.echo(answer["text"] or f"{name} runs already in {data}.", err=True)
+    elif detach:
+        os.environ.update({variable_of(option): address for option, address in given.items()})
+        answer = start_detached(data, [name, "--no-browser", *(f"--port={port}" for port in ports)], "example")
+    else:
+
+        async def show_page(own_ports: Mapping[str, int]) -> None:
+            asyncio.get_running_loop().run_in_executor(None, show, chosen, own_ports["port"], no_browser)
+
+        servers[-1] = replace(servers[-1], prepare=show_page)
+        supervise(Supervisor(data, servers, wanted_ports, say, on_offer=partial(on_offer, file), page=True))
+    show(chosen, next(row["port"] for row in answer["servers"] if row["name"] == chosen.balancer), no_browser)
+    click.echo(f"To stop: {mini()} down{data_flag(data)}{announcement(data)}")
+
+
+def show(chosen: Example, port: int, only_print: bool) -> None:
+    """Print where the page of an application is, and open it."""
+    say(f"{chosen.name}: its page is http://127.0.0.1:{port}/")
+    if not only_print:
+        open_in_browser(f"http://127.0.0.1:{port}/")

@@ -1,0 +1,1 @@
+"""Drills of the applications in examples/.  stage.py runs one of them, and each has a folder with its drill."""

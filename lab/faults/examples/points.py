@@ -1,0 +1,12 @@
+"""What a named point does inside a service.  stage.py puts the calls into a copy of the application."""
+
+import os
+import signal
+from contextlib import suppress
+
+
+def die_at(point: str) -> None:
+    """Kill this process if the drill has armed `point`.  Only one process can delete the file, so only one dies."""
+    with suppress(FileNotFoundError):
+        os.unlink(f"{os.environ['DATA_DIR']}/die-at-{point}")
+        os.kill(os.getpid(), signal.SIGKILL)
