@@ -1,6 +1,7 @@
 """A small HTTP service that answers with its own name: the backends behind the load balancer of `mini up`.
 
 It answers every request with one line, and reads a body to its end.  `/health` is answered without the delay.
+Only the answers below `/cached/` may be kept by a cache, for five seconds.
 
 A backend plays `mini cut` and `mini slow` itself, as the file `faults` orders.  A relay in front of it would accept the
 balancer's connections for a moment after a kill, and a POST that could have gone to another backend would fail.
@@ -55,7 +56,10 @@ class DemoConnection(asyncio.Protocol):
     def on_message_complete(self) -> None:
         body = b"hello from %b%b\n" % (self._name, b", who read %d bytes" % self._received if self._received else b"")
         last = not self._parser.should_keep_alive()
-        response = HEAD % (len(body), b"Connection: close\r\n" * last) + body * (self._parser.get_method() != b"HEAD")
+        response = HEAD % (len(body), b"Connection: close\r\n" * last)
+        if self._target.startswith(b"/cached/"):
+            response = response.replace(b"no-store", b"max-age=5")
+        response += body * (self._parser.get_method() != b"HEAD")
         delay = self._delay * (self._target != b"/health") + 2 * self._ordered("slow_ms") / 1000  # there and back
         if delay:
             asyncio.get_running_loop().call_later(delay, self._send, response, last)

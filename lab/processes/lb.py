@@ -120,6 +120,11 @@ LB_TOML = """# Change this file, and then type `mini lb reload`.  `mini lb setti
 listen = 8080
 pool = "demo"
 
+[[listeners.routes]]
+path = "/cached/**"
+pool = "demo"
+cache = { size = "16MB" }
+
 [pools.demo]
 backends_file = "backends.txt"
 algorithm = "round_robin"

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from lab.faults import recording
 from lab.faults.frame import wait_until
 from lab.faults.real import RealNodes
-from lab.processes.child import Child, free_port, free_ports
+from lab.processes.child import Child, free_ports
 from lab.processes.examples import NEEDS, SOURCES, Example, service_answers
 from lab.processes.lb import accepts
 from mini_infra.servers import TABLE
@@ -69,6 +69,7 @@ class Stage(RealNodes[str]):
         super().__init__({})
         self._folder, self.data = folder, folder / f"{example.name}-data"
         self.ports: dict[str, int] = {}
+        self._promised: set[int] = set()
         self._answers: dict[str, Callable[[int], bool]] = {}
         self.addresses = {name: NEEDS[name].value(self._add_server(name, cluster_nodes)) for name in example.needs}
         self.servers = list(self.children)
@@ -76,15 +77,23 @@ class Stage(RealNodes[str]):
         edited_copy(example, edits, sources := folder / "source")
         for service in example.services:
             for node in service.names():
-                port = free_port()
+                port = self._free(1)
                 command = example.service_command(service, node, port, folder, self.addresses, sources)
                 self._add(node, port, command, service_answers)
         self.services = [name for name in self.children if name not in self.servers]
 
         ports = {service.name: [self.ports[node] for node in service.names()] for service in example.services}
-        port = free_port()
-        self._add(example.balancer, port, example.balancer_command(port, free_port(), folder, ports), accepts)
+        port = self._free(1)
+        self._add(example.balancer, port, example.balancer_command(port, self._free(1), folder, ports), accepts)
         self.url = f"http://127.0.0.1:{port}"
+
+    def _free(self, count: int) -> int:
+        """Return the first of `count` free neighbouring ports that no other process of the stage will take."""
+        while True:
+            first = free_ports(0, count)
+            if self._promised.isdisjoint(ports := range(first, first + count)):
+                self._promised.update(ports)
+                return first
 
     def _add(self, name: str, port: int, command: Sequence[str], answers: Callable[[int], bool]) -> None:
         self.children[name] = Child(name, command, self._folder / f"{name}.log")
@@ -95,9 +104,7 @@ class Stage(RealNodes[str]):
         row, word = ROWS[name], name.replace("-", "_")
         processes = vars(import_module(f"lab.processes.{word}"))
         nodes = cluster_nodes if row.linked else 1
-        first = {"port": free_ports(0, nodes * row.ports_each)} | {
-            each: free_ports(0, nodes) for each, _ in row.further
-        }
+        first = {"port": self._free(nodes * row.ports_each)} | {each: self._free(nodes) for each, _ in row.further}
 
         def dial(number: int, port_name: str) -> int:
             purpose, _, step = port_name.partition("+")

@@ -12,6 +12,7 @@ export const beside = ["demo"];
 
 const BALANCER = { x: 170, y: 176 };
 const BACKENDS_X = 480;
+const CACHE_Y = 300;
 const STREAM_WIDTH = 27;
 
 const backendsOf = (status) => status.pools[0]?.backends ?? [];
@@ -32,6 +33,7 @@ export function draw(status) {
   const requestsOf = (address) => (each) => backendsOf(each).find((backend) => backend.address === address)?.requests ?? 0;
   const rates = backends.map(({ address }) => perSecond("lb", requestsOf(address)));
   const total = rates.reduce((sum, rate) => sum + rate, 0);
+  const hits = perSecond("lb", (each) => each.cache?.hits ?? 0);
   const y = (index) => BALANCER.y + (index - (backends.length - 1) / 2) * Math.min(92, 280 / backends.length);
   const shares = rates.map((rate) => rate / (total || 1));
   const pools = status.pools.length > 1 ? `, the first of ${status.pools.length}` : "";
@@ -39,7 +41,8 @@ export function draw(status) {
     caption(16, 18, 428, `Pool ${pool?.name.slice(0, 24)}${pools}`, pool?.algorithm.replaceAll("_", " ")),
     caption(BACKENDS_X - 16, 18, 460, partOf(backends.length, pool?.totals.backends, "backend"), "as the balancer sees them"),
     wire([16, BALANCER.y], [BALANCER.x, BALANCER.y], total ? "stream" : "", total && STREAM_WIDTH),
-    figure(16, BALANCER.y - 48, count(total), "requests / s"),
+    figure(16, BALANCER.y - 48, count(total + hits), "requests / s"),
+    status.cache && cacheFigures(status.cache, hits),
     figure(16, BALANCER.y + 50, count(pool?.retries ?? 0), "sent again"),
     backends.map((backend, index) => {
       const above = shares.slice(0, index).reduce((sum, share) => sum + share, 0);
@@ -53,6 +56,16 @@ export function draw(status) {
       ? drawNode(nodeOf(backend), BACKENDS_X, y(index), { side: "right" })
       : label(BACKENDS_X + 6, y(index) + 4, backend.address, "mono", 17))),
   ];
+}
+
+/** Draw what the cache has answered itself, and what it had to ask a backend for. */
+function cacheFigures(cache, hits) {
+  const misses = perSecond("lb", (each) => (each.cache ? each.cache.misses + each.cache.revalidated : 0));
+  return at(16, CACHE_Y, { key: "cache" },
+    h("title", {}, `${count(cache.hits)} hits and ${count(cache.misses + cache.revalidated)} misses since the start`),
+    figure(0, 0, count(hits), "cache hits / s"),
+    figure(104, 0, count(misses), "misses / s"),
+    figure(192, 0, count(cache.objects), "objects kept"));
 }
 
 function figures(backend, share, y) {
