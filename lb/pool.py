@@ -137,7 +137,7 @@ class Pool:
         self._sort_into_tiers(now)
 
     def set_mode(self, backend: Backend, mode: Mode, now: float) -> None:
-        """Enable, drain or disable a backend.  Requests in flight are finished in any case."""
+        """Enable, drain or disable a backend.  Requests in flight are finished; tunnels may be ended."""
         backend.mode = mode
         if mode == "enabled":
             backend.ejection.end(now)

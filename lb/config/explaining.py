@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from math import inf
 from textwrap import fill
 
 from ..balancing import ALGORITHMS
@@ -85,6 +86,8 @@ def _changes(route: Route) -> Iterator[str]:
         yield f"For {asked}/x a backend gets {sent}/x.  Its links and redirects are not changed back."
     if route.timeouts and route.timeouts.given():
         yield _timeouts(route.timeouts.given())
+        if route.timeouts.first_byte not in (None, inf):
+            yield "A backend that misses first_byte here has failed, and may be ejected for all routes."
 
 
 def _timeouts(seconds_by_name: Mapping[str, float]) -> str:
@@ -153,6 +156,7 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield _timeouts(changed)
     if check := pool.check:
         how = f"GET {check.path}" if check.path else "a TCP connection"
+        how += " inside TLS" * bool(pool.tls and check.path and not check.port)
         yield f"Backends are checked by {how} every {check.interval:g} s (rise {check.rise}, fall {check.fall})."
     if pool.ejection.failures:
         yield f"A backend is ejected for {pool.ejection.time:g} s at failure {pool.ejection.failures} in a row."

@@ -156,21 +156,11 @@ class Exchange:
             return NOT_ALLOWED
         self._room = route.max_body or self._room
         self.frontend = self.frontend.with_timeouts(route.timeouts)
-        if route.strip_prefix or route.add_prefix:
-            if prefixes.climbs(self.head.target):
-                return Failure(400, "a path with .. is not allowed here")
-            target, stripped = prefixes.changed_target(route, self.head.target)
-            self.head = replace(self.head, target=target)
-            if stripped:  # a trusted proxy may have stripped a prefix of its own before
-                earlier = self.caller.value_of(self.asked, b"x-forwarded-prefix") or b""
-                self.fields = without(self.fields, {b"x-forwarded-prefix"})
-                self.fields += ((b"X-Forwarded-Prefix", earlier + (route.strip_prefix or "").encode()),)
-        return None
+        return prefixes.change(self, route) if route.strip_prefix or route.add_prefix else None
 
     def _too_large(self) -> Failure:
-        return Failure(
-            413, f"the body is longer than {self.handling.max_body or self.frontend.settings.max_body} bytes"
-        )
+        limit = self.handling.max_body or self.frontend.settings.max_body
+        return Failure(413, f"the body is longer than {limit} bytes")
 
     def ask_cache(self, cache: Cache | None) -> None:
         """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
@@ -213,7 +203,7 @@ class Exchange:
             return
         if self._room is not None:
             self._room -= len(data)
-            if self._room < 0:  # the backend's connection is reset, so the backend cannot take the part for the whole
+            if self._room < 0:  # the backend never gets the end of the body, so it cannot take the part for the whole
                 self.refuse(self._too_large())
                 return
         self._next.request_data(data)

@@ -10,29 +10,46 @@ The prefix is found as a route finds it: segment by segment, in any spelling.  T
 A `..` in that rest could climb out of the added prefix, so such a path is refused.
 """
 
+from __future__ import annotations
+
 import re
+from dataclasses import replace
+from typing import TYPE_CHECKING
 from unicodedata import normalize
 from urllib.parse import unquote, unquote_to_bytes
 
 from ..config.listeners import Route
+from ..wire.heads import without
+from .sides import Failure
+
+if TYPE_CHECKING:
+    from .exchange import Exchange
 
 SEGMENT = re.compile(rb"/+([^/]*)")
 CLIMBS = re.compile(rb"[/\\]\.\.([/\\;]|$)")
 """Finds `..` in a decoded path as any backend may read it.  Windows takes a backslash for a slash, and Tomcat drops `;`."""
 
 
-def climbs(target: bytes) -> bool:
-    """Return whether some backend would find a segment `..` in the path of `target`."""
-    return CLIMBS.search(unquote_to_bytes(target.partition(b"?")[0])) is not None
+def change(exchange: Exchange, route: Route) -> Failure | None:
+    """Change the request that a backend of `route` gets.  Returns why the request is refused, or None."""
+    head = exchange.asked
+    if CLIMBS.search(unquote_to_bytes(head.target.partition(b"?")[0])):
+        return Failure(400, "a path with .. is not allowed here")
+    target, stripped = changed_target(route, head.target)
+    exchange.head = replace(head, target=target)
+    if stripped:  # the backend needs the prefix for its links; a trusted proxy may have stripped one of its own before
+        prefix = (exchange.caller.value_of(head, b"x-forwarded-prefix") or b"") + stripped
+        exchange.fields = (*without(exchange.fields, {b"x-forwarded-prefix"}), (b"X-Forwarded-Prefix", prefix))
+    return None
 
 
-def changed_target(route: Route, target: bytes) -> tuple[bytes, bool]:
-    """Return the target that a backend of `route` gets, and whether a prefix was stripped from it."""
+def changed_target(route: Route, target: bytes) -> tuple[bytes, bytes]:
+    """Return the target that a backend of `route` gets, and the prefix that was stripped from it, or nothing."""
     if not target.startswith(b"/"):  # OPTIONS *
-        return target, False
+        return target, b""
     path, mark, query = target.partition(b"?")
-    end = _end_of_prefix(path, route.strip_prefix or "")
-    return ((route.add_prefix or "").encode() + path[end:] or b"/") + mark + query, end > 0
+    end = _end_of_prefix(path, prefix := route.strip_prefix or "")
+    return ((route.add_prefix or "").encode() + path[end:] or b"/") + mark + query, prefix.encode() if end else b""
 
 
 def _end_of_prefix(path: bytes, prefix: str) -> int:

@@ -11,6 +11,7 @@ import pytest
 from lab.processes.lb import self_signed
 from lb.health.probes import probe
 from tests.lb.rig import HOST, Peer, ok, on_sockets, request, until
+from tests.lb.test_rules_of_routes import UPGRADE
 
 TRUSTING = 'tls = { authorities = "a.test.pem", server_name = "a.test" }\n'
 CHECK = 'check = { path = "/", interval = "1h" }\n'
@@ -129,16 +130,36 @@ async def test_a_silent_handshake_times_out_and_leaves_no_socket(rig):
 
 
 @on_sockets
-async def test_a_proxy_header_comes_before_tls_and_a_half_close_passes_through_it(rig):
-    async def echo_at_the_end(peer):
-        peer.write(await peer.reader.read())
+async def test_a_websocket_passes_through_tls_to_a_backend(rig):
+    async def switch(peer):
+        await peer.reader.readuntil(b"\r\n\r\n")
+        peer.write(ok(b"", UPGRADE.encode(), 101) + b"hello ")
+        peer.write(await peer.reader.readexactly(3))
 
-    origin, path = await rig.origin(script=echo_at_the_end), rig.folder / "inner.sock"
+    await rig.origin(script=switch, ssl=serving(rig))
+    await rig.start("", TRUSTING)
+    client = await rig.connect()
+    client.write(request(fields=UPGRADE) + b"ann")
+    assert (await client.reader.read()).endswith(b"\r\n\r\nhello ann")
+
+
+@pytest.mark.parametrize("first_to_end", ["client", "backend"])
+@on_sockets
+async def test_a_proxy_header_comes_before_tls_and_a_half_close_passes_through_it(rig, first_to_end):
+    async def ask(peer):
+        peer.write(data)
+        peer.writer.write_eof()
+        echoed.set_result(await peer.reader.read())
+
+    async def echo(peer):
+        peer.write(await peer.reader.read())
+        peer.writer.write_eof()
+
+    data, echoed, path = Random(1).randbytes(2_000_000), asyncio.Future(), rig.folder / "inner.sock"
+    origin = await rig.origin(script=echo if first_to_end == "client" else ask)
     self_signed(rig.folder, "a.test")
     inner = 'mode = "tcp"', 'pool = "echo"', f'accept_proxy = "{HOST}"', 'tls.certificate = "a.test.pem"'
     pools = f'{TRUSTING}send_proxy = "v2"\n[pools.echo]\nbackends = [{origin.port}]'
     await rig.start('mode = "tcp"\n' + listener(f"unix:{path}", *inner), pools, backends=[f"unix:{path}"])
-    client, data = await rig.connect(), Random(1).randbytes(2_000_000)
-    client.write(data)
-    client.writer.write_eof()
-    assert await client.reader.read() == data
+    await (ask if first_to_end == "client" else echo)(await rig.connect())
+    assert await echoed == data

@@ -8,6 +8,7 @@ import pytest
 from lb.config.listeners import Route
 from lb.l7.prefixes import changed_target
 from lb.wire import proxy_protocol
+from tests.lb.http2 import client as http2
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated, until
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
@@ -120,6 +121,30 @@ async def test_a_body_over_the_limit_gets_413_and_no_backend_takes_it_for_whole(
     waiting = await rig.ask("POST", fields="Expect: 100-continue\r\nContent-Length: 5\r\n")
     assert (waiting.status, waiting.interim, waiting["connection"]) == (413, (), "close")
     assert [len(each.body) for each in origin.requests] == [4, 4, 8, 8] and rig.backend(origin).failures == 0
+
+
+@simulated
+async def test_the_limit_holds_for_a_stream_of_http2_without_a_length(rig):
+    origin = await rig.origin()
+    await rig.start(http2.ON + 'max_body = "100KB"')
+    peer = await rig.connect()
+    client = http2.Client(peer.reader, peer.writer)
+    for size, status in (102_401, 413), (102_400, 200):
+        assert (await client.ask(http2.fields("POST"), b"x" * size)).outcome == status
+    assert [len(each.body) for each in origin.requests] == [102_400]
+
+
+@on_sockets
+async def test_the_cache_serves_no_denied_client_and_keeps_paths_and_named_clients_apart(rig):
+    origin = await rig.origin()
+    origin.answer = ok(b"a", b"Last-Modified: Sun, 06 Nov 1994 08:49:37 GMT\r\n")
+    routes = route('path = "/a/**"', 'strip_prefix = "/a"', 'deny = "10.0.0.2"')
+    routes += route('path = "/me"', 'request_headers.fill.Who = "{client}"')
+    await rig.start(f'cache.size = "1MB"\ntrusted_proxies = "{HOST}"\n{routes}')
+    asked = [("/a/x", 1), ("/a/x", 2), ("/a/x", 3), ("/x", 1), ("/me", 1), ("/me", 2)]
+    answers = [await rig.ask(target=path, fields=f"X-Forwarded-For: 10.0.0.{who}\r\n") for path, who in asked]
+    assert [each.status for each in answers] == [200, 403, 200, 200, 200, 200]
+    assert [each.head.target for each in origin.requests] == [b"/x", b"/x", b"/me", b"/me"]
 
 
 @on_sockets

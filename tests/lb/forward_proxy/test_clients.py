@@ -4,8 +4,8 @@ import asyncio
 import ssl
 
 import httpx
-from lab.processes.lb import program
 
+from lab.processes.lb import program
 from tests.lb.forward_proxy.outside import PUBLIC, start_proxy
 from tests.lb.rig import HOST, ok, on_sockets
 from tests.lb.test_dialling import serving

@@ -119,6 +119,15 @@ async def test_a_kept_connection_that_has_died_is_replaced_after_a_new_check(rig
     assert (await get(rig)).status == 403 and outside.dialled == [(PUBLIC, 80)]
 
 
+@simulated
+async def test_a_destination_that_fails_is_neither_asked_twice_nor_ejected(rig):
+    await start_proxy(rig, ["a.test"], "forward_proxy.timeouts.first_byte = 3")
+    (origin,) = rig.origins
+    for origin.answer, origin.delay, status in (None, 0, 502), (ok(), 4, 504), (ok(), 0, 200):
+        assert (await get(rig)).status == status
+    assert len(origin.requests) == 3
+
+
 @on_sockets
 async def test_the_proxy_does_not_go_to_a_port_of_its_own_process(rig):
     outside = await start_proxy(rig, ["*:*", f"{HOST}:*"])
