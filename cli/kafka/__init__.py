@@ -30,6 +30,7 @@ WORDS = {
     "consume": Word("cli.kafka.consume", "consume", "records become lines on the terminal"),
     "groups": Word("cli.kafka.groups", "groups", "consumer groups: their lag, members and offsets"),
     "configs": Word("cli.kafka.configs", "configs", "settings of topics, brokers and groups"),
+    "rebalance": Word("cli.kafka.rebalance", "rebalance", "even out the partitions, or empty a broker"),
     "features": Word("cli.kafka.features", "features", "show the features of a cluster, or finalize them"),
     "dump-log": Word("cli.kafka.files", "dump_log", "read segments, indexes and checkpoints from the disk"),
     "show": Word("cli.kafka.files", "show", "the code generated for a message of the protocol"),

@@ -84,7 +84,7 @@ async def create_topic(
         ],
         configs=[CreateTopicsRequest.Topic.Config(name=key, value=value) for key, value in (configs or {}).items()],
     )
-    response: CreateTopicsResponse = await _controller(
+    response: CreateTopicsResponse = await ask_controller(
         cluster, CreateTopicsRequest(topics=[topic], timeout_ms=TIMEOUT_MS)
     )
     raise_for(response.topics[0].error_code, response.topics[0].error_message)
@@ -95,7 +95,7 @@ async def delete_topic(cluster: Cluster, name: str) -> None:
     request = DeleteTopicsRequest(
         topics=[DeleteTopicsRequest.Topic(name=name)], topic_names=[name], timeout_ms=TIMEOUT_MS
     )
-    response: DeleteTopicsResponse = await _controller(cluster, request)
+    response: DeleteTopicsResponse = await ask_controller(cluster, request)
     raise_for(response.responses[0].error_code, response.responses[0].error_message)
 
 
@@ -108,7 +108,7 @@ async def add_partitions(
         placed = [CreatePartitionsRequest.Topic.Assignment(broker_ids=list(each)) for each in assignments]
     topic = CreatePartitionsRequest.Topic(name=name, count=count, assignments=placed)
     request = CreatePartitionsRequest(topics=[topic], timeout_ms=TIMEOUT_MS)
-    response: CreatePartitionsResponse = await _controller(cluster, request)
+    response: CreatePartitionsResponse = await ask_controller(cluster, request)
     raise_for(response.results[0].error_code, response.results[0].error_message)
 
 
@@ -158,17 +158,26 @@ async def describe_configs(
 
 async def alter_configs(cluster: Cluster, kind: int, name: str, changes: Iterable[tuple[str, int, str | None]]) -> None:
     """Change single settings: (key, SET, DELETE, APPEND or SUBTRACT, value).  Raises KafkaError."""
-    resource = IncrementalAlterConfigsRequest.Resource(
-        resource_type=kind,
-        resource_name=name,
-        configs=[
-            IncrementalAlterConfigsRequest.Resource.Config(name=key, config_operation=operation, value=value)
-            for key, operation, value in changes
-        ],
-    )
-    request = IncrementalAlterConfigsRequest(resources=[resource])
-    response: IncrementalAlterConfigsResponse = await _settings_of(cluster, kind, name, request)
-    raise_for(response.responses[0].error_code, response.responses[0].error_message)
+    await alter_configs_of_many(cluster, kind, {name: changes})
+
+
+async def alter_configs_of_many(
+    cluster: Cluster, kind: int, changes: Mapping[str, Iterable[tuple[str, int, str | None]]]
+) -> None:
+    """Change the settings of several topics or groups, or of one broker, in one request.  Raises the first KafkaError."""
+    Resource = IncrementalAlterConfigsRequest.Resource
+    resources = [
+        Resource(
+            resource_type=kind,
+            resource_name=name,
+            configs=[Resource.Config(name=key, config_operation=how, value=value) for key, how, value in configs],
+        )
+        for name, configs in changes.items()
+    ]
+    request = IncrementalAlterConfigsRequest(resources=resources)
+    response: IncrementalAlterConfigsResponse = await _settings_of(cluster, kind, next(iter(changes), ""), request)
+    for each in response.responses:
+        raise_for(each.error_code, each.error_message)
 
 
 async def _settings_of(cluster: Cluster, kind: int, name: str, request: Any) -> Any:
@@ -179,13 +188,17 @@ async def _settings_of(cluster: Cluster, kind: int, name: str, request: Any) -> 
         if node not in cluster.brokers:
             raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, f"there is no broker {node} in the cluster now")
         return await cluster.ask(node, request)
-    return await _controller(cluster, request)
+    return await ask_controller(cluster, request)
 
 
-async def _controller(cluster: Cluster, request: Any) -> Any:
+async def ask_controller(cluster: Cluster, request: Any) -> Any:
+    """Return the controller's response.  Try again while it, or the broker that forwards to it, is away."""
+
     async def attempt() -> Any:
         try:
-            return await cluster.ask_controller(request)
+            response = await cluster.ask_controller(request)
+            raise_for(getattr(response, "error_code", 0), getattr(response, "error_message", None))
+            return response
         except KafkaError as error:
             if error.code.refreshes_metadata:
                 await cluster.refresh([])
@@ -285,7 +298,7 @@ async def committed_offsets(
     cluster: Cluster, group: str, places: Iterable[Place] | None = None
 ) -> dict[Place, Committed]:
     """Return a group's committed offsets, by default all.  Partitions without one are left out.  Raises KafkaError."""
-    wanted = None if places is None else _by_topic(places)
+    wanted = None if places is None else by_topic(places)
     # Versions before 8 ask about one group, and later ones about a list.  Fill in both forms.
     Old, New = OffsetFetchRequest.Topic, OffsetFetchRequest.Group
     topics = None if wanted is None else [Old(name=name, partition_indexes=parts) for name, parts in wanted.items()]
@@ -336,7 +349,7 @@ async def commit_offsets(
                     for part in parts
                 ],
             )
-            for name, parts in _by_topic(offsets).items()
+            for name, parts in by_topic(offsets).items()
         ],
     )
 
@@ -356,7 +369,7 @@ async def delete_offsets(cluster: Cluster, group: str, places: Iterable[Place]) 
         group_id=group,
         topics=[
             Topic(name=name, partitions=[Topic.Partition(partition_index=part) for part in parts])
-            for name, parts in _by_topic(places).items()
+            for name, parts in by_topic(places).items()
         ],
     )
 
@@ -373,7 +386,8 @@ async def delete_offsets(cluster: Cluster, group: str, places: Iterable[Place]) 
     return await cluster.retrying(attempt)
 
 
-def _by_topic(partitions: Iterable[Place]) -> dict[str, list[int]]:
+def by_topic(partitions: Iterable[Place]) -> dict[str, list[int]]:
+    """Return the numbers of the partitions, by the names of their topics."""
     topics: dict[str, list[int]] = {}
     for topic, partition in partitions:
         topics.setdefault(topic, []).append(partition)

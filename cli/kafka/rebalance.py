@@ -1,0 +1,219 @@
+"""`mini kafka rebalance`: shows how the partitions are spread over the brokers, and moves a few to even that out.
+
+The command keeps no state.  The cluster knows the moves that are under way, so a second run takes up where the first ended.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+from cli.addresses import json_option
+from cli.kafka.client import bootstrap_option, with_cluster
+from cli.kafka.status import words
+from cli.status import limit_option, more, print_json
+from lab.terminal import live, table
+from minikafka.client import reassignment
+from minikafka.client.cluster import Address, Cluster, PartitionInfo
+from minikafka.client.offsets import Place
+from minikafka.client.rebalance_plan import Assignment, CannotPlan, plan
+from minikafka.wire.errors import KafkaError
+
+POLL_S = 0.5
+LAGGING_POLLS = 10
+"""How many polls a broker may take to learn that a move has ended.  After that, the move counts as cancelled."""
+INTERRUPTED = "The moves go on, and a throttle stays.  The same command waits for them, and --cancel takes them back."
+
+Report = dict[str, Any]
+
+
+@click.command()
+@click.argument("topics", nargs=-1, metavar="[TOPIC]...")
+@click.option("--execute", is_flag=True, help="Carry the moves out, and wait for them.")
+@click.option("--empty", type=int, multiple=True, metavar="BROKER", help="Move all replicas off this broker.")
+@click.option("--replication-factor", type=click.IntRange(min=1), help="A new number of replicas for the TOPICs.")
+@click.option("--throttle", type=click.IntRange(1, 2**62), metavar="BYTES", help="Per second, for each broker.")
+@click.option("--cancel", is_flag=True, help="Take back all moves under way, and remove the throttle.")
+@bootstrap_option
+@limit_option(10)
+@json_option
+def rebalance(
+    execute: bool, cancel: bool, throttle: int | None, bootstrap: list[Address], limit: int, as_json: bool, **wish: Any
+) -> None:
+    """Propose few moves that even out replicas and leaders.
+
+    It covers the TOPICs, or all topics including the internal ones.  A throttle is removed at the end.
+    It must be above the rate at which producers write to the moving partitions.
+    """
+    if cancel and (execute or throttle or any(wish.values())):
+        raise click.UsageError("--cancel takes back all moves, and goes with no other order")
+    if wish["replication_factor"] and not wish["topics"]:
+        raise click.UsageError("--replication-factor needs the names of the topics")
+    say: Callable[[str], None] = (lambda _: None) if as_json else click.echo
+
+    async def work(cluster: Cluster) -> Report:
+        job = Rebalance(cluster, **wish)
+        if cancel:
+            moves = await job.cancel()
+            say(f"Cancelled moves: {len(moves)}.")
+            return {"cancelled": moves}
+        if execute:
+            return await job.execute(throttle, lambda report: say(text_of(report, limit)))
+        report = await job.propose()
+        has_work = report["moves"] or any(row["leaders"] != row["planned_leaders"] for row in report["brokers"])
+        say(text_of(report, limit) + ("\n--execute carries this plan out." if has_work else ""))
+        return report
+
+    try:
+        report = with_cluster(bootstrap, work)
+    except CannotPlan as error:
+        raise click.ClickException(str(error)) from None
+    if as_json:
+        print_json(report)
+
+
+@dataclass
+class Rebalance:
+    """One run of the command.  Its methods raise KafkaError, CannotPlan and ClickException."""
+
+    cluster: Cluster
+    topics: tuple[str, ...]
+    empty: tuple[int, ...]
+    replication_factor: int | None
+
+    async def propose(self) -> Report:
+        """Return the load of each broker, and the moves that even it out.  Moves under way count as done."""
+        _, arriving = await reassignment.under_way(self.cluster)
+        partitions = await self._partitions()
+        self._check_names(partitions)
+        partitions = {place: each for place, each in partitions.items() if not self.topics or place[0] in self.topics}
+        before = {place: arriving.get(place, each.replicas) for place, each in partitions.items()}
+        racks = {number: each.rack for number, each in self.cluster.brokers.items() if number not in self.empty}
+
+        # A dead broker cannot keep a replica, because a move ends only when all replicas that remain are in sync.
+        if dead := sorted({each for held in before.values() for each in held} - {*racks, *self.empty}):
+            raise CannotPlan(f"broker {dead[0]} is down: start it, or move its replicas away with --empty {dead[0]}")
+        after = plan(before, racks, self.replication_factor)
+        for (name, index), each in partitions.items():
+            if each.leader < 0 and after[name, index] != before[name, index]:
+                raise CannotPlan(f"{name}-{index} has no leader to copy from: start one of its brokers")
+
+        now = {place: each.replicas for place, each in partitions.items()}
+        leaders = {place: [each.leader] for place, each in partitions.items()}
+        columns = {"replicas": load_of(now), "planned_replicas": load_of(after)}
+        columns |= {"leaders": load_of(leaders), "planned_leaders": Counter(held[0] for held in after.values())}
+        brokers = [
+            {"id": number, "rack": racks.get(number), **{key: load[number] for key, load in columns.items()}}
+            for number in sorted({*racks, *self.empty})
+        ]
+        throttled = await reassignment.is_throttled(self.cluster)
+        return {"brokers": brokers, "moves": rows_of(before, after), "under_way": len(arriving), "throttled": throttled}
+
+    async def execute(self, rate: int | None, show: Callable[[Report], None]) -> Report:
+        """Wait for the moves under way, then plan, move, and let the preferred leaders lead.  Return the plan."""
+        report = await self.propose()
+        if report["under_way"]:
+            click.echo("Waiting for the moves that are under way.  --cancel would take them back.", err=True)
+            await self._carry_out(*await reassignment.under_way(self.cluster), rate, start=False)
+            report = await self.propose()
+        show(report)
+        before, targets = (
+            {(row["topic"], row["partition"]): row[key] for row in report["moves"]} for key in ("from", "to")
+        )
+        if not await self._carry_out(before, targets, rate, start=True):
+            raise click.ClickException("somebody else has cancelled or changed the moves")
+        misled = [place for place, each in (await self._partitions()).items() if each.leader != each.replicas[0]]
+        await reassignment.elect_preferred(
+            self.cluster, [each for each in misled if not self.topics or each[0] in self.topics]
+        )
+        return report
+
+    async def cancel(self) -> list[Report]:
+        """Take back the moves under way, remove the throttle, and return those moves."""
+        before, targets = await reassignment.under_way(self.cluster)
+        await reassignment.reassign(self.cluster, dict.fromkeys(targets))
+        await reassignment.remove_throttle(self.cluster)
+        return rows_of(before, targets)
+
+    async def _carry_out(self, before: Assignment, targets: Assignment, rate: int | None, start: bool) -> bool:
+        """Throttle the moves, start them if `start` says so, and wait.  Return whether they have reached their targets."""
+        try:
+            if rate and targets:
+                await reassignment.set_throttle(self.cluster, before, targets, rate)
+            if start and targets:
+                await reassignment.reassign(self.cluster, targets, resizes=bool(self.replication_factor))
+            return await self._watch(targets)
+        except asyncio.CancelledError:
+            click.echo(INTERRUPTED, err=True)
+            rate = None
+            raise
+        finally:
+            if rate and not (await reassignment.under_way(self.cluster))[1]:
+                await reassignment.remove_throttle(self.cluster)
+
+    async def _watch(self, targets: Assignment) -> bool:
+        """Show the progress until these partitions stand still.  Return whether they are at their targets."""
+        still_polls = 0
+        with live(stderr=True) as show:
+            while targets:
+                try:
+                    _, moving = await reassignment.under_way(self.cluster)
+                    now = await self._partitions()
+                except KafkaError as error:
+                    if not error.code.retriable:
+                        raise
+                    continue  # the controller goes on with the moves when it is back
+                left = {place: held for place, held in targets.items() if place in now and now[place].replicas != held}
+                left |= {place: moving[place] for place in moving.keys() & targets.keys()}
+                megabytes = await reassignment.bytes_to_copy(self.cluster, left) / 1e6
+                show(f"Moved {len(targets) - len(left)} of {len(targets)} partitions; {megabytes:.1f} MB to copy.")
+                still_polls = still_polls + 1 if moving.keys().isdisjoint(left) else 0
+                if not left or still_polls > LAGGING_POLLS:
+                    return not left
+                await asyncio.sleep(POLL_S)
+        return True
+
+    async def _partitions(self) -> dict[Place, PartitionInfo]:
+        await self.cluster.retrying(self.cluster.refresh)
+        return {(name, each.index): each for name, topic in self.cluster.topics.items() for each in topic.partitions}
+
+    def _check_names(self, partitions: dict[Place, PartitionInfo]) -> None:
+        if unknown := set(self.topics) - self.cluster.topics.keys():
+            raise CannotPlan(f"there is no topic {min(unknown)!r}")
+        holders = {broker for each in partitions.values() for broker in each.replicas}
+        if strangers := set(self.empty) - holders - self.cluster.brokers.keys():
+            raise CannotPlan(f"broker {min(strangers)} is not running and holds no replicas")
+
+
+def load_of(assignment: Assignment) -> Counter[int]:
+    return Counter(broker for held in assignment.values() for broker in held)
+
+
+def rows_of(before: Assignment, after: Assignment) -> list[Report]:
+    """Return a row for each partition whose replicas change."""
+    changed = [place for place in sorted(after) if before[place] != after[place]]
+    return [{"topic": name, "partition": i, "from": before[name, i], "to": after[name, i]} for name, i in changed]
+
+
+def text_of(report: Report, limit: int) -> str:
+    """Return a table of the brokers, a table of the first moves, and a summary."""
+
+    def change(row: Report, key: str) -> str:
+        return " -> ".join(map(str, dict.fromkeys([row[key], row[f"planned_{key}"]])))
+
+    brokers = [(row["id"], row["rack"], change(row, "replicas"), change(row, "leaders")) for row in report["brokers"]]
+    texts, moves = [table(("broker", "rack", "replicas", "leaders"), brokers), ""], report["moves"]
+    if moves:
+        shown = sorted(moves, key=lambda row: row["topic"].startswith("__"))[:limit]
+        rows = [(f"{row['topic']}-{row['partition']}", words(row["from"]), words(row["to"])) for row in shown]
+        texts += [table(("partition", "from", "to"), rows) + more(len(rows), len(moves), "moves"), ""]
+    copies = sum(len(set(row["to"]) - set(row["from"])) for row in moves)
+    if report["under_way"]:
+        texts.append(f"Moves under way: {report['under_way']}.  The plan begins where they end.")
+    texts.append(f"Partitions to move: {len(moves)}.  Replicas to copy: {copies}.")
+    if report["throttled"]:
+        texts.append("A throttle is in force.  --cancel removes it, and so does the end of a run with --throttle.")
+    return "\n".join(texts)

@@ -1,0 +1,112 @@
+"""The requests with which a client moves partitions.  Every function raises KafkaError.
+
+    set_throttle ── reassign ── under_way and bytes_to_copy, until all is copied ── elect_preferred ── remove_throttle
+
+The controller carries a move out by itself, so it goes on when the client has ended.  But nobody else removes a throttle.
+
+Source: KIP-455, KIP-73, KIP-460; Kafka's `ReassignPartitionsCommand`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+
+from minikafka.client import admin
+from minikafka.client.cluster import Cluster, raise_for
+from minikafka.client.offsets import Place
+from minikafka.client.rebalance_plan import Assignment
+from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.messages.cluster import DescribeLogDirsRequest
+from minikafka.wire.messages.topics import (
+    AlterPartitionReassignmentsRequest,
+    ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
+)
+
+RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+SENDERS, RECEIVERS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+ALL_BROKERS = ""
+SIZES_PATIENCE_S = 2.0
+
+
+async def under_way(cluster: Cluster) -> tuple[Assignment, Assignment]:
+    """Return the replicas that the moving partitions had before, and those that they will have."""
+    response = await admin.ask_controller(cluster, ListPartitionReassignmentsRequest(topics=None))
+    moving = {(topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions}
+    return (
+        {place: [one for one in each.replicas if one not in each.adding_replicas] for place, each in moving.items()},
+        {place: [one for one in each.replicas if one not in each.removing_replicas] for place, each in moving.items()},
+    )
+
+
+async def reassign(cluster: Cluster, targets: Mapping[Place, list[int] | None], resizes: bool = True) -> None:
+    """Start moving partitions.  The target None cancels a move.  `resizes` allows another number of replicas."""
+    Topic = AlterPartitionReassignmentsRequest.Topic
+    topics = [
+        Topic(name=name, partitions=[Topic.Partition(partition_index=i, replicas=targets[name, i]) for i in indexes])
+        for name, indexes in admin.by_topic(targets).items()
+    ]
+    request = AlterPartitionReassignmentsRequest(topics=topics, allow_replication_factor_change=resizes)
+    for topic in (await admin.ask_controller(cluster, request)).responses:
+        for each in topic.partitions:
+            if each.error_code != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS:
+                raise_for(each.error_code, f"{topic.name}-{each.partition_index}: {each.error_message}")
+
+
+async def bytes_to_copy(cluster: Cluster, targets: Assignment) -> int:
+    """Return how many bytes the `targets` lack, compared with the largest replica.  A silent broker counts as complete."""
+    sizes: dict[Place, dict[int, int]] = defaultdict(dict)
+    answered = set()
+    topics = [
+        DescribeLogDirsRequest.Topic(topic=name, partitions=each) for name, each in admin.by_topic(targets).items()
+    ]
+
+    async def ask(broker: int) -> None:
+        with suppress(KafkaError):
+            response = await cluster.ask(broker, DescribeLogDirsRequest(topics=topics), SIZES_PATIENCE_S)
+            answered.add(broker)
+            for topic in (topic for log_dir in response.results for topic in log_dir.topics):
+                for each in topic.partitions:
+                    sizes[topic.name, each.partition_index][broker] = each.partition_size
+
+    await asyncio.gather(*map(ask, cluster.brokers))
+    return sum(
+        max(held.values()) - held.get(broker, 0)
+        for place, held in sizes.items()
+        for broker in answered.intersection(targets[place])
+    )
+
+
+async def elect_preferred(cluster: Cluster, places: Iterable[Place]) -> None:
+    """Let the preferred leaders of these partitions lead.  One that is not in sync is passed over."""
+    topics = [ElectLeadersRequest.Topic(topic=name, partitions=each) for name, each in admin.by_topic(places).items()]
+    await admin.ask_controller(cluster, ElectLeadersRequest(topic_partitions=topics))
+
+
+async def set_throttle(cluster: Cluster, before: Assignment, targets: Assignment, rate: int) -> None:
+    """Limit the bytes per second that each broker sends, and that it receives, for the new replicas of `targets`."""
+    # Kafka's tool sets a rate on each broker.  A rate for all brokers can be removed even while one of them is down.
+    await admin.alter_configs(cluster, admin.BROKER, ALL_BROKERS, [(key, admin.SET, str(rate)) for key in RATES])
+    changes = {}
+    for name, indexes in admin.by_topic(targets).items():
+        old = {f"{index}:{broker}" for index in indexes for broker in before[name, index]}
+        new = {f"{index}:{broker}" for index in indexes for broker in targets[name, index]} - old
+        changes[name] = [(SENDERS, admin.SET, ",".join(sorted(old))), (RECEIVERS, admin.SET, ",".join(sorted(new)))]
+    await admin.alter_configs_of_many(cluster, admin.TOPIC, changes)
+
+
+async def is_throttled(cluster: Cluster) -> bool:
+    """Return whether a rate is set for all brokers."""
+    found = await admin.describe_configs(cluster, admin.BROKER, [ALL_BROKERS])
+    return any(each.name in RATES for each in found[ALL_BROKERS])
+
+
+async def remove_throttle(cluster: Cluster) -> None:
+    """Remove the throttled replicas of all topics.  The rate goes last, since `is_throttled` looks at it."""
+    await cluster.retrying(cluster.refresh)
+    deletions = [(key, admin.DELETE, None) for key in (SENDERS, RECEIVERS)]
+    await admin.alter_configs_of_many(cluster, admin.TOPIC, dict.fromkeys(cluster.topics, deletions))
+    await admin.alter_configs(cluster, admin.BROKER, ALL_BROKERS, [(key, admin.DELETE, None) for key in RATES])
