@@ -24,7 +24,7 @@ from lab.faults.frame import Drill, Note, Violated, cancel, counted
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.real_clients import Load, confluent, create_topic
-from lab.faults.kafka.real_cluster import NODES, RealCluster, Timeline
+from lab.faults.kafka.real_cluster import RealCluster, Timeline
 from lab.faults.kafka.wire import Stored, records_of
 from lab.faults.real import by_name
 from lab.processes.child import ChildError
@@ -36,14 +36,6 @@ UNAVAILABLE_MAX_S = 5.0
 IN_SYNC_S = 30.0
 EVERY_S = 0.02
 WARM_S = 1.0
-
-
-@dataclass(frozen=True)
-class Plan:
-    """Which faults a drill causes, and for how long."""
-
-    faults: tuple[str, ...]
-    seconds: float = 120.0
 
 
 @dataclass
@@ -121,6 +113,16 @@ class Striker(Nemesis):
             await self.in_sync()
 
 
+@dataclass(frozen=True)
+class Plan:
+    """Which faults a drill causes, and for how long."""
+
+    faults: tuple[str, ...]
+    seconds: float = 120.0
+    nemesis: type[Striker] = Striker
+    ballast_mb: int = 0  # what each partition gets before the faults begin
+
+
 @dataclass
 class Report(frame.Report):
     """What happened, in numbers, and what was broken, in words."""
@@ -181,7 +183,9 @@ async def play(
         await asyncio.to_thread(create_topic, cluster.bootstrap, TOPIC, PARTITIONS)
         load = Load(TOPIC, PARTITIONS, cluster.bootstrap, EVERY_S)
         settings = Weather(plan.faults, between_s=(1.0, 3.0), lasts_s=(3.0, 6.0), in_sync_s=IN_SYNC_S)
-        nemesis = Striker(cluster, settings, random, seconds=seconds)
+        for _ in range(plan.ballast_mb * 100):
+            load.writers[0].send(padding=10_000)
+        nemesis = plan.nemesis(cluster, settings, random, seconds=seconds)
         report = Report(seconds, nemesis.counts, refused=load.refused, violations=load.faults)
         # Run them together.
         cluster.watch.start()
@@ -197,7 +201,7 @@ async def play(
         timeline.say("load ended; brokers stop, their logs are read")
         report.elections, report.takeovers = cluster.watch.elections, cluster.watch.takeovers
         await cluster.stop()
-        _check(load, {each: cluster.logs(TOPIC, each) for each in range(PARTITIONS)}, report)
+        _check(load, {each: cluster.logs(TOPIC, each, led.isr) for each, led in cluster.watch.leaders.items()}, report)
     report.outages = {each: (pause, at - timeline.since) for each, (pause, at) in load.outages.longest.items()}
     if (longest := report.longest_unavailability_s) > outage:
         report.violations.append(f"a partition was unavailable for {longest:.2f} s; {outage:g} s are allowed")
@@ -222,7 +226,7 @@ def _check(load: Load, logs: dict[int, dict[int, bytes]], report: Report) -> Non
     report.acknowledged, report.delivered = load.acknowledged, load.delivered
     report.slowest_s = max(writer.slowest_s for writer in load.writers)
     for partition, replicas in logs.items():
-        count(load.history, partition, list(records_of(replicas[NODES[0]])), report)
+        count(load.history, partition, list(records_of(replicas[min(replicas)])), report)
     try:
         load.history.verify(logs)
     except Violated as violated:

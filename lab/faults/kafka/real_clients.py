@@ -100,12 +100,12 @@ class Writer:
             CLIENT | PRODUCER | order | {"bootstrap.servers": load.bootstrap, "error_cb": self._error}
         )
 
-    def send(self) -> None:
-        """Send one record to each partition."""
+    def send(self, padding: int = 0) -> None:
+        """Send one record to each partition.  Its value is filled up to `padding` bytes."""
         now = self.load.now()
         for sent in self.sent:
             number = len(sent.values)
-            value = f"{self.name}:{sent.partition}:{number}".encode()
+            value = f"{self.name}:{sent.partition}:{number}".encode().ljust(padding)
             try:
                 self.producer.produce(
                     self.load.topic,

@@ -12,7 +12,7 @@ nemesis.py defines the interface of a cluster.  Next: real_observer.py observes 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from itertools import permutations
 from pathlib import Path
@@ -96,6 +96,13 @@ class RealCluster(RealNodes[int]):
             self._down.add(node)
             await child.stopped(STOP_S)
 
+    def add_broker(self, node: int) -> None:
+        """Start a further broker.  It is no controller, and its links have no relays."""
+        self.ports[node], self._admin_ports[node] = free_port(), free_port()
+        self.children[node] = self.child(node)
+        self.start(node)
+        self.watch.add(node)
+
     def child(self, node: int) -> Child:
         """Return the process of a node, not yet started."""
         return Child(
@@ -112,27 +119,24 @@ class RealCluster(RealNodes[int]):
 
     def _properties(self, node: int) -> dict[str, str]:
         """Return the properties that `mini kafka cluster` would set, except that other nodes are dialled through relays."""
-        voters = [f"{node}@127.0.0.1:{self._controller_ports[node]}"]
-        dialled = {}
-        for other in NODES:
-            if other != node:
-                to_broker, to_controller = self.links[node, other]
-                voters.append(f"{other}@127.0.0.1:{to_controller.port}")
-                dialled[f"mini.dial.{other}"] = f"127.0.0.1:{to_broker.port}"
-        own = f"PLAINTEXT://127.0.0.1:{self.ports[node]},CONTROLLER://127.0.0.1:{self._controller_ports[node]}"
+
+        def dial(other: int, port_name: str) -> int:
+            relayed = [relay.port for relay in self.links.get((node, other), ())]
+            return (relayed or [self.ports[other], self._controller_ports[other]])[port_name == kafka_nodes.CONTROLLER]
+
+        controller = f",CONTROLLER://127.0.0.1:{self._controller_ports[node]}" if node in NODES else ""
         return {
             **kafka_nodes.properties_of(0, node, len(NODES), self.data(node)),
-            "listeners": own,
-            "controller.quorum.voters": ",".join(voters),
+            **kafka_nodes.dialling(node, len(NODES), dial),
+            "listeners": f"PLAINTEXT://127.0.0.1:{self.ports[node]}{controller}",
             "admin-port": str(self._admin_ports[node]),
-            **dialled,
             **self.settings,
         }
 
     # -- what a nemesis does; each step is a line of the timeline -----------------------------------------------------
 
     def nodes(self) -> list[int]:
-        return list(NODES)
+        return list(self.ports)
 
     def start(self, node: int) -> None:
         self._down.discard(node)
@@ -194,13 +198,13 @@ class RealCluster(RealNodes[int]):
             if not child.running and node not in self._down:
                 raise ChildError(f"broker {node} ended by itself, exit code {child.exit_code}\n{child.last_lines()}")
 
-    def logs(self, topic: str, partition: int) -> dict[int, bytes]:
-        """Return for each broker the concatenated segments of a partition."""
+    def logs(self, topic: str, partition: int, nodes: Sequence[int] = NODES) -> dict[int, bytes]:
+        """Return for each of `nodes` the concatenated segments of a partition."""
         return {
             node: b"".join(
                 path.read_bytes() for path in sorted((self.data(node) / f"{topic}-{partition}").glob("*.log"))
             )
-            for node in NODES
+            for node in nodes
         }
 
     async def until(self, reached: Callable[[], bool], seconds: float, look_s: float = 0.05) -> bool:

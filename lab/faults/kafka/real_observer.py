@@ -18,6 +18,7 @@ from lab.faults.kafka.wire import LOST, Connection, Led
 
 LOOK_S = 0.1
 ANSWER_S = 0.5
+REPLICAS = 3
 FRESH_S = 1.0
 """A node whose last response is older than this counts as silent."""
 
@@ -55,6 +56,11 @@ class Watch:
     def start(self) -> None:
         self._tasks = [asyncio.create_task(self._poll(node)) for node in self._ports]
 
+    def add(self, node: int) -> None:
+        """Watch a further node, whose ports are known by now."""
+        self.sights[node] = Sight()
+        self._tasks.append(asyncio.create_task(self._poll(node)))
+
     def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
@@ -82,7 +88,7 @@ class Watch:
                 found.append(f"broker {node} leads {count:g} partitions that are under-replicated")
         for partition in range(self.partitions):
             led = self.leaders.get(partition)
-            if led is None or len(led.isr) < len(self.sights):
+            if led is None or len(led.isr) < REPLICAS:
                 found.append(f"partition {partition} has in sync {members(led.isr if led else ())}")
         return found
 

@@ -1,0 +1,1 @@
+"""The drill in which partitions move while brokers are killed."""
