@@ -85,11 +85,11 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option("--rows", default="", help=ONLY + "full,100,10,1,small,consume,latency,3-full ...")
+@click.option("--rows", default="", help=ONLY + "full,100,10,1,small,consume,latency,move,throttle,3-full ...")
 @click.option("--servers", default="", help=ONLY + "kafka,mini,floor.")
 @json_option
 def kafka(**options: Any) -> None:
-    """Measure minikafka, Apache Kafka and a floor, with one broker and three: rates, CPU, latency, start and memory."""
+    """Measure minikafka, Apache Kafka and a floor, with up to three brokers: rates, CPU, latency, moves, start and memory."""
     from lab.bench.kafka import rows as benchmark
 
     measure_brokers(benchmark, **options)

@@ -1,7 +1,8 @@
 """`mini bench kafka`: ours beside Apache Kafka and the floor.  servers.py starts them.
 
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
-    three brokers     the same with replication factor 3, acks=all
+    two brokers       a topic moves from one to the other, as fast as it can and under a throttle
+    three brokers     producers with replication factor 3, acks=all
     a crowd           one producer beside 1,000 partitions and 1,000 connections
     start, memory     from exec to the first Metadata that lists every broker; resident, idle
 
@@ -17,11 +18,12 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from lab.bench.kafka import driver
 from lab.bench.kafka.driver import Measured
+from lab.bench.kafka.moves import move_all
 from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, resident_mb, restart_seconds, wait_gone
 from lab.bench.machine import facts, with_cpu
 from lab.bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
@@ -32,7 +34,10 @@ from lab.processes.kafka import Kafka
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
 REQUESTS_MAX = 100_000  # a second: more than any server handles
-FILL_BYTES = 300 * MB  # the size of the topic that consumers read
+FILL_BYTES = 300 * MB  # the size of the topic that consumers read, or that moves
+THROTTLE = 10 * MB  # a second
+THROTTLED_S = 10  # Kafka averages a rate over about this time
+BROKERS = {1: "one broker", 2: "two brokers", 3: "three brokers"}
 GONE_DEADLINE_S = 10.0
 SETTLE_S = 1.0  # after a start, before memory is read
 
@@ -43,7 +48,7 @@ class Row:
 
     key: str  # for --rows
     text: str
-    kind: str  # produce, latency, consume, crowd, start
+    kind: str  # produce, latency, consume, crowd, start, move, throttle
     brokers: int = 1
     records: int = 1  # in each batch; a request has one batch
     size: int = 1024  # of a value, in bytes
@@ -77,6 +82,8 @@ ROWS = (
     Row("latency", "200 bytes, one in flight", "latency", size=200, connections=1, in_flight=1, partitions=1),
     Row("crowd", "the same in a crowd of 1,000", "crowd", size=200, connections=1000, in_flight=1, partitions=1000),
     Row("start", "start to metadata, idle memory", "start"),
+    Row("move", "1 KB, a move to the other broker", "move", 2),
+    Row("throttle", "a move at 10 MB a second", "throttle", 2),
     Row("3-full", "1 KB, batches of 250 KB", "produce", 3, records=250, connections=2),
     Row("3-10", "1 KB, 10 a batch", "produce", 3, records=10, connections=2, in_flight=32),
     Row("3-small", "100 bytes, batches of 250 KB", "produce", 3, records=2350, size=100, connections=2),
@@ -95,6 +102,7 @@ class Figures(Samples):
     p99_ms: list[float] = field(default_factory=list)
     start_ms: list[float] = field(default_factory=list)
     memory_mb: list[float] = field(default_factory=list)  # of each broker
+    rate_percent: list[float] = field(default_factory=list)  # of the throttle
 
 
 @dataclass
@@ -128,10 +136,10 @@ def run(
     driver.binary()
     rows, contestants = tuple(rows), tuple(contestants)
     results = Results(size.rounds, size.seconds)
-    for brokers in (1, 3):
+    for brokers in BROKERS:
         able = [contestant for contestant in contestants if brokers in contestant.sizes]
         here = [row for row in rows if row.brokers == brokers]
-        loads = [row for row in here if row.kind in ("produce", "consume", "latency")]
+        loads = [row for row in here if row.kind not in ("crowd", "start")]
         crowds = [row for row in here if row.kind == "crowd"]
         if loads or crowds:
             measure_loads(results, brokers, [loads, crowds], able, size, note)
@@ -177,14 +185,35 @@ def produce(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
 
 def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
     """Fill a topic, and read all its partitions from beginning to end, again and again for `seconds`."""
-    messages = FILL_BYTES // row.size
-    fill = ["--records=250", f"--size={row.size}", "--connections=2", "--in-flight=5", f"--messages={messages}"]
     with a_topic(kafka, topic, row):
-        no_faults(driver.measure("produce", kafka.bootstrap, topic, *fill, "--seconds=30"))
+        fill(kafka, topic, row, FILL_BYTES)
         measured, cpu_s = load(kafka, "fetch", topic, f"--connections={row.connections}", f"--seconds={seconds}")
         if measured.errors:
             raise Fault(f"errors by code: {measured.errors}")
     figures.add(rates=measured.rate, cpu_ms=1000 * cpu_s / (measured.bytes / MB))
+
+
+def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
+    """Fill a topic on broker 1, and move it to broker 2."""
+    throttle = THROTTLE if row.kind == "throttle" else 0
+    with a_topic(kafka, topic, replace(row, brokers=1)):
+        move_all(kafka.bootstrap, topic, 1)
+        time.sleep(SETTLE_S)  # the driver does not try again if a broker still names the former leader
+        filled = fill(kafka, topic, row, throttle * THROTTLED_S or FILL_BYTES)
+        touch_memory(filled.bytes)
+        brokers = [node.child for node in kafka.nodes]
+        took_s, cpu_s = with_cpu(brokers, lambda: move_all(kafka.bootstrap, topic, 2, throttle))
+    if throttle:
+        figures.add(rate_percent=100 * filled.bytes / took_s / throttle)
+    else:
+        figures.add(rates=filled.messages / took_s, cpu_ms=1000 * cpu_s / (filled.bytes / MB))
+
+
+def fill(kafka: Kafka, topic: str, row: Row, size: int) -> Measured:
+    """Write `size` bytes to a topic, in full batches."""
+    load = ["--records=250", f"--size={row.size}", "--connections=2", "--in-flight=5", f"--messages={size // row.size}"]
+    no_faults(measured := driver.measure("produce", kafka.bootstrap, topic, *load, "--seconds=30"))
+    return measured
 
 
 @contextmanager
@@ -229,7 +258,7 @@ def topic_is_new(kafka: Kafka, topic: str, row: Row) -> bool:
     return True
 
 
-MEASURE = {"produce": produce, "latency": produce, "consume": consume, "crowd": crowd}
+MEASURE = {"produce": produce, "latency": produce, "consume": consume, "crowd": crowd, "move": move, "throttle": move}
 
 
 def load(kafka: Kafka, what: str, topic: str, *arguments: str) -> tuple[Measured, float]:
@@ -267,7 +296,7 @@ def measure_starts(results: Results, row: Row, contestants: list[Contestant], si
 
 
 def brokers_text(brokers: int) -> str:
-    return "one broker" if brokers == 1 else "three brokers"
+    return BROKERS[brokers]
 
 
 def aims(row: Row) -> tuple[Aim, ...]:
@@ -278,6 +307,8 @@ def aims(row: Row) -> tuple[Aim, ...]:
         "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
         "consume": (Aim("rates", 0.9, True, REAL.name),),
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
+        "move": (Aim("rates", 1, True, REAL.name),),
+        "throttle": (Aim("rate_percent", 80, True), Aim("rate_percent", 120)),
         "crowd": (Aim("p99_ms", 10),),
         "start": (Aim("start_ms", 500 if one else 2000), Aim("memory_mb", 60)),
     }[row.kind]
@@ -287,16 +318,21 @@ def lines(results: Results) -> list[str]:
     """Return the whole report."""
     method = f"Medians of {results.rounds} interleaved rounds after a warm-up, of at most {results.seconds:g} s a row."
     out = heading(f"{method} Producers use acks=all.", results.absent, results.faults)
-    for brokers in (1, 3):
-        rates, others = {}, dict[str, Line]()
+    for brokers in BROKERS:
+        rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()
         for row in (row for row in ROWS if row.brokers == brokers):
             measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
-            if row.kind in ("produce", "consume"):
+            if row.kind in ("produce", "consume", "move"):
                 rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
+            elif row.kind == "throttle":
+                throttled[row.text] = medians(measured, "rate_percent") | judged(measured, *aims(row))
             else:
                 others |= by_figure(row.text, measured, ("p50_ms", "p99_ms", "start_ms", "memory_mb"), aims(row))
         out += table(f"With {brokers_text(brokers)}: records a second, and the brokers' CPU time for a MB.", rates)
+        out += table(
+            f"With {brokers_text(brokers)}: the rate of a throttled move, in percent of the throttle.", throttled
+        )
         out += table(f"With {brokers_text(brokers)}: times, and the memory of each broker.", others)
     return out
 

@@ -1,4 +1,4 @@
-"""The servers of `mini bench kafka`: Apache Kafka and ours, with one broker or three, and the floor, with one.
+"""The servers of `mini bench kafka`: Apache Kafka and ours, with up to three brokers, and the floor, with one.
 
 Kafka and ours get the same properties.  They have one log folder, and remove deleted topics at once, because a run
 writes gigabytes.  Everything else is at its default.  All contestants of a round are up together, and idle while
@@ -41,7 +41,7 @@ class Contestant:
 
     name: str
     start: Callable[[int], AbstractContextManager[Kafka]]
-    sizes: tuple[int, ...] = (1, 3)  # of clusters it can form
+    sizes: tuple[int, ...] = (1, 2, 3)  # of clusters it can form
 
 
 @contextmanager

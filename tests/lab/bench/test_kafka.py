@@ -30,6 +30,14 @@ def test_every_row_of_one_broker_is_measured_on_the_floor(monkeypatch):
     assert set(results.warm_up) == {(row.key, "floor") for row in ROWS if row.brokers == 1 and row.kind != "start"}
 
 
+def test_a_move_is_timed_with_and_without_a_throttle(monkeypatch):
+    monkeypatch.setattr(kafka, "FILL_BYTES", 5 * kafka.MB)
+    monkeypatch.setattr(kafka, "THROTTLED_S", 1)
+    results = kafka.run(Size(rounds=0), [BY_KEY["move"], BY_KEY["throttle"]], [OURS])
+    assert (results.faults, results.absent) == ([], {})
+    assert results.warm_up["move", "mini"].rates[0] > 0 and results.warm_up["throttle", "mini"].rate_percent[0] > 0
+
+
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
     lost = Contestant("lost", lambda size: running("lost", lambda *_: ["/nonexistent/server"], bool), sizes=(1,))
     results = kafka.run(TINY, [BY_KEY["1"]], [lost, FLOOR])
@@ -71,6 +79,7 @@ def test_rates_are_judged_by_kafka_and_by_the_floor():
         ("latency", "p50_ms", 0.2),
         ("latency", "p99_ms", 0.5),
         ("crowd", "p99_ms", 10),
+        ("throttle", "rate_percent", 120),
         ("start", "start_ms", 500),
         ("start", "memory_mb", 60),
         ("3-latency", "p50_ms", 0.55),
@@ -110,4 +119,4 @@ def test_a_name_that_nobody_bears_is_refused_with_those_there_are(wrong):
 
 
 def test_kafka_and_ours_form_clusters_of_three():
-    assert [contestant.sizes for contestant in (REAL, OURS, FLOOR)] == [(1, 3), (1, 3), (1,)]
+    assert [contestant.sizes for contestant in (REAL, OURS, FLOOR)] == [(1, 2, 3), (1, 2, 3), (1,)]
