@@ -300,7 +300,7 @@ def show(answer: control.Answer, as_json: bool) -> None:
     click.echo(json.dumps(answer["servers"], indent=2) if as_json else "\n".join(table(answer["servers"])))
 
 
-start = action("start", "Start servers that have ended, or add a server or a node such as kv-6 to the lab.")
+start = action("start", "Start servers that have ended, or add a server or a node such as kafka-4 to the lab.")
 stop = action("stop", "Stop servers in order: SIGTERM, and SIGKILL after ten seconds.")
 restart = action("restart", "Stop servers in order, and start them again.")
 kill = action("kill", "Kill servers with SIGKILL, so that they can save nothing.")

@@ -9,6 +9,7 @@ from mini_infra.testing.server import Server
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
 KAFKA_NODES = 3
+KAFKA_NODES_MAX = 5
 KV_NODES = 5
 KV_NODES_MAX = 9
 
@@ -54,6 +55,7 @@ TABLE = (
         connect="mini kafka topics list --bootstrap-server 127.0.0.1:{port}",
         nodes=KAFKA_NODES,
         ports_each=2,
+        nodes_max=KAFKA_NODES_MAX,
         stops_in_turn=True,
         linked=True,
         modules=("cli.kafka", "uvloop", "minikafka.main"),

@@ -66,7 +66,7 @@ def paragraphs(found: Status, limit: int) -> list[str]:
             table(("group", "state", "members", "lag"), groups) + more(len(groups), totals["groups"], "groups")
         )
     counts = "Partitions: {partitions}.  Under-replicated: {under_replicated}.  Without a leader: {leaderless}."
-    return [*texts, counts.format(**totals)]
+    return [*texts, counts.format(**totals) + f"  Moving: {totals['moving']}." * bool(totals["moving"])]
 
 
 def row_of(partition: Status) -> tuple[object, ...]:

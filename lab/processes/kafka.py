@@ -30,7 +30,7 @@ from lab.processes import kafka_nodes
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 from lab.processes.links import Dial
 from lab.processes.peer import ATTEMPTS, PeerMissing, how_to_get
-from mini_infra.servers import KAFKA_NODES
+from mini_infra.servers import KAFKA_NODES, KAFKA_NODES_MAX
 
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")
@@ -292,4 +292,6 @@ def kafka_command(
 ) -> list[str]:
     """Return the command of one node of `mini up`.  `port` is the first node's."""
     properties = kafka_nodes.properties_of(port, number, nodes, directory)
-    return kafka_nodes.command_of(properties | (kafka_nodes.dialling(number, nodes, dial) if dial else {}))
+    return kafka_nodes.command_of(
+        properties | (kafka_nodes.dialling(number, nodes, dial, KAFKA_NODES_MAX) if dial else {})
+    )

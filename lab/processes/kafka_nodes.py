@@ -3,7 +3,8 @@
     base port    node 1: clients on base, controllers on base + 1;  node 2: base + 2, base + 3;  ...
 
 Every node is broker and controller.  A cluster of three survives the loss of any one: each partition has three
-replicas, and acks=all needs at least two of them.  `mini kafka cluster` and `mini up` use this layout.
+replicas, and acks=all needs at least two of them.  `mini kafka cluster` and `mini up` use this layout.  A node
+that is added later is only a broker, because the set of controllers cannot change.
 """
 
 from collections.abc import Mapping, Sequence
@@ -23,13 +24,16 @@ def port_of(base_port: int, number: int) -> int:
 
 
 def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> dict[str, str]:
-    """Return the settings of node `number` in a cluster of `nodes`, which dial each other directly."""
+    """Return the settings of node `number` in a cluster of `nodes`, which dial each other directly.
+
+    A `number` above `nodes` is that of an added broker.
+    """
     port = port_of(base_port, number)
-    copies = min(nodes, 3)
+    copies, is_controller = min(nodes, 3), number <= nodes
     return {
-        "process.roles": "broker,controller",
+        "process.roles": "broker,controller" if is_controller else "broker",
         "node.id": str(number),
-        "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+        "listeners": f"PLAINTEXT://127.0.0.1:{port}" + f",CONTROLLER://127.0.0.1:{port + 1}" * is_controller,
         "log.dirs": str(directory),
         "default.replication.factor": str(copies),
         "min.insync.replicas": str(max(copies - 1, 1)),
@@ -40,15 +44,16 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
     }
 
 
-def dialling(number: int, nodes: int, dial: Dial) -> dict[str, str]:
+def dialling(number: int, nodes: int, dial: Dial, brokers_max: int = 0) -> dict[str, str]:
     """Return the settings that tell node `number` where to dial the other controllers and brokers.
 
     They are needed without relays too: in a copied folder, the metadata has the addresses of the original cluster.
     """
-    everyone = range(1, nodes + 1)
+    voters = range(1, nodes + 1)
+    brokers = {each: dial(each, BROKER) for each in range(1, max(nodes, brokers_max) + 1) if each != number}
     return {
-        "controller.quorum.voters": ",".join(f"{each}@127.0.0.1:{dial(each, CONTROLLER)}" for each in everyone),
-        **{f"mini.dial.{each}": f"127.0.0.1:{dial(each, BROKER)}" for each in everyone if each != number},
+        "controller.quorum.voters": ",".join(f"{each}@127.0.0.1:{dial(each, CONTROLLER)}" for each in voters),
+        **{f"mini.dial.{each}": f"127.0.0.1:{port}" for each, port in brokers.items() if port},
     }
 
 

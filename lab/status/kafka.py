@@ -33,6 +33,7 @@ from minikafka.wire.messages.fetch import FetchRequest, ListOffsetsRequest
 from minikafka.wire.messages.groups import ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest
 from minikafka.wire.messages.metadata import DescribeClusterRequest, MetadataRequest, MetadataResponse
 from minikafka.wire.messages.offsets import OffsetFetchRequest
+from minikafka.wire.messages.topics import ListPartitionReassignmentsRequest
 
 CONSUMER, DEBUGGER = -1, -2
 """The replica ids for ListOffsets.  A consumer gets the high watermark, and a debugger gets the end of the log."""
@@ -69,6 +70,11 @@ async def reading(
     with closing(Nodes(patience_s, dialler)) as nodes:
         await nodes.find(addresses)
         controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
+        # Only the active controller knows the moves, and a moving partition always has a replica that is out of sync.
+        moving = await moves_of(nodes, controller["id"]) if controller and status["totals"]["under_replicated"] else {}
+        for row in status["partitions"]:
+            row["adding"], row["removing"] = moving.get((row["topic"], row["index"]), ([], []))
+        status["totals"]["moving"] = sum(name == topic or not topic for name, _ in moving)
         return {"controller": controller, **status}
 
 
@@ -217,6 +223,17 @@ async def ask_controller(
         if not envelope.error_code:
             return decode(DescribeQuorumResponse, APIS[request.__api_key__].newest, envelope.response_data)[0]
     return None
+
+
+async def moves_of(nodes: Nodes, controller: int) -> dict[Place, tuple[list[int], list[int]]]:
+    """Return the replicas that each moving partition gains, and those that it loses."""
+    broker = controller if controller in nodes.brokers else max(nodes.brokers, key=nodes.answers)
+    response = await nodes.ask(broker, ListPartitionReassignmentsRequest(topics=None))
+    return {
+        (topic.name, each.partition_index): (each.adding_replicas, each.removing_replicas)
+        for topic in (response.topics if response else ())
+        for each in topic.partitions
+    }
 
 
 async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:

@@ -22,17 +22,17 @@ class KafkaCluster(Supervisor):
 
         (kafka,) = with_dependencies(["kafka"])
         options = tuple(word for key, value in overrides.items() for word in ("--override", f"{key}={value}"))
-        folders = tuple(str(number) for number in range(1, brokers + 1))
+        folders = tuple(str(number) for number in range(1, max(brokers, kafka.nodes_max) + 1))
         server = replace(kafka.resized(brokers), port=base_port, options=options, folders=folders)
         super().__init__(data, [server], say=say_by_number, strict_ports=True)
 
     def farewell(self) -> str:
         """Return the addresses of the brokers.  Each log gets a second name, 1.log and so on, beside the folders."""
-        rows = self.lab.rows()
-        for number, row in enumerate(rows, 1):
+        rows = {row["name"].removeprefix("kafka-"): row for row in self.lab.rows()}
+        for number, row in rows.items():
             with suppress(OSError):
                 (self.data / f"{number}.log").symlink_to(f"logs/{row['name']}.log")
-        brokers = [f"broker {number}: {row['address']}, pid {row['pid']}" for number, row in enumerate(rows, 1)]
-        bootstrap = ",".join(row["address"] for row in rows)
+        brokers = [f"broker {number}: {row['address']}, pid {row['pid']}" for number, row in rows.items()]
+        bootstrap = ",".join(row["address"] for row in rows.values())
         ready = f"Ready: --bootstrap-server {bootstrap}"
         return "\n".join([*brokers, "", ready, f"Data and logs: {self.data}.  Ctrl-C stops all."])

@@ -106,17 +106,17 @@ class Start:
         for step, name in enumerate(server.names()):
             further = {purpose: first + step for purpose, first in firsts.items()}
             self._place(server, name, port + step * server.ports_each, further, links)
-        for member in self.lab.members_of(server.name):
-            self._give_command(member)
         for name in server.spare_names():
             if self.lab.added_mark(name).exists():
                 self.add_node(server, name)
+        for member in self.lab.members_of(server.name):
+            self._give_command(member)
         return self.lab.members_of(server.name)
 
     def _check_size(self, server: Server) -> None:
-        """Refuse another number of nodes for a cluster that cannot grow: two different majorities could be formed."""
+        """Refuse another number of nodes for a cluster whose nodes vote: two different majorities could be formed."""
         data, mark = self.lab.data, self.lab.data / f"{server.name}.nodes"
-        if server.linked and not server.nodes_max and not server.folders:
+        if server.linked and server.name != "kv" and not server.folders:
             usual = next((each.nodes for each in ALL_SERVERS if each.name == server.name), server.nodes)
             before = mark.read_text().strip() if mark.exists() else str(usual)
             if before != str(server.nodes) and any(data.glob(f"{server.kind}-[0-9]")):

@@ -146,7 +146,7 @@ class Supervisor:
         name, how = member.name, ending(member.child.exit_code)
         member.note_end()
         self.lab.log.warning("%s ended by itself, %s", name, how, extra={"event": "ended"})
-        if member.child.exit_code == 0:  # it has left its cluster
+        if member.child.exit_code == 0 and member.server.folder_is_spent:  # it has left its cluster
             self.lab.added_mark(name).unlink(missing_ok=True)
         lines = "\n".join(f"    {line}" for line in member.child.last_lines().splitlines())
         self.say(

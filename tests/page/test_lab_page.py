@@ -249,6 +249,28 @@ def test_names_and_values_of_users_stay_text(page, lab):
     assert page.locator("main img").count() == 0
 
 
+def test_a_button_adds_a_broker_and_the_copying_is_drawn(page, lab):
+    lab.mini("kafka", "topics", "create", "moving", "--replica-assignment", "1:2,1:2,1:2,1:2")
+    producer = Producer({"bootstrap.servers": lab.rows()["kafka-1"]["address"]})
+    for number in range(800):
+        producer.produce("moving", bytes(10_000), partition=number % 4)
+    assert producer.flush(60) == 0
+    visit(page, "Kafka")
+    page.get_by_label("topic").select_option("moving")
+    press(page, "Add a broker")
+    expect(node(page, "kafka-4", "leads 0")).to_be_visible()
+
+    words = our_program("cli.main", "kafka", "rebalance", "moving", "--execute", "--throttle=1")
+    with subprocess.Popen([*words, "--address", lab.rows()["kafka-1"]["address"]]) as command:
+        try:
+            expect(page.locator("[data-replica='kafka-4 copying']")).to_have_count(2)
+            expect(page.locator("[data-replica$=' leaving']").first).to_be_attached()
+        finally:
+            command.kill()
+    lab.mini("kafka", "rebalance", "--cancel")
+    expect(page.locator("[data-replica$=' copying']")).to_have_count(0)
+
+
 def test_of_3000_partitions_and_5000_queues_a_part_is_shown_and_the_page_says_so(page, lab):
     rows = lab.rows()
     with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", rows["rabbit"]["port"])) as connection:

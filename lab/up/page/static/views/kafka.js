@@ -1,5 +1,6 @@
 // Kafka: a column for each broker and a row for each partition.  Where they cross is a replica, drawn as the end of its log.
 
+import { actButton } from "../buttons.js";
 import { count, h } from "../dom.js";
 import { ask, nodesOf } from "../lab.js";
 import { drawNode } from "../nodes.js";
@@ -12,6 +13,16 @@ const GRID = { left: 128, right: 672, top: 54, bottom: 302 };
 const SIDE = { x: 696, width: 228 };
 const RECORDS_IN_VIEW = 20; // of each log, unless a replica is further behind
 const GROUPS_DRAWN = 3;
+const BROKERS = [1, 2, 3, 4, 5]; // that a lab can have
+
+/** The style of the text and of the bar, for each role of a replica. */
+const STYLES = {
+  leader: ["bold accent", "accent"],
+  "in sync": ["soft", "half"],
+  "out of sync": ["bold warn", "hollow"],
+  copying: ["bold good", "good"],
+  leaving: ["soft", "half old"],
+};
 
 const idOf = (node) => Number(node.name.split("-").at(-1));
 const nameOf = (id) => (id ? `kafka-${id}` : "");
@@ -21,6 +32,7 @@ let lastEnds = new Map();
 
 export function summary({ totals }) {
   const trouble = totals.leaderless ? `${count(totals.leaderless)} without a leader`
+    : totals.moving ? `${count(totals.moving)} moving`
     : totals.under_replicated ? `${count(totals.under_replicated)} under-replicated` : several(totals.groups, "group");
   return `${several(totals.partitions, "partition")} · ${trouble}`;
 }
@@ -29,14 +41,19 @@ export function roleOf(node, status) {
   const broker = status.brokers.find((each) => each.id === idOf(node));
   const leads = status.controller?.id === idOf(node);
   const role = !broker?.answers ? "no answer" : broker.fenced ? "fenced" : `leads ${count(broker.leads)}`;
-  return { leads, role: leads ? `controller, ${role}` : role };
+  const hasRoom = status.brokers.length <= 3;
+  return { leads, role: !leads ? role : hasRoom ? `controller, ${role}` : "controller" };
 }
 
 export function controls({ topics, topic, totals }) {
-  return topics.length > 0 && h("label", {}, "topic",
-    h("select", { onchange: (event) => ask(event.target.value) },
-      topics.map(({ name }) => h("option", { key: name, selected: name === topic ? "" : null }, name)),
-      topics.length < totals.topics && h("option", { disabled: "" }, partOf(topics.length, totals.topics, "topic"))));
+  const name = nameOf(BROKERS.find((id) => !nodesOf("kafka").some((node) => idOf(node) === id)));
+  return [
+    topics.length > 0 && h("label", {}, "topic",
+      h("select", { onchange: (event) => ask(event.target.value) },
+        topics.map(({ name }) => h("option", { key: name, selected: name === topic ? "" : null }, name)),
+        topics.length < totals.topics && h("option", { disabled: "" }, partOf(topics.length, totals.topics, "topic")))),
+    actButton("button", name ? [{ do: "start", name }] : [], "Add a broker"),
+  ];
 }
 
 export function draw(status) {
@@ -57,7 +74,7 @@ export function draw(status) {
       height > 60 && label(16, 26, `leader epoch ${partition.leader_epoch}`, "small soft"),
       replicas(partition, nodes, remembered).map((each) => replica(each, left(each.node) + 11, width - 30, height > 60)))),
     !status.totals.topics && label((GRID.left + GRID.right) / 2, 170, "No topic yet. “Start traffic” creates one.", "soft middle"),
-    partitions.length > 0 && legend(partOf(partitions.length, total, "partition")),
+    partitions.length > 0 && legend(partOf(partitions.length, total, "partition"), hasIdleBroker(status)),
     groups(status),
     records(status.records ?? []),
   ];
@@ -69,24 +86,27 @@ function replicas(partition, nodes, remembered) {
     const key = `${partition.topic} ${partition.index} ${id}`, told = partition.log_ends[index];
     const end = told ?? remembered.get(key) ?? null;
     lastEnds.set(key, end);
-    const role = id === partition.leader ? "leader" : partition.isr.includes(id) ? "in sync" : "out of sync";
+    const role = id === partition.leader ? "leader"
+      : partition.isr.includes(id) ? (partition.removing.includes(id) ? "leaving" : "in sync")
+      : partition.adding.includes(id) && told !== null ? "copying" : "out of sync";
     return { node: nodes.find((node) => idOf(node) === id), role, end, old: told === null, partition };
   });
   const ends = found.map(({ end }) => end).filter((end) => end !== null), longest = Math.max(0, ...ends);
-  const span = Math.max(RECORDS_IN_VIEW, 1.5 * (longest - Math.min(longest, ...ends)));
+  const shortest = partition.adding.length ? 0 : Math.min(longest, ...ends); // during a move, whole logs are drawn
+  const span = Math.max(RECORDS_IN_VIEW, (partition.adding.length ? 1.2 : 1.5) * (longest - shortest));
   const start = Math.max(0, longest - 0.85 * span); // the rest is room for the next records
   const share = (offset) => Math.max(0, Math.min(1, (offset - start) / span));
   return found.filter(({ node }) => node).map((each) => ({ ...each, share, behind: longest - each.end }));
 }
 
 function replica({ node, role, end, old, behind, share, partition }, x, width, roomy) {
-  const [text, fill] = { leader: ["bold accent", "accent"], "in sync": ["soft", "half"], "out of sync": ["bold warn", "hollow"] }[role];
+  const [text, fill] = STYLES[role];
   const height = roomy ? 18 : 12, watermark = partition.high_watermark;
   const offset = end === null ? "?" : old ? `was ${count(end)}` : count(end);
   return at(x, roomy ? -2 : 2, { key: node.name, "data-replica": `${node.name} ${role}` },
     h("title", {}, `${role} in epoch ${partition.leader_epoch}, ${several(behind, "record")} behind`),
     label(0, -6, role, `small ${text}`),
-    label(width, -6, offset, "small soft end"),
+    (width > 90 || role === "copying") && label(width, -6, offset, "small soft end"),
     box(0, 0, width, height, "track", 2),
     box(0, 0, width * share(end), height, [fill, old && role !== "out of sync" && "old"].filter(Boolean).join(" "), 2),
     role !== "out of sync" && h("line.records", { x2: width, y1: height / 2, y2: height / 2, pathLength: RECORDS_IN_VIEW, "stroke-width": height }),
@@ -97,12 +117,20 @@ function watermarkSign() {
   return h("path.watermark", { d: "M0 1l4 6h-8z" });
 }
 
-function legend(shown) {
+/** Return whether an added broker leads nothing, although no partition is on its way. */
+function hasIdleBroker({ brokers, totals }) {
+  const idle = brokers.some(({ id, answers, fenced, leads }) => id > 3 && answers && !fenced && !leads);
+  return idle && !totals.under_replicated && totals.partitions >= brokers.length;
+}
+
+function legend(shown, advise) {
   return at(0, 323, { key: "legend" },
     label(16, 0, shown, "small soft"),
-    label(GRID.right - 262, 0, "A bar is the end of a log.", "small soft end"),
-    at(GRID.right - 244, -8, {}, watermarkSign()),
-    label(GRID.right - 236, 0, "Consumers read to the high watermark.", "small soft"));
+    advise ? label(GRID.right - 8, 0, "To give every broker its share: mini kafka rebalance --execute", "small bold end") : [
+      label(GRID.right - 262, 0, "A bar is the end of a log.", "small soft end"),
+      at(GRID.right - 244, -8, {}, watermarkSign()),
+      label(GRID.right - 236, 0, "Consumers read to the high watermark.", "small soft"),
+    ]);
 }
 
 function groups({ groups, totals }) {
