@@ -122,16 +122,20 @@ def refuse_protection_at_end(unknown: Given) -> None:
 def with_image_variables(from_files: Iterable[Given], _: Mapping[str, str]) -> list[Given]:
     """Return the settings of the file, followed by those of the images' variables.  Raises SettingError."""
     environment = {name: value for name, value in os.environ.items() if not SERVICE_VARIABLE.search(f"{name}={value}")}
-    variables = images.image_variables(environment, OPTIONS, lambda path: Path(path).read_text())
+    lines, variables = list(from_files), images.image_variables(environment, lambda path: Path(path).read_text())
     try:
-        return images.completed([*from_files, *known(variables)])
+        settings = images.completed(lines, list(variables), OPTIONS)
+        for each in settings:
+            if OPTIONS.find(each.name) is None:
+                refuse_protection_at_end(each)
+        return [*lines, *known(settings)]
     except SettingError as error:
         raise images.without_value(error) from None
 
 
 def build_and_name_the_flag(process: Process) -> Node:
     """Create the node, and log one line if variables of the images name properties but are not read."""
-    unread = [name for name in images.variables_of(os.environ) if OPTIONS.find(images.property_of(name, OPTIONS))]
+    unread = [name for name in images.variables_of(os.environ) if OPTIONS.find(images.property_of(name))]
     if unread := [name for name in unread if name != "CLUSTER_ID"]:
         logger.warning("Not read without the flag %s: %s", images.FLAG, ", ".join(unread))
     return build(process)

@@ -3,6 +3,7 @@
     KAFKA_NUM_PARTITIONS=3                  num.partitions=3     the images of Apache and Confluent
     KAFKA_CFG_NUM_PARTITIONS=3              num.partitions=3     Bitnami's image
     KAFKA_SSL_KEY_CREDENTIALS=key.txt       ssl.key.password     is the text of /etc/kafka/secrets/key.txt
+    KAFKA_CLIENT_USERS=ann                  is a user of PLAIN and SCRAM, as in Bitnami's image
     KAFKA_HEAP_OPTS=-Xmx1G                  is no property, and is passed over with a warning
     KAFKA_TLS_MODE=strict                   is no property, but asks for a protection, so it refuses the start
 
@@ -16,6 +17,11 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePosixPath
 
+from minikafka.security.jaas import PLAIN_MODULE
+from minikafka.security.plain import PLAIN
+from minikafka.security.scram import SCRAMS
+from minikafka.settings.listener_settings import overridden
+from minikafka.settings.security_options import JAAS_FILE
 from serving.config import Given, SettingError, Table
 
 FLAG = "--image-variables"
@@ -32,34 +38,28 @@ RENAMED = {
 }
 """The images' own names for properties.  A `filename` is a file in SECRETS, and `credentials` are the text of one."""
 
-PROTECTS = re.compile(
-    r"ssl|tls|sasl|jaas|security|auth(?!orizer\.logger)|password|users?\b|credential|store|certificate"
-)
+PROTECTS = re.compile(r"ssl|tls|sasl|jaas|security|auth|password|users?\b|credential|store|certificate")
 TURNED_OFF = ("", "false", "no", "none", "plaintext")
-OF_A_MECHANISM = re.compile(r"(.+?)\.(plain|gssapi|oauthbearer|scram\W+sha\W+\d+)")
+JAAS_OPTION = re.compile(rf"""-D{re.escape(JAAS_FILE)}=+["']?([^\s"']+)""")
+BITNAMI_LOGINS = re.compile(r"client\.(users|passwords)|(inter\.broker|controller)\.(user|password)")
 
 
-def image_variables(environment: Mapping[str, str], table: Table, read: Callable[[str], str]) -> Iterator[Given]:
-    """Yield a setting for each variable of the images, including those that name no property.
+def image_variables(environment: Mapping[str, str], read: Callable[[str], str]) -> Iterator[Given]:
+    """Yield a setting for each variable of the images, including those that name no property.  Raises SettingError.
 
     read    returns the text of a file; raises OSError or ValueError
-
-    Raises SettingError for a variable that asks for a protection and would have no effect.
     """
     for variable in variables_of(environment):
-        name, value = property_of(variable, table), environment[variable]
-        if name.endswith(".filename") and name in RENAMED:
+        name, value = property_of(variable), environment[variable]
+        if name in RENAMED and name.endswith(".filename") and value:
             value = str(SECRETS / value)
-        elif name.endswith(".credentials") and name in RENAMED:
+        elif name in RENAMED and name.endswith(".credentials") and value:
             value = text_of(str(SECRETS / value), variable, read).rstrip("\n")
-        name = RENAMED.get(name, name)
-        asks = (PROTECTS.search(name) and value.lower() not in TURNED_OFF) or "java.security.auth.login" in value
-        if asks and not is_property(name, table):
-            reason = "seems to ask for a login or TLS, but is no property of Kafka: set the properties, or leave it out"
-            raise SettingError("", "", variable, reason)
+        elif name.endswith("opts") and (option := JAAS_OPTION.search(value)):
+            name, value = JAAS_FILE, option[1]
         # An empty variable counts as unset, but an empty ssl.endpoint.identification.algorithm turns a check off.
-        if value or PROTECTS.search(name):
-            yield Given(name, [value], variable)
+        if value or name.endswith("identification.algorithm"):
+            yield Given(RENAMED.get(name, name), [value], variable)
 
 
 def variables_of(environment: Mapping[str, str]) -> list[str]:
@@ -67,25 +67,10 @@ def variables_of(environment: Mapping[str, str]) -> list[str]:
     return sorted(filter(VARIABLE.fullmatch, environment), key=lambda name: (name.startswith("KAFKA_CFG_"), name))
 
 
-def property_of(variable: str, table: Table) -> str:
+def property_of(variable: str) -> str:
     """Return the property that a variable names.  One underscore is a dot, two are an underscore, and three a dash."""
     name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
-    name = re.sub("_{1,3}", lambda found: "._-"[len(found[0]) - 1], name)
-    # People write one underscore in the name of a listener or a mechanism too.  The property at the end shows where it ends.
-    if (rest := name.removeprefix("listener.name.")) != name:
-        for dot in re.finditer(r"\.", rest):
-            listener, setting = rest[: dot.start()], rest[dot.end() :]
-            if table.find(setting):
-                if found := OF_A_MECHANISM.fullmatch(listener):
-                    listener, setting = found[1], f"{found[2].replace('.', '-')}.{setting}"
-                return f"listener.name.{listener.replace('.', '_')}.{setting}"
-    return name
-
-
-def is_property(name: str, table: Table) -> bool:
-    """Return whether `name` is a property, perhaps with the prefix of a listener and of a mechanism."""
-    for_one = re.fullmatch(r"listener\.name\.[^.]+\.(?:[^.]+\.(?=sasl\.|connections\.))?(.+)", name)
-    return table.find(for_one[1] if for_one else name) is not None
+    return re.sub("_{1,3}", lambda found: "._-"[len(found[0]) - 1], name)
 
 
 def text_of(path: str, variable: str, read: Callable[[str], str]) -> str:
@@ -97,16 +82,71 @@ def text_of(path: str, variable: str, read: Callable[[str], str]) -> str:
         raise SettingError("", "", variable, f"cannot read the file that it names: {reason}") from None
 
 
-def completed(settings: list[Given]) -> list[Given]:
-    """Return `settings` with what the images derive from them.  Raises SettingError if they are for ZooKeeper."""
-    given = {each.name: each for each in settings}
+def completed(from_files: list[Given], variables: list[Given], table: Table) -> list[Given]:
+    """Return the settings of the `variables`, and those that the images derive from them.
+
+    Raises SettingError if they are for ZooKeeper, or if one asks for a protection and would have no effect.
+    """
+    given = {each.name: each for each in from_files + variables}
     if "zookeeper.connect" in given and "process.roles" not in given:
         reason = "Kafka 4 has no ZooKeeper: set KAFKA_PROCESS_ROLES=broker,controller, and add a CONTROLLER listener"
         raise SettingError("", "", given["zookeeper.connect"].where, reason)
-    if "listeners" not in given and (advertised := given.get("advertised.listeners")):
-        everywhere = re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])
-        return [*settings, Given("listeners", [everywhere], advertised.where)]
-    return settings
+    settings = [each for each in variables if not BITNAMI_LOGINS.fullmatch(each.name)]
+    for each in settings:
+        is_property = table.find(each.name) or overridden(each.name)
+        if not is_property and PROTECTS.search(each.name) and each.words[0].lower() not in TURNED_OFF:
+            reason = (
+                "seems to ask for a login or TLS, but is no property: use Kafka's ssl.* and sasl.*, or leave it out"
+            )
+            raise SettingError("", "", each.where, reason)
+
+    derived = []
+    if advertised := given.get("advertised.listeners"):
+        derived.append(Given("listeners", [re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])], advertised.where))
+    if logins := [each for each in variables if each not in settings]:
+        derived += bitnami_logins({each.name: each.words[0] for each in [*derived, *given.values()]}, logins[0].where)
+    return [each for each in derived if each.name not in given] + settings
+
+
+def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
+    """Yield the properties for KAFKA_CLIENT_USERS and its like.  Unlike the image, we have no default password."""
+
+    def listed(name: str, default: str = "") -> list[str]:
+        return re.findall(r"[^,;\s]+", values.get(name, default))
+
+    def login(name: str, default_user: str) -> dict[str, str]:
+        password = values.get(f"{name}.password")
+        return {values.get(f"{name}.user", default_user): password} if password else {}
+
+    # Find the users, and the listeners that ask for a login.
+    passwords = listed("client.passwords")
+    if len(names := listed("client.users", "user" if passwords else "")) != len(passwords):
+        raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
+    of_brokers, of_controllers = login("inter.broker", "user"), login("controller", "controller_user")
+    users = [*zip(names, passwords, strict=True), *of_brokers.items()]
+    if len(dict(users)) != len(set(users)):
+        raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")
+    if any(re.search(r'["\\]', name + password) for name, password in [*users, *of_controllers.items()]):
+        raise SettingError("", "", where, "names and passwords cannot have quotation marks or backslashes here")
+    protocols = dict(each.upper().partition(":")[::2] for each in listed("listener.security.protocol.map"))
+    listeners = {each.upper().partition(":")[0] for each in listed("listeners")}
+    controllers = {each.upper() for each in listed("controller.listener.names", "CONTROLLER")}
+    if not (
+        asking := [name for name in sorted(listeners | controllers) if protocols.get(name, name).startswith("SASL_")]
+    ):
+        raise SettingError("", "", where, "no listener asks for a login: give one SASL_PLAINTEXT or SASL_SSL")
+
+    # PLAIN has its users in the JAAS text of each listener, and SCRAM gets them when the cluster is founded.
+    yield Given("sasl.enabled.mechanisms", [",".join([PLAIN, *SCRAMS])], where)
+    for name in asking:
+        own, accepted = (of_controllers, of_controllers) if name in controllers else (of_brokers, dict(users))
+        options = [f'username="{user}" password="{password}"' for user, password in own.items()]
+        options += [f'"user_{user}"="{password}"' for user, password in accepted.items()]
+        yield Given(f"listener.name.{name}.sasl.jaas.config", [f"{PLAIN_MODULE} required {' '.join(options)};"], where)
+    scram = [
+        f'{kind}=[name="{user}",password="{password}"]' for kind in SCRAMS for user, password in dict(users).items()
+    ]
+    yield Given("mini.add.scram", [" ".join(scram)], where)
 
 
 def without_value(error: SettingError) -> SettingError:

@@ -1,15 +1,25 @@
 """An `environment:` block that was written for one of Kafka's images configures a node, if the flag asks for that."""
 
+import asyncio
 import os
 import signal
+from contextlib import closing, contextmanager, suppress
+from random import Random
 
 import pytest
 
+from lab.processes.child import Child, free_port
+from mini_infra.testing.kafka_security import certificates
+from minikafka.client.cluster import Cluster
 from minikafka.main import main, with_image_variables
+from minikafka.security.jaas import PLAIN_MODULE
+from minikafka.security.protection import client_dialler
 from minikafka.settings.image_variables import FLAG, property_of
 from minikafka.settings.options import OPTIONS
+from minikafka.wire.errors import KafkaError
+from minikafka.wire.messages.metadata import MetadataRequest
 from serving.config import Given
-from tests.minikafka.test_main import running
+from tests.minikafka.test_main import command, running
 
 APACHE = """
     CLUSTER_ID=b3VyLW93bi1jbHVzdGVyIQ
@@ -79,20 +89,73 @@ def test_missing_listeners_are_derived_from_the_advertised_ones(set_variables):
     assert ",".join(loaded(Given("listeners", [own], "file")).listeners) == own
 
 
-@pytest.mark.parametrize(
-    ("variable", "name"),
-    [
-        ("A__B___C_D", "a_b-c.d"),
-        ("LISTENER_NAME_FOR__HOST_SSL_CLIENT_AUTH", "listener.name.for_host.ssl.client.auth"),
-        ("LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", "listener.name.sasl_ssl.ssl.client.auth"),
-        ("CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG", "listener.name.sasl_ssl.plain.sasl.jaas.config"),
-        ("LISTENER_NAME_A_SCRAM___SHA___512_SASL_JAAS_CONFIG", "listener.name.a.scram-sha-512.sasl.jaas.config"),
-        ("LISTENER_NAME_A_SCRAM-SHA-512_SASL_JAAS_CONFIG", "listener.name.a.scram-sha-512.sasl.jaas.config"),
-        ("LISTENER_NAME_A_SCRAM_SHA_512_SASL_JAAS_CONFIG", "listener.name.a.scram-sha-512.sasl.jaas.config"),
-    ],
-)
-def test_underscores_become_what_the_property_has(variable, name):
-    assert property_of(f"KAFKA_{variable}", OPTIONS) == name
+def test_one_underscore_is_a_dot_two_are_an_underscore_and_three_a_dash():
+    assert property_of("KAFKA_A__B___C_D") == "a_b-c.d"
+
+
+@contextmanager
+def node_of(block, set_variables, folder):
+    """Start a node with a listener FOR_APPS and the variables of `block`.  Yield a function that says if a client gets in."""
+    set_variables(f"""{block}
+        KAFKA_LISTENERS=FOR_APPS://127.0.0.1:{(port := free_port())},CONTROLLER://127.0.0.1:0
+        KAFKA_INTER_BROKER_LISTENER_NAME=FOR_APPS
+        KAFKA_LOG_DIRS={folder}/data""")
+
+    def admits(protocol, mechanism, user, password):
+        jaas = f'{PLAIN_MODULE} required username="{user}" password="{password}";'
+        given = {"security.protocol": protocol, "sasl.mechanism": mechanism, "sasl.jaas.config": jaas}
+        given["ssl.truststore.location"] = certificates()[0]
+        dialler = client_dialler(Given(name, [value], "") for name, value in given.items())
+        with suppress(KafkaError):
+            return asyncio.run(greets(Cluster([("127.0.0.1", port)], Random(1), dialler=dialler)))
+        return False
+
+    async def greets(cluster):
+        with closing(cluster):
+            return bool(await cluster.ask_any(MetadataRequest(topics=[])))
+
+    child = Child("kafka", command(FLAG), folder / "log")
+    child.start()
+    try:
+        child.wait_ready(lambda: "Ready to accept" in child.last_lines())
+        yield admits
+    finally:
+        child.kill()
+    assert "hunter2" not in child.log.read_text()
+
+
+def test_confluents_names_for_stores_and_for_a_jaas_file_take_effect(set_variables, tmp_path):
+    (tmp_path / "password").write_text("hunter2\n")
+    jaas = f'KafkaServer {{ {PLAIN_MODULE} required username="ann" password="hunter2" user_ann="hunter2"; }};'
+    (tmp_path / "jaas.conf").write_text(jaas)
+    block = f"""
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=FOR_APPS:SASL_SSL,CONTROLLER:PLAINTEXT
+        KAFKA_LISTENER_NAME_FOR_APPS_SASL_ENABLED_MECHANISMS=PLAIN
+        KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN
+        KAFKA_SSL_KEYSTORE_FILENAME={certificates()[1]}
+        KAFKA_SSL_KEYSTORE_CREDENTIALS={tmp_path}/password
+        KAFKA_SSL_TRUSTSTORE_FILENAME={certificates()[0]}
+        KAFKA_OPTS=-Xss1m -Djava.security.auth.login.config={tmp_path}/jaas.conf"""
+    with node_of(block, set_variables, tmp_path) as admits:
+        assert loaded().ssl_keystore_password == "hunter2"
+        assert admits("SASL_SSL", "PLAIN", "ann", "hunter2") and not admits("SASL_SSL", "PLAIN", "ann", "wrong")
+
+
+def test_bitnamis_users_log_in_with_each_mechanism(set_variables, tmp_path):
+    block = """
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=FOR_APPS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+        KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-256
+        KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
+        KAFKA_CLIENT_USERS=ann,bob
+        KAFKA_CLIENT_PASSWORDS=hunter2,b]b
+        KAFKA_INTER_BROKER_PASSWORD=hunter2-of-brokers
+        KAFKA_CONTROLLER_USER=carl
+        KAFKA_CONTROLLER_PASSWORD=hunter2-of-controllers"""
+    with node_of(block, set_variables, tmp_path) as admits:
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert admits("SASL_PLAINTEXT", mechanism, "bob", "b]b")
+            assert not admits("SASL_PLAINTEXT", mechanism, "carl", "hunter2-of-controllers")
+        assert not admits("SASL_PLAINTEXT", "PLAIN", "user", "bitnami")
 
 
 def test_a_name_that_is_no_property_is_one_warning_without_its_value(set_variables, caplog):
@@ -114,6 +177,10 @@ def test_a_name_that_is_no_property_is_one_warning_without_its_value(set_variabl
         ("KAFKA_SSL_KEY_CREDENTIALS=/nowhere/hunter2", "cannot read the file"),
         ("KAFKA_CFG_SASL_ENABLED=hunter2", "seems to ask for a login or TLS"),
         ("KAFKA_LISTENER_NAME_A_SSL_KEYSTORE=hunter2", "seems to ask for a login or TLS"),
+        ("KAFKA_CERTIFICATE_PASSWORD=hunter2", "seems to ask for a login or TLS"),
+        ("KAFKA_CLIENT_USERS=hunter2", "needs one password for each"),
+        ("KAFKA_CLIENT_PASSWORDS=hunter2", "no listener asks for a login"),
+        ('KAFKA_CONTROLLER_PASSWORD=hunter2" user_eve="', "cannot have quotation marks"),
         ("KAFKA_CLIENT_PASSWORDS_FILE=hunter2", "seems to ask for a login or TLS"),
     ],
 )
