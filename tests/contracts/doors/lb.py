@@ -27,6 +27,8 @@ BY_ADDRESS = 'answer.status = 403\nroutes = [{ header.X-Forwarded-For = "192.0.2
 CHANGES = {
     "route: closed": (OPEN, OPEN + 'routes = [{ path = "/", answer.status = 403 }]'),
     "limit: none left": (OPEN, OPEN + 'limit = "0/s"'),
+    "address: denied": (OPEN, OPEN + 'deny = "127.0.0.0/8"'),
+    "address: not allowed": (OPEN, OPEN + 'allow = "192.0.2.1"'),
     "listener: removed": (OPEN, None),
     "listener: needs TLS": (OPEN, OPEN + TLS),
     "listener: needs a PROXY header": (OPEN, OPEN + PROXIED),

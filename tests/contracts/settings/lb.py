@@ -18,10 +18,11 @@ HARMLESS, VALUES, RUNNING = {}, {}, {}
 HOLDERS = {
     "ListenerSettings": "lb/.*: (settings|listener|handling)",
     "Route": "lb/.*: (route|handling)|lb/config/listeners.py: self",
-    "Edits": "lb/.*: edits",
+    "Edits": "lb/.*: edits|lb/config/listeners.py: self",
     "Split": "lb/.*: split",
     "Idempotency": "lb/(l7/idempotency|stores).py: settings",
-    "Certificate": "lb/config/reading.py: tls|lb/client_leg.py: each",
+    "CacheSettings": "lb/cache/caches.py: settings",
+    "Certificate": "lb/config/reading.py: tls|lb/config/listeners.py: each",
     "FixedAnswer": "lb/.*: (fixed|page)",
     "PoolSettings": "lb/(?!main|options).*: settings",
     "BackendSettings": "lb/pool.py: member",
@@ -31,6 +32,9 @@ HOLDERS = {
     "Retry": "lb/retries.py: settings|lb/.*: retry",
     "Timeouts": "lb/.*: _?timeouts",
     "Sticky": "lb/sticky.py: settings",
+    "BackendTls": "lb/(machine|dialling).py: tls",
+    "RouteTimeouts": "lb/.*: _?timeouts",  # they replace the pool's, and are read in their place
+    "ForwardProxy": "lb/forward_proxy/.*: proxy",
 }
 """Where each table is read, and under which name.  Several tables have a key `time` or `status`."""
 
