@@ -59,6 +59,7 @@ def list_drills() -> None:
     help="How long to cause faults (kafka, a rabbit cluster).  [default: 120]",
 )
 @click.option("--outage", type=float, help="The seconds that a partition may be unavailable (kafka).  [default: 5]")
+@click.option("--without", metavar="PATTERN", help="Take this out of an example, to see the drill fail.")
 @click.option("--seed", default=1, show_default=True, help="Decides the workload and the targets of faults.")
 @click.option("--real", is_flag=True, help="Use the real server (redis, rabbit), to show that the checker is fair.")
 @click.option(

@@ -59,7 +59,7 @@ def edited_copy(example: Example, edits: Sequence[Edit], sources: Path) -> None:
 class Stage(RealNodes[str]):
     """The processes of one application, by the names that they have in the lab.
 
-    url         of the application's balancer
+    address     of the application's balancer
     ports       of each process
     addresses   of the servers that it needs, as its services get them
     data        the folder of the services' files
@@ -85,7 +85,7 @@ class Stage(RealNodes[str]):
         ports = {service.name: [self.ports[node] for node in service.names()] for service in example.services}
         port = self._free(1)
         self._add(example.balancer, port, example.balancer_command(port, self._free(1), folder, ports), accepts)
-        self.url = f"http://127.0.0.1:{port}"
+        self.address = "127.0.0.1", port
 
     def _free(self, count: int) -> int:
         """Return the first of `count` free neighbouring ports that no other process of the stage will take."""

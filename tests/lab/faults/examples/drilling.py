@@ -1,0 +1,36 @@
+"""Makes the tests of an application's drill: it passes, and it fails without each of its patterns."""
+
+import pytest
+
+from lab.faults.examples.stage import edited_copy
+from lab.faults.frame import report_lines
+from lab.faults.real import run
+from tests.effort import THOROUGH
+
+
+def passing(drill, rounds):
+    """Return a test that plays some rounds of a drill, or the whole drill in `make test-thorough`."""
+
+    def test():
+        report = run(drill, note=print, rounds=None if THOROUGH else rounds)
+        assert not report.violations, report_lines(report)
+
+    return test
+
+
+def failing(drill, example, patterns, verdicts, rounds=None):
+    """Return a test that takes each pattern out.  `verdicts` has words of the violation that must follow from each.
+
+    The drill runs only in `make test-thorough`.  Otherwise the test sees that the edits still fit the source.
+    """
+
+    @pytest.mark.parametrize("pattern", patterns)
+    def test(pattern, tmp_path):
+        edited_copy(example, patterns[pattern], tmp_path)
+        for path in tmp_path.rglob("*.py"):
+            compile(path.read_text(), path, "exec")
+        if THOROUGH:
+            report = run(drill, note=print, rounds=rounds, without=pattern)
+            assert verdicts[pattern] in "\n".join(report.violations), report_lines(report)
+
+    return test

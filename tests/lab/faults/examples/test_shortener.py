@@ -1,0 +1,10 @@
+"""The shortener's drill."""
+
+from lab.faults.examples.shortener.real import DRILLS, EXAMPLE, PATTERNS
+from tests.lab.faults.examples.drilling import failing, passing
+
+DRILL = DRILLS["example-shortener"]
+VERDICTS = dict.fromkeys(PATTERNS, "given twice") | {"store": "does not lead"}
+
+test_it_keeps_its_promises = passing(DRILL, rounds=2)
+test_it_fails_without_a_pattern = failing(DRILL, EXAMPLE, PATTERNS, VERDICTS, rounds=2)

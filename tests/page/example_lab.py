@@ -1,0 +1,43 @@
+"""An application as `mini example` starts it, for the tests of its page."""
+
+import json
+import os
+import subprocess
+from contextlib import closing, contextmanager
+
+from lab.processes.child import environment, our_program
+from lab.processes.examples import all_examples
+from tests.page.chromium import LAUNCH
+
+
+@contextmanager
+def example_page(name, folder):
+    """Yield the application's page in a browser, and a function that runs a command of `mini` on its lab.
+
+    With PAGE_PICTURES set to a folder, a picture of the page's last state is kept there.
+    """
+    from playwright.sync_api import expect, sync_playwright
+
+    expect.set_options(timeout=30_000)
+
+    def mini(*words):
+        command = our_program("cli.main", *words, f"--data={folder / 'data'}")
+        done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=180)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    example = all_examples()[name]
+    servers = [*example.needs, *(service.name for service in example.services), example.balancer, "page"]
+    try:
+        mini("example", name, "-d", "--no-browser", *(f"--port={server}=0" for server in servers))
+        (address,) = (row["address"] for row in json.loads(mini("ps", "--json")) if row["name"] == example.balancer)
+        with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
+            page, errors = browser.new_context().new_page(), []
+            page.on("pageerror", lambda error: errors.append(error))
+            page.goto(f"http://{address}/")
+            yield page, mini
+            if pictures := os.environ.get("PAGE_PICTURES"):
+                page.screenshot(path=f"{pictures}/{name}.png")
+        assert errors == []
+    finally:
+        mini("down")

@@ -1,0 +1,34 @@
+"""The shortener's page, while nodes are killed."""
+
+import pytest
+
+from tests.page.example_lab import example_page
+
+pytestmark = pytest.mark.page
+
+
+def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
+    from playwright.sync_api import expect
+
+    with example_page("shortener", tmp_path) as (page, mini):
+        newest = page.locator("tbody tr").first
+
+        def shorten(url):
+            page.get_by_label("Long address").fill(url)
+            page.get_by_role("button", name="Shorten").click()
+
+        shorten("https://example.org/?<img src=x onerror=alert(1)>")
+        for source in "store", "cache":
+            newest.get_by_role("button").click()
+            expect(newest).to_contain_text(f"from the {source}")
+        shorten("javascript:alert(1)")
+        expect(page.get_by_role("alert")).to_contain_text("'http' or 'https'")
+
+        mini("kill", "redis", "kv-1", "shortener-1")
+        page.get_by_label("Kind of id").select_option("snowflake")
+        shorten(f"{page.url}health")
+        expect(newest).to_contain_text("healthshortener-2")
+        with page.expect_popup() as opened:
+            newest.get_by_role("link").click()
+        expect(opened.value.locator("body")).to_contain_text("well")
+        assert page.locator("img").count() == 0
