@@ -53,6 +53,8 @@ def create_app(redis_url: str, kv_urls: Sequence[str], data: Path, node: str = "
             raise HTTPException(404, "there is no such link")
         return link
 
+    # The route for codes comes last, because it matches every path.
+
     @app.get("/")
     async def page() -> Response:
         return FileResponse(HERE / "page.html")

@@ -75,5 +75,5 @@ class Snowflake:
         with self._lock:
             now = (self._now_ms() - EPOCH_MS) << SEQUENCE_BITS
             self._tick = max(now, self._tick + 1)
-            milliseconds, sequence = divmod(self._tick, 2**SEQUENCE_BITS)
+            milliseconds, sequence = divmod(self._tick, 1 << SEQUENCE_BITS)
         return (milliseconds << WORKER_BITS | self._worker) << SEQUENCE_BITS | sequence

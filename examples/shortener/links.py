@@ -26,7 +26,9 @@ class Links:
 
     def __init__(self, redis_url: str, kv_urls: Sequence[str]) -> None:
         timeout = CACHE_TIMEOUT_SECONDS
-        self._cache = Redis.from_url(redis_url, socket_timeout=timeout, socket_connect_timeout=timeout)
+        self._cache = Redis.from_url(
+            redis_url, decode_responses=True, socket_timeout=timeout, socket_connect_timeout=timeout
+        )
         self._http = httpx.AsyncClient(timeout=STORE_TIMEOUT_SECONDS, trust_env=False)
         self._nodes, self._first = kv_urls, 0
 
@@ -38,7 +40,7 @@ class Links:
         """Return the link with this code, or None if there is none.  Raises Unavailable."""
         with suppress(RedisError):  # without its cache the service is only slower
             if cached := await self._cache.get(f"link:{code}"):
-                return Found(cached.decode(), "cache")
+                return Found(str(cached), "cache")
 
         # Most owners are asked too, so at least one of them has seen the write.
         response = await self._ask_store("GET", f"{code}?pr=quorum")

@@ -8,10 +8,12 @@ import pytest
 from cli import chaos
 from lab.faults import real
 
-NEWER = {"redis-failover", "redis-split-brain", "rabbit-kill-leader", "rabbit-partition"}
+
+def test_no_former_drill_is_missing():
+    assert len(chaos.DRILLS) == 18
 
 
-@pytest.mark.parametrize("name", sorted(chaos.ALL_DRILLS.keys() - NEWER))
+@pytest.mark.parametrize("name", sorted(chaos.DRILLS))
 def test_a_former_drill_is_run_as_the_present_one(name, monkeypatch):
     monkeypatch.setattr(real, "run", lambda drill, **options: (drill, options))
     module, former = chaos.DRILLS[name]
