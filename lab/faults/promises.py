@@ -25,6 +25,7 @@ PROMISES = {
         "Idempotent producers' records were stored once, and in order.",
         "Groups kept their committed offsets, and skipped no record.",
         "Where transactional workers ran, each input was in the output once.",
+        "Where partitions moved, each move ended, and left no log behind.",
     ),
     "rabbit": (
         "Every confirmed message was delivered, or dead-lettered.",

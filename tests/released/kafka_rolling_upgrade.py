@@ -15,8 +15,11 @@ from lab.faults.kafka.real import EVERY_S, PARTITIONS, TOPIC
 from lab.faults.kafka.real_clients import Load, confluent, create_topic
 from lab.faults.kafka.real_cluster import NODES, RealCluster
 from lab.processes.child import ROOT, Child, our_program
+from minikafka.wire.errors import ErrorCode
+from tests.golden.play import Scene, Stage
+from tests.golden.stories.moves import listing, reassign
 
-RELEASED = "b335aec"
+RELEASED = "4cbee93"
 PATIENCE_S = 60.0
 
 
@@ -56,20 +59,35 @@ def transact(bootstrap: str) -> None:
     producer.commit_transaction(PATIENCE_S)
 
 
+def move(bootstrap: str, target: list[int]) -> int:
+    """Ask broker 1 to move a partition of the load, and wait until nothing moves.  Return the error code."""
+    host, _, port = bootstrap.partition(",")[0].rpartition(":")
+    with Stage({1: (host, int(port))}, Scene("", ""), "") as stage:
+        result = stage.backstage().ask(reassign((TOPIC, 0, target)), 1).responses[0].partitions[0]
+        stage.backstage().until(lambda response: not response.topics, listing(), 0)
+    print(f"the move to {target}: {result.error_message or 'done'}")
+    return int(result.error_code)
+
+
 async def upgrade(cluster: MixedCluster, released: Path) -> None:
-    """Go up, down and up again; then finalize the feature, after which the released version is refused."""
+    """Go up, down and up again; then finalize the features, after which partitions move and the release is refused."""
     await cluster.roll(ROOT, NODES[:2])
     assert not await cluster.finalize()
+    assert await asyncio.to_thread(move, cluster.bootstrap, [1, 2]) == ErrorCode.UNSUPPORTED_VERSION
     await cluster.roll(ROOT, NODES[2:])
     await cluster.roll(released)
     await cluster.roll(ROOT)
+    assert await asyncio.to_thread(move, cluster.bootstrap, [1, 2]) == ErrorCode.UNSUPPORTED_VERSION
     assert await cluster.finalize()
+    for target in ([1, 2], [3, 2], [3, 2, 1]):
+        assert await asyncio.to_thread(move, cluster.bootstrap, target) == ErrorCode.NONE
     await asyncio.to_thread(transact, cluster.bootstrap)
     await cluster.replace(1, released)
     async with asyncio.timeout(PATIENCE_S):
         while cluster.running(1):  # noqa: ASYNC110 — another process
             await asyncio.sleep(0.1)
-    assert "no controller took this broker" in cluster.children[1].last_lines(), cluster.children[1].last_lines()
+    said = cluster.children[1].last_lines()
+    assert "has finalized a feature" in said or "no controller took this broker" in said, said  # the latter in 0.1.0
     await cluster.roll(ROOT, NODES[:1])
 
 

@@ -101,9 +101,7 @@ class Mover(Client):
         topic = self.random.choice([*self.topics, *self.topics, admin.OWN_TOPIC])
         before, moving = self.cluster.replicas(topic), self.cluster.moving()
         count = min(len(before), self.random.choice((1, 2, 10)))
-        targets = {
-            index: self._target(topic, len(before[index])) for index in self.random.sample(range(len(before)), count)
-        }
+        targets = {index: self._target(topic, before[index]) for index in self.random.sample(range(len(before)), count)}
         for index, target in targets.items():
             self._targets[topic, index].append(target)
             self._recent.append((topic, index))
@@ -132,11 +130,14 @@ class Mover(Client):
 
     # Steps
 
-    def _target(self, topic: str, replicas: int) -> tuple[int, ...]:
+    def _target(self, topic: str, replicas: tuple[int, ...]) -> tuple[int, ...]:
         """Draw a target.  Without an fsync for each write, the nemesis relies on min.insync.replicas copies."""
         nodes = self.cluster.nodes()
         least = 1 if self._may_have_one_copy else self.cluster.min_isr(topic)
-        wanted = self.random.choice((replicas, replicas - 1, self.random.randint(1, 4)))
+        running = tuple(filter(self.cluster.running, replicas))
+        if least <= len(running) < len(replicas) and self.random.random() < 0.5:
+            return running  # the others learn of the move only at their next start
+        wanted = self.random.choice((len(replicas), len(replicas) - 1, self.random.randint(1, 4)))
         return tuple(self.random.sample(nodes, min(len(nodes), max(least, wanted))))
 
     async def _reassign(self, topic: str, targets: dict[int, tuple[int, ...] | None]) -> list[int]:
