@@ -98,14 +98,14 @@ async def large_segments(world: World) -> object:
         return await judge_layout(world, Layout(min_isr=2, segments="6 batches"))
 
 
-def while_moving(*faults: str) -> Scenario[object]:
+def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Scenario[object]:
     """Return the scenario in which partitions move between four brokers under these faults.  No group runs."""
 
     async def judge(world: World) -> object:
         layout, shape = Layout(replicas=2, moves=True, spare=1), Shape(world.random("shape"), flushed=False)
         layout.apply_to(shape)
         plan = replace(drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=Ways())
-        weather = replace(plan.weather, faults=faults, min_isr=1)
+        weather = replace(plan.weather, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4))
         return await kafka_run(world, replace(plan, weather=weather, operator=True, moves=True, calm_s=10.0), shape)
 
     return without_transactions(judge)
@@ -188,8 +188,8 @@ BUGS = [
         Change(elections.completed, "if partition.moving and set(partition.target) <= set(partition.isr):",
                "if partition.moving:\n    partition = partition._replace(isr=partition.target)"),
         verdict="in sync", needs=while_moving(*KILLS), seed=1),
-    Bug("move-ends-on-old-target", "A second target does not replace the replicas that the first one removes.",
-        Change(reassignments.moving_to, "removing=tuple(removing)", "removing=partition.removing or tuple(removing)"),
+    Bug("move-drops-wrong-replicas", "A completed move drops the new replicas instead of the old ones.",
+        Change(elections.completed, "dropped=partition.removing", "dropped=partition.adding"),
         verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=1),
     Bug("move-never-completes", "A move waits for the old replicas to leave the in-sync set, which nothing makes them do.",
         Change(elections.completed, "<= set(partition.isr)", "== set(partition.isr)"),
@@ -200,7 +200,7 @@ BUGS = [
         verdict="to be served|takes no records|not every replica is in sync", needs=while_moving(*KILLS), seed=1),
     Bug("moved-log-kept", "A broker that was down while its replica moved away keeps the log.",
         Change(DataFolders.set_strays_aside, "self.delete(log)", "pass"),
-        verdict="logs of removed replicas", needs=while_moving(*KILLS), seed=1),
+        verdict="logs of removed replicas", needs=while_moving("stop", lasts_s=(2.0, 3.0)), seed=2),
 
     # Indexes
     Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",
