@@ -15,6 +15,7 @@ import pytest
 from lab.processes.child import free_port
 from lab.processes.redis import redis_answers
 from mini_infra.package_page import PackagePage
+from mini_infra.testing.kafka_security import certificates
 from tests.lab.waiting import until
 
 ROOT = Path(__file__).parent.parent
@@ -249,6 +250,28 @@ with KafkaCluster(1) as kafka, KeyValueCluster(2) as kv, Redis(link=True, real=T
 """
     ran = run(from_git, project, program)
     assert ran.stdout.endswith("1 the project the project True\n"), ran.stderr
+
+
+def test_kafka_has_tls_from_pem_without_cryptography_and_names_the_extra_for_the_rest(from_git, tmp_path):
+    authority, own = certificates()
+    (tmp_path / "keys.p12").write_bytes(b"\x30\x82")
+    program = f"""
+import importlib.util, socket, ssl
+from mini_infra.testing import Kafka, ServerError
+assert not importlib.util.find_spec("cryptography")
+tls = {{"listener.security.protocol.map": "PLAINTEXT:SSL,CONTROLLER:PLAINTEXT"}}
+with Kafka({{**tls, "ssl.keystore.location": {own!r}}}) as kafka:
+    plain = socket.create_connection((kafka.host, kafka.port))
+    print(ssl.create_default_context(cafile={authority!r}).wrap_socket(plain, server_hostname="localhost").version())
+for settings in {{**tls, "ssl.keystore.location": {str(tmp_path / "keys.p12")!r}}}, {{"security.protocol": "SSL"}}:
+    try:
+        with Kafka(settings):
+            pass
+    except ServerError as error:
+        print(str(error).rpartition(": ")[2])
+"""
+    ran = run(from_git, tmp_path, program)
+    assert ran.stdout.splitlines() == ["TLSv1.3", *["pip install 'mini-infra[kafka-tls]'"] * 2], ran.stderr
 
 
 def test_uvx_runs_mini_without_an_installation(wheel, tmp_path):

@@ -41,7 +41,8 @@ class Tokens:
 
     def __init__(self, text: str) -> None:
         self.left: deque[tuple[str, str]] = deque()  # a sign and "", or "" and a word
-        position = 0
+        # A properties file escapes a character such as an emoji in two halves, which must become one again.
+        text, position = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"), 0
         while position < len(text):
             if (match := TOKEN.match(text, position)) is None:
                 raise ValueError("invalid JAAS text: a quotation or a comment does not end")

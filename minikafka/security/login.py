@@ -30,6 +30,8 @@ from minikafka.wire.types import Struct, WireError
 HANDSHAKE, AUTHENTICATE = SaslHandshakeRequest.__api_key__, SaslAuthenticateRequest.__api_key__
 OUR_VERSION = 1
 """The version of both requests in our own logins.  Every Kafka since 2.2 knows it."""
+FRAMES_MAX = 10
+"""A login needs at most five frames.  But a client could repeat an invalid ApiVersions, and never read the answers."""
 
 
 class Refused(LoginFailed):
@@ -67,6 +69,7 @@ class ServerLogin:
         self.mechanisms, self.versions = mechanisms, versions
         self._side: Side | None = None  # None until the handshake
         self._has_bare_tokens = self._knows_versions = False
+        self._frames = 0
 
     @property
     def done(self) -> bool:
@@ -74,6 +77,9 @@ class ServerLogin:
 
     def step(self, frame: bytes) -> bytes:
         """Return the answer to a frame of the client.  Raises Refused."""
+        self._frames += 1
+        if self._frames > FRAMES_MAX:
+            raise Refused("too many requests came before the login")
         if self._side is not None and self._has_bare_tokens:
             try:
                 token = self._side.step(frame[4:])

@@ -150,6 +150,9 @@ class Door:
             socket.transport.close()
         except OSError:  # the peer has gone, or its time is over
             socket.transport.abort()
+        except Exception:
+            logger.exception("A login has crashed")
+            socket.transport.abort()
         finally:
             self._logins.pop(socket, None)
 
