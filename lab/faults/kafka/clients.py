@@ -97,10 +97,12 @@ class Client:
         for node in list(self._connections):
             self.drop(node)
 
-    async def ask(self, node: int, key: int, body: bytes, answer_s: float | None = None) -> wire.Reader | None:
+    async def ask(
+        self, node: int, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+    ) -> wire.Reader | None:
         """Send a request and return its response.  If none comes, drop the connection and return None."""
         try:
-            return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s)
+            return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s, version)
         except LOST:
             self.drop(node)
             return None

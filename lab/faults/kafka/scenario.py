@@ -3,6 +3,7 @@
     producers   use acks=all; half are idempotent, and several share a partition         clients.py
     consumers   read below the high watermark, ask where partitions end, commit, and resume from there
     a group     shares the partitions among members that come and go                     groups/clients.py
+    a second    does the same with the consumer protocol of KIP-848                      groups/consumer_clients.py
     outage      some brokers are down, and all that the settings allow must go on        outage.py
     operator    deletes records, changes settings and topics, and asks for elections     admin.py
     mover       adds brokers, and moves partitions between them                          moves.py
@@ -32,13 +33,15 @@ from lab.faults.kafka import admin, moves, wire
 from lab.faults.kafka.checker import History
 from lab.faults.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
 from lab.faults.kafka.groups.checker import GroupHistory
-from lab.faults.kafka.groups.clients import Crew, Ways
+from lab.faults.kafka.groups.clients import Crew, Member, Ways
+from lab.faults.kafka.groups.consumer_checker import ConsumerGroupHistory
+from lab.faults.kafka.groups.consumer_clients import ConsumerMember
 from lab.faults.kafka.nemesis import Nemesis, Weather
 from lab.faults.kafka.outage import Demand, outage
 
 LOOK_S = 0.05
 TOPIC_EXISTS = 36
-GROUP = "g"
+GROUP, CONSUMER_GROUP = "g", "k"
 OFFSETS_TOPIC = "__consumer_offsets"
 
 
@@ -66,6 +69,7 @@ class Plan:
     outage: str = ""  # how brokers are taken down before the other faults; one of outage.WAYS, or nothing
     operator: bool = False
     moves: bool = False  # whether partitions move while the operator acts
+    consumer_group: Ways = field(default_factory=Ways)  # the second group
 
 
 @dataclass
@@ -76,7 +80,7 @@ class Report(frame.Report):
     retried: int = 0
     read: int = 0
     resumed: int = 0
-    shares: int = 0  # how many assignments the members of the group were given
+    shares: int = 0  # how many assignments the members of the groups were given
     calm_after_s: float = 0.0
     faults: dict[str, int] = field(default_factory=dict)
     errors: dict[str, int] = field(default_factory=dict)
@@ -90,6 +94,10 @@ class Arena:
         self.over = self.draining = False
         self.history = History()
         self.group = GroupHistory(GROUP, plan.partitions)
+        self.groups: list[tuple[GroupHistory, Ways, type[Member]]] = [(self.group, plan.group, Member)]
+        if plan.consumer_group.members:
+            second = ConsumerGroupHistory(CONSUMER_GROUP, plan.partitions)
+            self.groups.append((second, plan.consumer_group, ConsumerMember))
         self._random = random
         self._mover: moves.Mover | None = None
         self._now = asyncio.get_running_loop().time
@@ -122,13 +130,15 @@ class Arena:
             for each in range(plan.consumers)
         ]
         nemesis = Nemesis(self.cluster, plan.weather, fork(self._random), met=partial(self.cluster.met, "fault"))
-        members = Crew(self, plan.pace, fork(self._random), plan.group, self.history, self.group)
+        crews = [
+            Crew(self, plan.pace, fork(self._random), ways, self.history, group, kind)
+            for group, ways, kind in self.groups
+        ]
         report = Report(faults=nemesis.counts)
         # Run them together.  A client that sees a violation ends the run at once.
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
-        if plan.group.members:
-            clients.append(asyncio.create_task(members.run()))
+        clients += [asyncio.create_task(each.run()) for each in crews if each.ways.members]
         faults = asyncio.create_task(self._run_faults(nemesis, producers, consumers, report))
         try:
             await asyncio.wait([faults, *clients], return_when=asyncio.FIRST_COMPLETED)
@@ -145,9 +155,9 @@ class Arena:
             report.retried += producer.retried
             for name, count in producer.errors.items():
                 report.errors[name] = report.errors.get(name, 0) + count
-        report.read = members.read + sum(consumer.read for consumer in consumers)
-        report.resumed = members.resumed + sum(consumer.resumed for consumer in consumers)
-        report.shares = members.shares
+        report.read = sum(each.read for each in crews) + sum(each.read for each in consumers)
+        report.resumed = sum(each.resumed for each in crews) + sum(each.resumed for each in consumers)
+        report.shares = sum(each.shares for each in crews)
         return report
 
     async def _create_topic(self, client: Client) -> None:
@@ -168,8 +178,8 @@ class Arena:
         self, nemesis: Nemesis, producers: list[Producer], consumers: list[Consumer], report: Report
     ) -> None:
         """Run the outage, the nemesis and the operator, and then check what they have left."""
-        if self.plan.group.members:
-            await self._until("the group's first assignment", lambda: self.group.generation > 0)
+        if groups := self._with_members():
+            await self._until("the group's first assignment", lambda: all(each.generation > 0 for each in groups))
         if self.plan.outage:
             await outage(self.cluster, self.plan.outage, self._demands(producers), self._random, self.plan.calm_s)
         if self.plan.operator:
@@ -182,6 +192,9 @@ class Arena:
         else:
             await nemesis.run()
         await self._recover(producers, consumers, report)
+
+    def _with_members(self) -> list[GroupHistory]:
+        return [group for group, ways, _ in self.groups if ways.members]
 
     def _demands(self, producers: list[Producer]) -> list[Demand]:
         """Return what must go on during an outage: writing with acks=all, and the commits of the group."""
@@ -235,14 +248,13 @@ class Arena:
             "consumers to read to the end",
             lambda: all(consumer.positions[each] >= end for consumer in consumers for each, end in ends.items()),
         )
-        if self.plan.group.members:
+        for group in self._with_members():
             await self._until(
-                "the group to commit where partitions end",
-                lambda: all(self.group.committed(each) == end for each, end in ends.items() if end),
+                f"the group {group.name} to commit where partitions end", partial(group.has_committed, ends)
             )
         self._verify()
-        if self.plan.group.members:
-            self.group.verify({each: self._records(each) for each in ends})
+        for group in self._with_members():
+            group.verify({each: self._records(each) for each in ends})
 
     def _verify(self) -> None:
         self.history.verify({each: self.cluster.logs(TOPIC, each) for each in range(self.plan.partitions)})

@@ -109,6 +109,8 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
 async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario.Report:
     """Run one seed.  Raises Violated, InvariantViolated."""
     world.note(f"plan {plan}")
+    if plan.consumer_group.members:
+        shape.settings |= plan.consumer_group.of_brokers
     cluster = SimulatedCluster(world, shape)
     for node in cluster.nodes():
         cluster.host(node).disk.options.stall_s = STALL_S

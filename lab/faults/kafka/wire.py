@@ -123,10 +123,10 @@ class Connection:
         answer.take("i")
         return answer
 
-    async def ask(self, key: int, body: bytes, answer_s: float) -> Reader:
+    async def ask(self, key: int, body: bytes, answer_s: float, version: int | None = None) -> Reader:
         """Send a request and return its response.  Raises OSError, EOFError, TimeoutError."""
         async with asyncio.timeout(answer_s):
-            self.send(key, body)
+            self.send(key, body, version)
             return await self.receive()
 
     def close(self) -> None:

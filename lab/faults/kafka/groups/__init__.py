@@ -1,1 +1,1 @@
-"""A consumer group in Kafka's scenario."""
+"""Consumer groups of both protocols in Kafka's scenario."""

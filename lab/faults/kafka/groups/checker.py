@@ -137,6 +137,10 @@ class GroupHistory:
         """Return the offset of the last acknowledged commit."""
         return self._known(partition, self._acknowledged).offset
 
+    def has_committed(self, ends: dict[int, int]) -> bool:
+        """Return whether the group has committed `ends`: partition -> the offset after its last record."""
+        return all(self.committed(partition) == end for partition, end in ends.items() if end)
+
     def verify(self, logs: dict[int, list[Stored]]) -> None:
         """Check that the group has read all of `logs`: partition -> its records.  Raises Violated."""
         for partition, log in logs.items():

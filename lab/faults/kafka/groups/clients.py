@@ -51,6 +51,12 @@ class Ways:
     def timeouts(self) -> group_wire.Timeouts:
         return group_wire.Timeouts(int(self.session_s * 1000), int(self.rebalance_s * 1000))
 
+    @property
+    def of_brokers(self) -> dict[str, object]:
+        """The brokers' settings for a group of the consumer protocol, whose members cannot choose their session."""
+        times = {"session.timeout.ms": self.timeouts.session_ms, "heartbeat.interval.ms": int(self.heartbeat_s * 1000)}
+        return {f"group.consumer.{limit}{name}": ms for name, ms in times.items() for limit in ("", "min.")}
+
 
 class Member(Reading):
     """One member, from its start until it dies or leaves."""
@@ -82,14 +88,16 @@ class Member(Reading):
 
     # -- asking the coordinator ---------------------------------------------------------------------------------------
 
-    async def _ask(self, key: int, body: bytes, answer_s: float | None = None) -> tuple[int, wire.Reader] | None:
+    async def _ask(
+        self, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+    ) -> tuple[int, wire.Reader] | None:
         """Ask the coordinator; return its node and its response.  If none comes, forget the coordinator and return None."""
         if self.coordinator is None:
             self.coordinator = await self.find_coordinator(self.group.name)
         node = self.coordinator
         if node is None:
             return None
-        response = await self.ask(node, key, body, answer_s)
+        response = await self.ask(node, key, body, answer_s, version)
         if response is None:
             self.coordinator = None
             return None
@@ -151,16 +159,21 @@ class Member(Reading):
     async def _resume(self) -> bool:
         """Move to the group's committed offset in each owned partition.  Return whether that succeeded."""
         for partition in self.owned:
-            result = await self._ask(wire.OFFSET_FETCH, wire.offset_fetch_request(self.group.name, TOPIC, partition))
-            if result is None:
+            if not await self._resume_at_commit(partition):
                 return False
-            node, response = result
-            error, offset = wire.offset_fetch(response)
-            if not self._in_step(error, "asks where its group was"):
-                return False
-            self.group.resumes(node, partition, self.name, offset)
-            self.positions[partition] = max(0, offset)
-            self.resumed += 1
+        return True
+
+    async def _resume_at_commit(self, partition: int) -> bool:
+        result = await self._ask(wire.OFFSET_FETCH, wire.offset_fetch_request(self.group.name, TOPIC, partition))
+        if result is None:
+            return False
+        node, response = result
+        error, offset = wire.offset_fetch(response)
+        if not self._in_step(error, "asks where its group was"):
+            return False
+        self.group.resumes(node, partition, self.name, offset)
+        self.positions[partition] = max(0, offset)
+        self.resumed += 1
         return True
 
     # -- during a generation ------------------------------------------------------------------------------------------
@@ -240,13 +253,20 @@ class Member(Reading):
 
 
 class Crew:
-    """All members of one group, over time."""
+    """All members of one group, over time.  `kind` is their class, which decides their protocol."""
 
     def __init__(
-        self, place: Place, pace: Pace, random: Random, ways: Ways, history: History, group: GroupHistory
+        self,
+        place: Place,
+        pace: Pace,
+        random: Random,
+        ways: Ways,
+        history: History,
+        group: GroupHistory,
+        kind: type[Member] = Member,
     ) -> None:
         self.place, self.pace, self.random, self.ways = place, pace, random, ways
-        self.history, self.group = history, group
+        self.history, self.group, self.kind = history, group, kind
         self.members: dict[asyncio.Task[None], Member] = {}
         self.read = self.shares = self.resumed = self.started = 0
         self.counts: dict[str, int] = {}
@@ -271,7 +291,7 @@ class Crew:
                 await self._kill(task)
 
     def _start(self, name: str = "") -> None:
-        member = Member(
+        member = self.kind(
             name or f"{self.group.name}{self.started}",
             self.place,
             self.pace,
