@@ -7,6 +7,7 @@ from pathlib import Path
 
 import confluent_kafka
 import pytest
+from confluent_kafka.admin import AdminClient
 
 from lab.processes.kafka import Kafka
 from tests.java import programs
@@ -33,10 +34,15 @@ def franz_go(tmp_path_factory) -> Path:
 
 
 @pytest.mark.parametrize("brokers", ["kafka", "three"])
-def test_franz_go_copies_only_committed_records(request, franz_go: Path, brokers: str):
-    command = [franz_go, request.getfixturevalue(brokers).bootstrap]
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_franz_go_copies_only_committed_records(request, franz_go: Path, brokers: str, protocol: str):
+    kafka = request.getfixturevalue(brokers)
+    command = [franz_go, kafka.bootstrap, protocol]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert ended.stdout.split() == ["first", "last"], ended.stderr
+    groups = AdminClient({"bootstrap.servers": kafka.bootstrap})
+    [group] = [each for each in groups.list_consumer_groups().result().valid if each.group_id == f"franz-{protocol}"]
+    assert group.type.name.lower() == protocol
 
 
 def test_an_open_transaction_is_described_and_aborted_by_hand(kafka: Kafka, topic: str):

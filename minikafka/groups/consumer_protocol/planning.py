@@ -20,6 +20,8 @@ from minikafka.groups.consumer_protocol.changes import Change
 from minikafka.groups.consumer_protocol.group import PATTERN, TARGET, TARGET_EPOCH, ConsumerGroup, Matches, Member
 from minikafka.groups.consumer_protocol.reconciliation import Partitions
 from minikafka.groups.consumer_protocol.topic_patterns import topic_pattern
+from minikafka.groups.membership import logger
+from minikafka.wire.errors import ErrorCode
 
 SLICE = 10_000
 """The work of one slice.  A unit is about one partition, so a slice takes a few milliseconds."""
@@ -63,7 +65,11 @@ def run_slice(change: Change) -> None:
         if group.planning is not None and membership.groups.get(group.group_id) is group:
             later = Change(membership, group)
             run_slice(later)
-            later.write()
+            later.write(report)
+
+    def report(error: ErrorCode) -> None:
+        if error in (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE):
+            logger.error("The target of group %.100r is larger than max.message.bytes of its log", group.group_id)
 
     membership.timers.set(("planning", group.group_id), membership.now.now_ms + PAUSE_MS, go_on)
 
@@ -91,7 +97,10 @@ def plan(
     targets = None
     if epoch > group.assignment_epoch or topics_hash != group.topics_hash:
         assigned = yield from ASSIGNORS[chosen_assignor(members.values(), assignors)](pools, old)
-        targets = {member_id: frozenset(assigned.get(member_id, ())) for member_id in members}
+        targets = {}
+        for member_id in members:
+            targets[member_id] = frozenset(assigned.get(member_id, ()))
+            yield len(targets[member_id])
     group.matched_names = names_hash
     return Plan(epoch, topics_hash, patterns, targets)
 

@@ -42,6 +42,7 @@ class TopicPattern:
     def select(self, names: list[str]) -> Generator[int, None, list[str]]:
         """Return the names that match, sorted.  Yield the steps that each has taken."""
         found, given_up = [], 0
+        yield 10 * len(self.text)  # for compiling it
         for name in names:
             self._steps = 0
             try:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+from minikafka.controller.image import MetadataImage
 from minikafka.groups.coordinator import GroupCoordinator
 from minikafka.groups.group import Group
 from minikafka.groups.joining import Caller
@@ -67,8 +68,9 @@ class Desk:
         self.now_ms = now_ms
         self.batches: list[tuple[int, bytearray]] = []  # (end offset, bytes)
         self.end_offset = self.high_watermark = 0
+        self.image = MetadataImage()
         self.refuse_with = ErrorCode.NONE
-        self.coordinator = GroupCoordinator(0, self.settings, self.random)
+        self.coordinator = GroupCoordinator(0, self.settings, self.random, lambda: self.image)
         self.finish_loading()
 
     @property
@@ -112,7 +114,7 @@ class Desk:
         self.coordinator.resign(self.now)
         self.batches = [(end, batch) for end, batch in self.batches if end <= self.high_watermark]
         self.end_offset = self.batches[-1][0] if self.batches else 0
-        self.coordinator = GroupCoordinator(0, self.settings, self.random)
+        self.coordinator = GroupCoordinator(0, self.settings, self.random, lambda: self.image)
         for _, batch in self.batches:
             for _ in self.coordinator.load(batch):
                 pass

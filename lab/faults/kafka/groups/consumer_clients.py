@@ -2,8 +2,8 @@
 
     heartbeat -> commit and give up what was revoked -> resume what is new -> read or commit -> heartbeat ...
 
-Like Kafka's own consumers, it goes on reading while its coordinator cannot be reached.  It also makes the
-coordinator's job hard.  It is slow to give a partition up, sometimes beyond its rebalance timeout.  It changes its subscription, and
+Like Kafka's own consumers, it goes on reading while its coordinator cannot be reached.  It also makes the coordinator's
+job hard.  It is slow to give a partition up, sometimes beyond its rebalance timeout.  It changes its subscription, and
 repeats commits of an earlier epoch.  A static member leaves for a while, and comes back with a new member id.
 
 Source: Kafka's `ConsumerMembershipManager`, `ConsumerHeartbeatRequestManager`; KIP-848.
