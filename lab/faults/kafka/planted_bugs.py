@@ -1,6 +1,7 @@
 """The bugs that `mini simulate kafka --bug NAME` plants in minikafka.  lab/faults/planted.py explains the columns.
 
-The bugs in transactions and in the log cleaner are in transactions/planted_bugs.py.
+The bugs in transactions and in the log cleaner are in transactions/planted_bugs.py, and those in the consumer protocol
+are in groups/planted_bugs.py.
 """
 
 from dataclasses import replace
@@ -9,6 +10,7 @@ from unittest.mock import patch
 from lab.faults.kafka import scenario as kafka
 from lab.faults.kafka.cut_off_leader import judge_course
 from lab.faults.kafka.folders.simulated import folders_run
+from lab.faults.kafka.groups import planted_bugs as consumer_protocol
 from lab.faults.kafka.groups.clients import Ways
 from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.nemesis import FLUSHED_FAULTS
@@ -267,6 +269,7 @@ BUGS = [
         Change(recovery._is_compacted, "return True", "return False"),
         verdict="not whole", needs=after("compacted"), seed=3),
 
+    *consumer_protocol.BUGS,
     *transactions.BUGS,
 ]
 # fmt: on

@@ -7,6 +7,7 @@
 A seed draws the shape of the cluster (layout.py), the faults, and how the network and the disks behave.  One seed in
 four changes the brokers' data folders instead: folders/simulated.py.  Another one in four runs transactions and the log
 cleaner: transactions/.  In half of the seeds that leave the folders alone, partitions move: moves.py.
+Under producers, those seeds also have a group of the consumer protocol beside the classic one.
 """
 
 from dataclasses import replace
@@ -86,6 +87,13 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
     codec = CODECS.index(world.draw("codec of producers", ("none", *CODECS)))
     group, slowness = plan.group, layout.slowness
     pace = replace(plan.pace, think_s=random.choice(THINK_S), acks=acks, codec=codec)
+    group = replace(
+        group,
+        session_s=group.session_s if slowness == 1 else SESSION_S,
+        rebalance_s=group.rebalance_s * slowness,
+        heartbeat_s=group.heartbeat_s * slowness,
+        between_s=layout.longer(group.between_s),
+    )
     return replace(
         plan,
         replicas=layout.replicas,
@@ -96,13 +104,8 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
         calm_s=plan.calm_s * slowness,
         weather=layout.weather(plan.weather),
         pace=layout.pace(pace),
-        group=replace(
-            group,
-            session_s=group.session_s if slowness == 1 else SESSION_S,
-            rebalance_s=group.rebalance_s * slowness,
-            heartbeat_s=group.heartbeat_s * slowness,
-            between_s=layout.longer(group.between_s),
-        ),
+        group=group,
+        consumer_group=replace(group, session_s=2.0 * slowness, rebalance_s=2.0 * slowness) if layout.moves else Ways(),
     )
 
 

@@ -16,7 +16,10 @@ from tests.lab.waiting import until
 SOURCE = Code(
     ("minikafka", "raft"),
     passive=("*/setting_rules.py", "*/settings/effective.py", "minikafka/handlers/configs.py"),
-    not_read={"ssl.keystore.key ssl.keystore.certificate.chain java.*": "security/ reads them through a variable"},
+    not_read={
+        "ssl.keystore.key ssl.keystore.certificate.chain java.*": "security/ reads them through a variable",
+        "group.consumer.min.* group.consumer.max.*.ms": "group_options.check_limits reads them through a variable",
+    },
     followers={
         follows.name: [by_key(option.name)] for option in TOPIC_OPTIONS.options.values() for follows in option.follows
     },
@@ -27,14 +30,14 @@ HARMLESS = {
     "ssl.*": "the same, or they tune Java's code; a store's type is told by its bytes",
     "super.users allow.everyone.*": "authorizer.class.name refuses the start",
     "remote.*": "remote.log.storage.system.enable refuses the start",
-    "group.consumer.* group.share.* share.* group.streams.* telemetry.*": "clients that ask for these are refused",
+    "group.share.* share.* group.streams.* telemetry.*": "clients that ask for these are refused",
     "*quota.window.*": "a quota cannot be set",
     "*.backoff.max.ms socket.connection.setup.* server.max.startup.time.ms": "these tune how long Kafka's code waits",
     "metadata.*max.* internal.metadata.*": "the metadata log is cut at each snapshot",
     "queued.max.requests": "there is no queue of requests, and queued.max.request.bytes bounds their memory",
     "log.flush.start.offset.checkpoint.interval.ms": "start offsets are saved with the recovery points",
 }
-VALUES = {"early.start.listeners": "CONTROLLER", "group.coordinator.rebalance.protocols": "classic"}
+VALUES = {"early.start.listeners": "CONTROLLER"}
 
 
 def admin_of(server):
