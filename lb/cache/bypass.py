@@ -1,6 +1,6 @@
 """Requests that no cache may answer.  If one may have changed a resource, the responses stored for it are invalidated.
 
-Source: RFC 9111 §4.4 (invalidating stored responses), §4.3.2 (conditions that only the backend can judge).
+Source: RFC 9111 §4.4 (invalidating stored responses).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from urllib.parse import urljoin
 from ..config.pools import Timeouts
 from ..l7.sides import Asker, Failure
 from ..leg import Leg
-from ..wire.heads import AnswerHead, Body, Fields, RequestHead
+from ..wire.heads import AnswerHead, Body, Fields
 from ..wire.http1 import ABSOLUTE_TARGET
 from .caches import Cache
 from .variants import url_of
@@ -23,12 +23,6 @@ if TYPE_CHECKING:
     from ..l7.exchange import Exchange
 
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
-
-
-def is_cacheable(head: RequestHead) -> bool:
-    """Return whether a cache may answer a request.  A body could change the response, and is not part of the key."""
-    plain = head.method in (b"GET", b"HEAD") and head.length == 0 and not head.upgrade
-    return plain and b"if-match" not in head.values and b"if-unmodified-since" not in head.values
 
 
 def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[bytes, bytes]) -> Iterator[bytes]:

@@ -31,7 +31,6 @@ class Cache:
     route: int  # stands for the route's settings
     name: bytes
     counts: Counter[str]
-    has_edits: bool  # of requests
     names_client: bool  # an edit tells the backend who the client is
     trusts_proxies: bool
     is_cdn: bool  # the cache works for the backends, and not for the clients
@@ -67,7 +66,6 @@ class Caches:
                 route=next(self._numbers),
                 name=settings.name.encode(),
                 counts=self.counts,
-                has_edits=bool(edits),
                 names_client=any(each.names_client for each in edits),
                 trusts_proxies=bool(listener.trusted_proxies),
                 is_cdn=listener.forward_proxy is None,

@@ -23,7 +23,7 @@ from ..wire.heads import AnswerHead, Body, Fields, without
 from . import freshness, ranges, syntax, validation
 from .delivery import Delivery
 from .store import Content, Entry
-from .variants import varying_names
+from .variants import can_match, variant_of, varying_names
 
 if TYPE_CHECKING:
     from .step import CachedRequest
@@ -120,10 +120,10 @@ class Fetch:
         if not self._may_fill() or request.demands.no_store or not self._exchange.may_share(self._upstream):
             return None
         now, wall = frontend.now(), frontend.shared.wall_ms() / 1000
-        said, names = freshness.directives_of(head.values, request.cache.is_cdn), varying_names(head.values)
+        said, vary = freshness.directives_of(head.values, request.cache.is_cdn), head.values.get(b"vary", b"")
         date = syntax.date(head.values.get(b"date"), wall) or int(wall)
         allowed = freshness.freshness_of(head, said, date)
-        if b"*" in names or not freshness.may_store(
+        if not can_match(vary) or not freshness.may_store(
             head, said, allowed, request.is_authorized(), request.is_personal()
         ):
             return None
@@ -136,7 +136,8 @@ class Fetch:
         if b"date" not in head.values:
             fields += (date_field(date),)
         kept = validation.head_with(head.status, head.reason, fields, head.length)
-        age, variant = freshness.initial_age(head.values, date, wall, now - self._asked_at), request.variant(names)
+        age, names = freshness.initial_age(head.values, date, wall, now - self._asked_at), varying_names(vary)
+        variant = variant_of(request.lines, names)
         return Entry(
             request.url, request.scope, names, variant, kept, content, allowed, date, self._asked_at, now - age, wall - age
         )  # fmt: skip
@@ -149,7 +150,7 @@ class Fetch:
             if (entry := self._entry_for(head, stored.content)) is None:
                 self._store.remove(stored)
             else:
-                self._store.add(entry, self._exchange.fields)
+                self._store.add(entry, self.request.lines)
         self._leave_store(entry)
         if self.leader is not None:
             self.leader.fetched(head, stored.content, new.status, is_stored=entry is not None, is_validated=True)
@@ -225,7 +226,7 @@ class Fetch:
             fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
             entry.head = validation.head_with(head.status, head.reason, fields, content.length)
         if self._may_fill():
-            self._store.add(entry, self._exchange.fields)
+            self._store.add(entry, self.request.lines)
         self._leave_store(entry)
 
     # The ends

@@ -20,13 +20,14 @@ from typing import TYPE_CHECKING
 
 from ..l7.sides import Answerer, Failure
 from ..wire.heads import AnswerHead, Body, Fields, without
+from ..wire.http1 import encode_fields
 from . import ranges, validation
 from .caches import Cache
 from .delivery import PIECE_BYTES, Delivery
 from .fetch import Fetch
 from .freshness import NO_DEMANDS, demands_of
 from .store import VARIANTS_MAX, Content, Entry
-from .variants import Variant, reported_origin, url_of, variant_of
+from .variants import Names, named, picked, reported_origin, url_of, variant_of
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 
 NARROWING = validation.CONDITIONS | {b"range", b"if-range"}
 """With these fields, a request may get less than the whole response."""
+STEERING = named(b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
+CREDENTIALS, COOKIE = named(b"authorization"), named(b"cookie")
 WAITS_MAX = 2
 """A request waits for any fetch of its URL.  If that brings another variant, it waits once more, for its own."""
 PATIENCE_SECONDS = 5.0
@@ -45,43 +48,43 @@ class CachedRequest:
 
     __slots__ = (
         "_delivery", "_fetch", "_stored", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
-        "exchange", "is_head", "scope", "store", "url",
+        "exchange", "is_head", "lines", "scope", "store", "url",
     )  # fmt: skip
 
     def __init__(self, exchange: Exchange, cache: Cache, side: bool) -> None:
         head, caller = exchange.asked, exchange.caller
         self.exchange, self.cache, self.store, self.is_head = exchange, cache, cache.store, head.method == b"HEAD"
         self.url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
-        self.scope = cache.route, side, caller.secure, cache.trusts_proxies and reported_origin(exchange.fields)
-        self._values = values = validation.values_of(exchange.fields) if cache.has_edits else head.values
-        self.demands = demands_of(values) if b"cache-control" in values or b"pragma" in values else NO_DEMANDS
+        self.lines = lines = b"\n" + (exchange.block or encode_fields(exchange.fields))  # as the backend would see them
+        self.scope = cache.route, side, caller.secure, cache.trusts_proxies and reported_origin(lines)
+        self._values = picked(lines, STEERING)
+        self.demands = demands_of(self._values) if self._values else NO_DEMANDS
         self._fetch: Fetch | None = None  # which the request leads, waits for, or reads along with
         self._delivery: Delivery | None = None
         self._upstream: Answerer | None = None  # of a response that is passed on directly
         self._timer: asyncio.TimerHandle | None = None
         self._waits = 0
 
+    def is_cacheable(self) -> bool:
+        """Return whether a cache may answer the request.  A body could change the response, and is not part of the key."""
+        head, values = self.exchange.asked, self._values
+        is_plain = (head.method == b"GET" or self.is_head) and head.length == 0 and not head.upgrade
+        return is_plain and b"if-match" not in values and b"if-unmodified-since" not in values  # §4.3.2
+
     def is_authorized(self) -> bool:
         """Return whether the request has credentials, or comes from a client whose connection has logged in."""
-        exchange = self.exchange
-        return (
-            b"authorization" in self._values or b"authorization" in exchange.asked.values or exchange.caller.logged_in
-        )
+        return self.exchange.caller.logged_in or CREDENTIALS.search(self.lines) is not None
 
     def is_personal(self) -> bool:
         """Return whether the backend may answer the request for its user alone."""
-        return b"cookie" in self._values or self.cache.names_client or self.is_authorized()
-
-    def variant(self, names: frozenset[bytes]) -> Variant:
-        """Return the request's values of the fields that a response varies by."""
-        return variant_of(self.exchange.fields, names)
+        return self.cache.names_client or COOKIE.search(self.lines) is not None or self.is_authorized()
 
     # Looking for a response
 
-    def start(self, varies_by: frozenset[bytes] = frozenset()) -> None:
+    def start(self, varies_by: Names | None = None) -> None:
         """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
         exchange, demands = self.exchange, self.demands
-        entry = self.store.find(self.url, self.scope, exchange.fields)
+        entry = self.store.find(self.url, self.scope, self.lines)
         if entry is not None and not self._may_get(entry):
             entry = None
         if entry is not None:
@@ -134,11 +137,12 @@ class CachedRequest:
 
     # Waiting for another request's fetch
 
-    def _shared_fetch(self, varies_by: frozenset[bytes]) -> Fetch | None:
+    def _shared_fetch(self, varies_by: Names | None) -> Fetch | None:
         """Return a running fetch that is likely to bring the response for this request."""
         for fetch in islice(self.store.fetches.get(self.url, ()), VARIANTS_MAX):
             names, other = varies_by if fetch.entry is None else fetch.entry.varies_by, fetch.request
-            if fetch.is_shared and other.scope == self.scope and other.variant(names) == self.variant(names):
+            is_alike = other.scope == self.scope and variant_of(other.lines, names) == variant_of(self.lines, names)
+            if fetch.is_shared and is_alike:
                 return fetch
         return None
 
@@ -164,7 +168,7 @@ class CachedRequest:
             self._timer.cancel()
         if self._fetch is None:  # the client has left while other waiters were served
             return
-        if entry is not None and not entry.matches(self.scope, self.exchange.fields):
+        if entry is not None and not entry.matches(self.scope, self.lines):
             self._fetch = None
             self.start(entry.varies_by)
             return
@@ -235,12 +239,14 @@ class CachedRequest:
     def _aged(self, entry: Entry, age: float, outcome: bytes) -> AnswerHead:
         """Return the head of a stored response with its Age (§5.1) and its Cache-Status."""
         status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(entry.freshness.lifetime) - int(age)))
-        return replace(entry.head, fields=(*entry.head.fields, (b"Age", b"%d" % age), status))
+        head = replace(entry.head, fields=(*entry.head.fields, (b"Age", b"%d" % age), status))
+        head.block = encode_fields(head.fields)  # it has a Date and no request id, as a block must
+        return head
 
     def _send(self, head: AnswerHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""
         exchange, values, part = self.exchange, self._values, None
-        if b"if-none-match" in values or b"if-modified-since" in values or b"range" in values:
+        if values:
             wall = exchange.frontend.shared.wall_ms() / 1000
             if validation.is_not_modified(values, head, wall):
                 head, part = validation.not_modified(head), range(0)

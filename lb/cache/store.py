@@ -11,9 +11,9 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ..wire.heads import AnswerHead, Fields
+from ..wire.heads import AnswerHead
 from .freshness import Freshness
-from .variants import Variant, variant_of
+from .variants import Names, Variant, variant_of
 
 if TYPE_CHECKING:
     from .fetch import Fetch
@@ -42,7 +42,7 @@ class Entry:
 
     url: bytes
     scope: Hashable
-    varies_by: frozenset[bytes]
+    varies_by: Names | None
     variant: Variant
     head: AnswerHead
     content: Content
@@ -59,9 +59,9 @@ class Entry:
         steady, by_wall = now - self.born, wall - self.born_wall
         return steady if steady > by_wall else by_wall
 
-    def matches(self, scope: Hashable, fields: Fields) -> bool:
-        """Return whether a request for the entry's URL, with this scope and these fields, may get this response."""
-        return self.scope == scope and (not self.varies_by or self.variant == variant_of(fields, self.varies_by))
+    def matches(self, scope: Hashable, lines: bytes) -> bool:
+        """Return whether a request for the entry's URL, with this scope and these field lines, may get this response."""
+        return self.scope == scope and (self.varies_by is None or self.variant == variant_of(lines, self.varies_by))
 
 
 class Store:
@@ -86,17 +86,17 @@ class Store:
     def __len__(self) -> int:
         return len(self._by_use)
 
-    def find(self, url: bytes, scope: Hashable, fields: Fields) -> Entry | None:
+    def find(self, url: bytes, scope: Hashable, lines: bytes) -> Entry | None:
         """Return the most recent response that matches a request, fresh or not (RFC 9111 §4)."""
         for entry in self.entries.get(url, ()):
-            if entry.matches(scope, fields):
+            if entry.matches(scope, lines):
                 self._by_use.move_to_end(entry)
                 return entry
         return None
 
-    def add(self, entry: Entry, fields: Fields) -> None:
-        """Store a whole response in place of those that match the `fields` of its request, unless one was asked for later."""
-        replaced = [each for each in self.entries.get(entry.url, ()) if each.matches(entry.scope, fields)]
+    def add(self, entry: Entry, lines: bytes) -> None:
+        """Store a whole response in place of those that match the `lines` of its request, unless one was asked for later."""
+        replaced = [each for each in self.entries.get(entry.url, ()) if each.matches(entry.scope, lines)]
         if any(each.asked_at > entry.asked_at for each in replaced):
             return
         for each in replaced:
@@ -164,6 +164,6 @@ class Store:
 
 def _size_of(entry: Entry) -> int:
     """Return the memory of an entry without its body.  Clients choose the length of the URL, the scope and the variant."""
-    fields = (*entry.head.fields, *entry.variant, *((name, b"") for name in entry.varies_by))
+    fields = (*entry.head.fields, *entry.variant.items())
     texts = len(entry.url) + len(repr(entry.scope)) * 2 + len(entry.head.reason)
-    return ENTRY_BYTES + texts + sum(FIELD_BYTES + 2 * (len(name) + len(value)) for name, value in fields)
+    return ENTRY_BYTES + texts + sum(FIELD_BYTES + 3 * (len(name) + len(value)) for name, value in fields)

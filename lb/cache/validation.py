@@ -22,18 +22,13 @@ VITAL = NOT_UPDATED | {b"cache-control", b"cdn-cache-control", b"date", b"expire
 NOT_IN_304 = frozenset((b"content-length", b"content-type", b"content-encoding", b"content-language"))
 
 
-def values_of(fields: Fields) -> dict[bytes, bytes]:
-    """Return the values of `fields` by their names in lower case, with repeated ones joined."""
+def head_with(status: int, reason: bytes, fields: Fields, length: int | None) -> AnswerHead:
+    """Return the head of a response with these fields."""
     values: dict[bytes, bytes] = {}
     for name, value in fields:
         name = name.lower()
         values[name] = values[name] + b", " + value if name in values else value
-    return values
-
-
-def head_with(status: int, reason: bytes, fields: Fields, length: int | None) -> AnswerHead:
-    """Return the head of a response with these fields."""
-    return AnswerHead(status, reason, fields, values_of(fields), length, chunked=length is None)
+    return AnswerHead(status, reason, fields, values, length, chunked=length is None)
 
 
 def conditions_for(stored: AnswerHead) -> Fields:

@@ -11,12 +11,15 @@ Source: RFC 9111 §2 (the key), §4.1 (Vary).
 """
 
 import re
+from functools import lru_cache
 
-from ..wire.heads import Fields
 from .syntax import members
 
-Variant = tuple[tuple[bytes, bytes], ...]
+Names = re.Pattern[bytes]
+"""Finds the fields with certain names among the lines of a request.  That is quicker than to take all lines apart."""
+Variant = dict[bytes, bytes]
 
+VARY_BYTES_MAX = 512
 UNORDERED = frozenset((b"accept-charset", b"accept-encoding", b"accept-language"))
 """In these lists, neither case nor spaces have a meaning, and weights say what is preferred."""
 NODES = re.compile(rb'(?:^|(?<=[,;]))\s*(?:for|by)=(?:"[^",;]*"|[^",;]*)', re.IGNORECASE)
@@ -28,32 +31,44 @@ def url_of(authority: bytes, target: bytes, secure: bool) -> bytes:
     return authority.lower().removesuffix(b":443" if secure else b":80") + target
 
 
-def reported_origin(fields: Fields) -> Fields:
-    """Return the forwarding fields without the client's address.  A backend builds its links from them."""
-    lowered = ((name.lower(), value) for name, value in fields)
-    return tuple(
-        (name, NODES.sub(b"", value) if name == b"forwarded" else value)
-        for name, value in lowered
-        if name == b"forwarded" or (name.startswith((b"x-forwarded", b"x_forwarded")) and name != b"x-forwarded-for")
-    )
+@lru_cache(64)
+def named(*patterns: bytes) -> Names:
+    """Return what finds the fields whose names match one of the `patterns`, in any case."""
+    return re.compile(rb"\n((?i:%b)): ([^\r]*)" % b"|".join(patterns))
 
 
-def varying_names(response: dict[bytes, bytes]) -> frozenset[bytes]:
-    """Return the names that Vary lists.  Each is also spelled with underscores, which WSGI and CGI take for dashes."""
-    names = response.get(b"vary", b"").lower().replace(b",", b" ").split()
-    return frozenset(names + [name.replace(b"-", b"_") for name in names])
-
-
-def variant_of(fields: Fields, names: frozenset[bytes]) -> Variant:
-    """Return the fields of a request that have one of the `names`, in a form in which equal meanings compare equal."""
+def picked(lines: bytes, names: Names) -> dict[bytes, bytes]:
+    """Return the values of the fields that `names` finds, with repeated ones joined.  Each line begins with a line feed."""
     found: dict[bytes, bytes] = {}
-    for name, value in fields:
-        if (name := name.lower()) in names:
-            found[name] = found[name] + b"," + value if name in found else value
-    return tuple(sorted([(name, _normal(name, value)) for name, value in found.items()]))
+    for name, value in names.findall(lines):
+        name = name.lower()
+        found[name] = found[name] + (b"; " if name == b"cookie" else b", ") + value if name in found else value
+    return found
 
 
-def _normal(name: bytes, value: bytes) -> bytes:
-    if name in UNORDERED:
-        return b",".join(sorted(value.lower().replace(b" ", b"").split(b",")))
-    return value if name == b"cookie" or b"," not in value else b",".join(members(value))
+def reported_origin(lines: bytes) -> tuple[tuple[bytes, bytes], ...]:
+    """Return the forwarding fields without the client's address.  A backend builds its links from them."""
+    found = picked(lines, named(b"forwarded", rb"x[-_]forwarded[-_](?!for:)[^:]*"))
+    return tuple((name, NODES.sub(b"", value) if name == b"forwarded" else value) for name, value in found.items())
+
+
+def can_match(vary: bytes) -> bool:
+    """Return whether a response with this Vary field can be reused."""
+    return b"*" not in vary and len(vary) <= VARY_BYTES_MAX
+
+
+def varying_names(vary: bytes) -> Names | None:
+    """Return the names in a Vary field, or None.  They also match with underscores, which WSGI and CGI take for dashes."""
+    names = vary.lower().replace(b",", b" ").replace(b"_", b"-").split()
+    return named(*(b"[-_]".join(map(re.escape, name.split(b"-"))) for name in names)) if names else None
+
+
+def variant_of(lines: bytes, names: Names | None) -> Variant:
+    """Return the fields of a request that have one of the `names`, in a form in which equal meanings compare equal."""
+    found = {} if names is None else picked(lines, names)
+    for name, value in found.items():
+        if name in UNORDERED:
+            found[name] = b",".join(sorted(value.lower().replace(b" ", b"").split(b",")))
+        elif name != b"cookie" and b"," in value:
+            found[name] = b",".join(members(value))
+    return found

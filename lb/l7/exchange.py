@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from ..cache.bypass import Bypass, is_cacheable
+from ..cache.bypass import Bypass
 from ..cache.caches import Cache
 from ..cache.step import CachedRequest
 from ..config.listeners import Handling, Route
@@ -164,8 +164,9 @@ class Exchange:
 
     def ask_cache(self, cache: Cache | None) -> None:
         """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
-        if cache is not None and is_cacheable(self.asked):
-            self._next = step = CachedRequest(self, cache, self.handling.split is not None and self._is_in_share())
+        step = cache and CachedRequest(self, cache, self.handling.split is not None and self._is_in_share())
+        if step is not None and step.is_cacheable():
+            self._next = step
             step.start()
         else:
             self._next = forward = self.forward(Bypass(self, self, cache))

@@ -1,5 +1,6 @@
 -- A script for wrk: requests as browsers send them, with 14 fields and about 700 bytes.
 -- No target, Cookie or Referer is ever repeated.  The other fields come from 300 kinds of browsers and 4 kinds of objects.
+-- Below /cached there are only 400 targets, so that a cache can answer.
 
 local kinds = {
   { "document", "navigate", "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,*/*;q=0.8" },
@@ -35,6 +36,8 @@ local number = os.time() % 10000 * 100000
 function request()
   number = number + 1
   local kind, system, version = any(kinds), any(systems), math.random(121, 140)
-  return head:format(wrk.path, kind[1], number, noise(math.random(40)), system[1], system[2], version, version,
+  local object, edition = number, noise(math.random(40))
+  if wrk.path == "/cached" then object, edition = math.random(100), 1 end
+  return head:format(wrk.path, kind[1], object, edition, system[1], system[2], version, version,
     kind[3], kind[2], kind[1], number, any(languages), noise(math.random(32, 160)), number)
 end

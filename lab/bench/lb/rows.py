@@ -55,11 +55,14 @@ ROWS = {
     "large": Row("responses of 100 KB", "/large"),
     "tcp": Row("L4, small responses", mode="tcp"),
 }
-NAMES = (*ROWS, "slow", "crowd")
+HITS = Row("browsers, no two heads alike, 400 objects", "/cached", options=BROWSERS)
+NAMES = (*ROWS, "cache", "slow", "crowd")
 ORIGIN = """server {{ {listen} root .; sendfile on;
     location /small {{ return 200 "hello, world\\n"; }}
     location /pages {{ add_header ETag '"$request_id"'; add_header Cache-Control "private, max-age=$request_length";
         add_header Vary Accept-Encoding; add_header X-Content-Type-Options nosniff; return 200 "hello $http_cookie\\n"; }}
+    location /cached {{ add_header ETag '"$request_id"'; add_header Cache-Control max-age=3600;
+        add_header Vary Accept-Encoding; return 200 "hello $uri\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
 VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
 """Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for responses."""
@@ -67,6 +70,7 @@ VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varie
 
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
     listener = f'listen = {port}\nmode = "{row.mode}"\npool = "web"\n' + 'tls.certificate = "localhost.pem"\n' * row.tls
+    listener += 'cache.size = "64MB"\n' * (row is HITS)
     pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"'
     return mini_lb_command(folder, f"[[listeners]]\n{listener}[pools.web]\n{pool}", 0)
 
@@ -84,7 +88,8 @@ def _haproxy(folder: Path, row: Row, port: int, backends: Sequence[int], plain: 
 def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
     servers = " ".join(f"server 127.0.0.1:{each};" for each in backends)
     tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" * row.tls
-    http = f"""upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
+    cache = "proxy_cache_path cache keys_zone=web:8m; proxy_cache web; open_file_cache max=500;" * (row is HITS)
+    http = f"""{cache} upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
     server {{ listen 127.0.0.1:{port}{tls}; access_log nginx-access.log combined buffer=64k;
         location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffers 8 64k;
             proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; }} }}"""
@@ -152,6 +157,9 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
             rows = [ROWS[each] for each in wanted if each in ROWS]
             found = {row.title: _compare(folder, row, backends, rounds, seconds, note) for row in rows}
             yield from table("Requests for each CPU-second of the proxy.", found)
+            if "cache" in wanted:
+                hits = {HITS.title: _compare(folder, HITS, backends, rounds, seconds, note)}
+                yield from table("Cache hits for each CPU-second of the proxy.", hits)
             if "slow" in wanted:
                 yield from _with_a_slow_backend(folder, backends, seconds, note)
         if "crowd" in wanted:
@@ -171,10 +179,11 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
     with ExitStack() as stack:
         proxies = {}
         for name, command_of in CONTESTANTS.items():
-            if command := command_of(folder, row, port := free_port(), backends):
+            has_cache = name in ("ours", "nginx")
+            if (has_cache or row is not HITS) and (command := command_of(folder, row, port := free_port(), backends)):
                 proxies[name.replace("ours", MINI)] = stack.enter_context(running(name, command, folder, port)), port
         measured = collect(rounds, {row.title: row}, proxies, measure, note)[row.title]
-    return compared(measured, "rates", "haproxy", "plain haproxy", by_round=True)
+    return compared(measured, "rates", *(["nginx"] if row is HITS else ["haproxy", "plain haproxy"]), by_round=True)
 
 
 def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, note: Note) -> list[str]:
