@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
@@ -17,6 +16,7 @@ from ..leg import Leg
 from ..wire.heads import AnswerHead, Body, Fields
 from ..wire.http1 import ABSOLUTE_TARGET
 from .caches import Cache
+from .validation import with_fields
 from .variants import url_of
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Bypass:
                     self._exchange.frontend.shared.caches.invalidate(url)
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
-            head = replace(head, fields=(*head.fields, self._cache.status(outcome)))
+            head = with_fields(head, self._cache.status(outcome))
         self._asker.answer_head(head, body)
 
     def answer_interim(self, head: AnswerHead) -> None:

@@ -139,7 +139,7 @@ class Fetch:
         age, names = freshness.initial_age(head.values, date, wall, now - self._asked_at), varying_names(vary)
         variant = variant_of(request.lines, names)
         return Entry(
-            request.url, request.scope, names, variant, kept, content, allowed, date, self._asked_at, now - age, wall - age
+            request.url, request.scope, names, variant, kept, content, allowed, self._asked_at, now - age, wall - age
         )  # fmt: skip
 
     def _refresh(self, stored: Entry, new: AnswerHead) -> None:
@@ -150,7 +150,7 @@ class Fetch:
             if (entry := self._entry_for(head, stored.content)) is None:
                 self._store.remove(stored)
             else:
-                self._store.add(entry, self.request.lines)
+                self._store.add(entry)
         self._leave_store(entry)
         if self.leader is not None:
             self.leader.fetched(head, stored.content, new.status, is_stored=entry is not None, is_validated=True)
@@ -226,7 +226,7 @@ class Fetch:
             fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
             entry.head = validation.head_with(head.status, head.reason, fields, content.length)
         if self._may_fill():
-            self._store.add(entry, self.request.lines)
+            self._store.add(entry)
         self._leave_store(entry)
 
     # The ends

@@ -13,7 +13,6 @@ Sources: RFC 9111 §4 (constructing responses from caches); RFC 9211 (Cache-Stat
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from itertools import islice
 from math import floor
 from typing import TYPE_CHECKING
@@ -26,8 +25,10 @@ from .caches import Cache
 from .delivery import PIECE_BYTES, Delivery
 from .fetch import Fetch
 from .freshness import NO_DEMANDS, demands_of
+from .repeated_hits import note_hit
 from .store import VARIANTS_MAX, Content, Entry
-from .variants import Names, named, picked, reported_origin, url_of, variant_of
+from .validation import with_fields
+from .variants import STEERING, Names, key_of, picked, variant_of
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
@@ -35,8 +36,6 @@ if TYPE_CHECKING:
 
 NARROWING = validation.CONDITIONS | {b"range", b"if-range"}
 """With these fields, a request may get less than the whole response."""
-STEERING = named(b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
-CREDENTIALS, COOKIE = named(b"authorization"), named(b"cookie")
 WAITS_MAX = 2
 """A request waits for any fetch of its URL.  If that brings another variant, it waits once more, for its own."""
 PATIENCE_SECONDS = 5.0
@@ -52,12 +51,10 @@ class CachedRequest:
     )  # fmt: skip
 
     def __init__(self, exchange: Exchange, cache: Cache, side: bool) -> None:
-        head, caller = exchange.asked, exchange.caller
-        self.exchange, self.cache, self.store, self.is_head = exchange, cache, cache.store, head.method == b"HEAD"
-        self.url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
-        self.lines = lines = b"\n" + (exchange.block or encode_fields(exchange.fields))  # as the backend would see them
-        self.scope = cache.route, side, caller.secure, cache.trusts_proxies and reported_origin(lines)
-        self._values = picked(lines, STEERING)
+        self.exchange, self.cache, self.store = exchange, cache, cache.store
+        self.is_head = exchange.asked.method == b"HEAD"
+        self.url, self.scope, self.lines = key_of(exchange, cache, side)
+        self._values = picked(self.lines, STEERING)
         self.demands = demands_of(self._values) if self._values else NO_DEMANDS
         self._fetch: Fetch | None = None  # which the request leads, waits for, or reads along with
         self._delivery: Delivery | None = None
@@ -73,15 +70,15 @@ class CachedRequest:
 
     def is_authorized(self) -> bool:
         """Return whether the request has credentials, or comes from a client whose connection has logged in."""
-        return self.exchange.caller.logged_in or CREDENTIALS.search(self.lines) is not None
+        return self.exchange.caller.logged_in or bool(picked(self.lines, (b"authorization",)))
 
     def is_personal(self) -> bool:
         """Return whether the backend may answer the request for its user alone."""
-        return self.cache.names_client or COOKIE.search(self.lines) is not None or self.is_authorized()
+        return self.cache.names_client or bool(picked(self.lines, (b"cookie",))) or self.is_authorized()
 
     # Looking for a response
 
-    def start(self, varies_by: Names | None = None) -> None:
+    def start(self, varies_by: Names = ()) -> None:
         """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
         exchange, demands = self.exchange, self.demands
         entry = self.store.find(self.url, self.scope, self.lines)
@@ -90,10 +87,10 @@ class CachedRequest:
         if entry is not None:
             age = self._age(entry)
             if entry.freshness.satisfies(age, demands):
-                self._hit(entry, age)
+                self._serve(entry, age, b"hit")
                 return
             if entry.freshness.serves_while_revalidating(age, demands) and not self.is_head:
-                self._hit(entry, age)
+                self._serve(entry, age, b"hit")
                 if self._shared_fetch(entry.varies_by) is None:
                     self._begin_fetch(entry, leader=None)
                 return
@@ -110,7 +107,7 @@ class CachedRequest:
             self._why = b"request" if age < entry.freshness.lifetime else b"stale"
         may_wait = self._waits < WAITS_MAX and demands.max_age > 0 and hash(self.url) not in self.store.unshared
         self._stored = entry
-        if may_wait and (fetch := self._shared_fetch(others[0].varies_by if others else varies_by)) is not None:
+        if may_wait and (fetch := self._shared_fetch(others[-1].varies_by if others else varies_by)) is not None:
             self._wait_for(fetch)
         else:
             self._begin_fetch(entry, leader=self)
@@ -137,7 +134,7 @@ class CachedRequest:
 
     # Waiting for another request's fetch
 
-    def _shared_fetch(self, varies_by: Names | None) -> Fetch | None:
+    def _shared_fetch(self, varies_by: Names) -> Fetch | None:
         """Return a running fetch that is likely to bring the response for this request."""
         for fetch in islice(self.store.fetches.get(self.url, ()), VARIANTS_MAX):
             names, other = varies_by if fetch.entry is None else fetch.entry.varies_by, fetch.request
@@ -173,7 +170,7 @@ class CachedRequest:
             self.start(entry.varies_by)
             return
         if entry is not None and self._may_get(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
-            self._serve(entry, b"collapsed")
+            self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._why)
             return
         self._fetch, self._waits = None, WAITS_MAX
         if not (has_failed and self._fall_back()):
@@ -187,13 +184,13 @@ class CachedRequest:
         self._fetch.leader = None
         self.cache.counts["revalidated" if is_validated else "misses"] += 1
         outcome = b"fwd=%b; fwd-status=%d%b" % (self._why, status, b"; stored" * is_stored)
-        self._send(replace(head, fields=(*head.fields, self.cache.status(outcome))), content)
+        self._send(with_fields(head, self.cache.status(outcome)), content)
 
     def pass_on(self, upstream: Forward, head: AnswerHead, body: Body | None) -> None:
         """Send a response that the cache does not keep."""
         self.take_over(upstream)
         self.cache.counts["misses"] += 1
-        self.exchange.answer_head(replace(head, fields=(*head.fields, self.cache.status(b"fwd=" + self._why))), body)
+        self.exchange.answer_head(with_fields(head, self.cache.status(b"fwd=" + self._why)), body)
 
     def take_over(self, upstream: Forward) -> None:
         """Let the rest of the response go from `upstream` to the client directly."""
@@ -209,7 +206,7 @@ class CachedRequest:
     def _fall_back(self) -> bool:
         if self._stored is None or not self.may_fall_back():
             return False
-        self._serve(self._stored, b"detail=stale-if-error")
+        self._serve(self._stored, self._age(self._stored), b"fwd=%b; detail=stale-if-error" % self._why)
         return True
 
     def failed(self, failure: Failure) -> None:
@@ -223,25 +220,16 @@ class CachedRequest:
 
     # Sending
 
-    def _hit(self, entry: Entry, age: float) -> None:
-        """Send a stored response.  Most requests take this path, so its head is made only once a second."""
-        if entry.hit is None or entry.hit[0] != int(age):
-            entry.hit = int(age), self._aged(entry, age, b"hit")
-        self.cache.counts["hits" if age < entry.freshness.lifetime else "stale"] += 1
-        self._send(entry.hit[1], entry.content)
-
-    def _serve(self, entry: Entry, why: bytes) -> None:
-        """Send a stored response to a request that has led a fetch or waited for one."""
-        age, outcome = self._age(entry), b"fwd=%b; %b" % (self._why, why)
-        self.cache.counts["hits" if age < entry.freshness.lifetime else "stale"] += 1
-        self._send(self._aged(entry, age, outcome), entry.content)
-
-    def _aged(self, entry: Entry, age: float, outcome: bytes) -> AnswerHead:
-        """Return the head of a stored response with its Age (§5.1) and its Cache-Status."""
-        status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(entry.freshness.lifetime) - int(age)))
-        head = replace(entry.head, fields=(*entry.head.fields, (b"Age", b"%d" % age), status))
+    def _serve(self, entry: Entry, age: float, outcome: bytes) -> None:
+        """Send a stored response with its Age (§5.1), and with `outcome` in its Cache-Status."""
+        lifetime, content = entry.freshness.lifetime, entry.content
+        status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(lifetime) - int(age)))
+        head = with_fields(entry.head, (b"Age", b"%d" % age), status)
         head.block = encode_fields(head.fields)  # it has a Date and no request id, as a block must
-        return head
+        if outcome == b"hit" and not self._values and len(content.data) <= PIECE_BYTES:
+            note_hit(entry, age, self.lines, head)
+        self.cache.counts["hits" if age < lifetime else "stale"] += 1
+        self._send(head, content)
 
     def _send(self, head: AnswerHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""

@@ -6,14 +6,15 @@ its eviction.  So a body counts its users, and its bytes are given back only whe
 
 from __future__ import annotations
 
+import re
 from collections import OrderedDict
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from ..wire.heads import AnswerHead
 from .freshness import Freshness
-from .variants import Names, Variant, variant_of
+from .variants import Names, variant_of
 
 if TYPE_CHECKING:
     from .fetch import Fetch
@@ -36,23 +37,31 @@ class Content:
     users: int = 1  # its fetch, its entries, and the deliveries that read it
 
 
+class Hit(NamedTuple):
+    """The last plain hit of an entry: see repeated_hits.py."""
+
+    age: int
+    names: re.Pattern[bytes]
+    sample: list[tuple[bytes, bytes]]  # what `names` has found in the request
+    head: AnswerHead
+
+
 @dataclass(slots=True, eq=False)
 class Entry:
     """One response, and the requests that it belongs to.  variants.py explains the first four attributes."""
 
     url: bytes
     scope: Hashable
-    varies_by: Names | None
-    variant: Variant
+    varies_by: Names
+    variant: dict[bytes, bytes]
     head: AnswerHead
     content: Content
     freshness: Freshness
-    date: int
     asked_at: float  # when its fetch began, by the steady clock
     born: float  # when its age was 0, by the steady clock
     born_wall: float  # the same moment by the wall clock
     counted: int = 0
-    hit: tuple[int, AnswerHead] | None = None  # the age and the head of the last hit, which serves for a whole second
+    hit: Hit | None = None
 
     def age(self, now: float, wall: float) -> float:
         """Return the age in seconds.  The wall clock can be set back, and the steady clock stops while a laptop sleeps."""
@@ -61,13 +70,13 @@ class Entry:
 
     def matches(self, scope: Hashable, lines: bytes) -> bool:
         """Return whether a request for the entry's URL, with this scope and these field lines, may get this response."""
-        return self.scope == scope and (self.varies_by is None or self.variant == variant_of(lines, self.varies_by))
+        return self.scope == scope and self.variant == variant_of(lines, self.varies_by)
 
 
 class Store:
     """One cache of at most `size` bytes.
 
-    entries    for each URL, its responses, of which the most recent one comes first
+    entries    for each URL, its responses, of which at most one matches any request
     fetches    for each URL, the fetches whose responses may still be stored
     orphans    the fetches that all their clients have left
     unshared   hashes of the URLs whose responses could not be shared, so that later requests do not wait for each other
@@ -87,28 +96,32 @@ class Store:
         return len(self._by_use)
 
     def find(self, url: bytes, scope: Hashable, lines: bytes) -> Entry | None:
-        """Return the most recent response that matches a request, fresh or not (RFC 9111 §4)."""
+        """Return the response that matches a request, fresh or not."""
         for entry in self.entries.get(url, ()):
             if entry.matches(scope, lines):
                 self._by_use.move_to_end(entry)
                 return entry
         return None
 
-    def add(self, entry: Entry, lines: bytes) -> None:
-        """Store a whole response in place of those that match the `lines` of its request, unless one was asked for later."""
-        replaced = [each for each in self.entries.get(entry.url, ()) if each.matches(entry.scope, lines)]
+    def add(self, entry: Entry) -> None:
+        """Store a whole response, unless one that it would replace was asked for later.
+
+        It replaces the response of its variant, and all that have another Vary, since a request could match those too.
+        """
+        siblings = [each for each in self.entries.get(entry.url, ()) if each.scope == entry.scope]
+        replaced = [each for each in siblings if each.varies_by != entry.varies_by or each.variant == entry.variant]
         if any(each.asked_at > entry.asked_at for each in replaced):
             return
         for each in replaced:
             self.remove(each)
         if len(others := self.entries.get(entry.url, [])) >= VARIANTS_MAX:
-            self.remove(others[-1])
+            self.remove(others[0])
         if self._take(size := _size_of(entry)):
             entry.counted = size
             entry.content.users += 1
             self._entry_bytes += size + entry.content.counted
             self._by_use[entry] = None
-            self.entries[entry.url] = sorted([entry, *self.entries.get(entry.url, ())], key=lambda each: -each.date)
+            self.entries.setdefault(entry.url, []).append(entry)
 
     def remove(self, entry: Entry) -> None:
         """Forget a response, if it is still stored."""
@@ -164,6 +177,6 @@ class Store:
 
 def _size_of(entry: Entry) -> int:
     """Return the memory of an entry without its body.  Clients choose the length of the URL, the scope and the variant."""
-    fields = (*entry.head.fields, *entry.variant.items())
-    texts = len(entry.url) + len(repr(entry.scope)) * 2 + len(entry.head.reason)
+    fields = (*entry.head.fields, *entry.variant.items(), *((name, b"") for name in entry.varies_by))
+    texts = len(entry.url) + len(repr(entry.scope)) + len(entry.head.reason)
     return ENTRY_BYTES + texts + sum(FIELD_BYTES + 3 * (len(name) + len(value)) for name, value in fields)

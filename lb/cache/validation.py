@@ -6,7 +6,7 @@
 Sources: RFC 9111 §3.1 (stored fields), §3.2 (updating them), §4.3 (validation); RFC 9110 §13 (conditional requests).
 """
 
-from ..wire.heads import AnswerHead, Fields, without
+from ..wire.heads import AnswerHead, Field, Fields, without
 from . import syntax
 from .syntax import opaque
 
@@ -29,6 +29,11 @@ def head_with(status: int, reason: bytes, fields: Fields, length: int | None) ->
         name = name.lower()
         values[name] = values[name] + b", " + value if name in values else value
     return AnswerHead(status, reason, fields, values, length, chunked=length is None)
+
+
+def with_fields(head: AnswerHead, *added: Field) -> AnswerHead:
+    """Return a copy of `head` with fields that only its client reads, so they are left out of `values`."""
+    return AnswerHead(head.status, head.reason, head.fields + added, head.values, head.length, head.chunked)
 
 
 def conditions_for(stored: AnswerHead) -> Fields:

@@ -10,15 +10,27 @@ which is called cache poisoning.  So the target is not normalised, and the field
 Source: RFC 9111 §2 (the key), §4.1 (Vary).
 """
 
-import re
-from functools import lru_cache
+from __future__ import annotations
 
+import re
+from collections.abc import Hashable
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from ..wire.http1 import encode_fields
 from .syntax import members
 
-Names = re.Pattern[bytes]
-"""Finds the fields with certain names among the lines of a request.  That is quicker than to take all lines apart."""
-Variant = dict[bytes, bytes]
+if TYPE_CHECKING:
+    from ..l7.exchange import Exchange
+    from .caches import Cache
 
+Names = tuple[bytes, ...]
+"""The names of some fields, each as a regular expression."""
+
+STEERING: Names = (b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
+"""The fields with which a request steers a cache."""
+ORIGIN: Names = (b"forwarded", b"x[-_]forwarded[-_](?!for:)[^:]*")
+"""The fields in which a trusted proxy reports the scheme and the host.  A backend builds its links from them."""
 VARY_BYTES_MAX = 512
 UNORDERED = frozenset((b"accept-charset", b"accept-encoding", b"accept-language"))
 """In these lists, neither case nor spaces have a meaning, and weights say what is preferred."""
@@ -31,25 +43,34 @@ def url_of(authority: bytes, target: bytes, secure: bool) -> bytes:
     return authority.lower().removesuffix(b":443" if secure else b":80") + target
 
 
-@lru_cache(64)
-def named(*patterns: bytes) -> Names:
-    """Return what finds the fields whose names match one of the `patterns`, in any case."""
-    return re.compile(rb"\n((?i:%b)): ([^\r]*)" % b"|".join(patterns))
+def key_of(exchange: Exchange, cache: Cache, side: bool) -> tuple[bytes, Hashable, bytes]:
+    """Return the URL of a request, its scope, and the field lines that a backend would get, each after a line feed."""
+    head, caller = exchange.asked, exchange.caller
+    url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
+    lines = b"\n" + (exchange.block or encode_fields(exchange.fields))
+    origin = _reported_origin(lines) if cache.trusts_proxies else b""
+    return url, (cache.route, side, caller.secure, origin), lines
+
+
+def _reported_origin(lines: bytes) -> bytes:
+    found = picked(lines, ORIGIN)
+    found[b"forwarded"] = NODES.sub(b"", found.get(b"forwarded", b""))
+    return encode_fields(tuple(found.items()))
+
+
+@lru_cache(256)
+def named(*names: bytes) -> re.Pattern[bytes]:
+    """Return a pattern that finds the lines with one of the `names`.  That is quicker than to take all lines apart."""
+    return re.compile(rb"\n((?i:%b)): ([^\r]*)" % b"|".join(names))
 
 
 def picked(lines: bytes, names: Names) -> dict[bytes, bytes]:
-    """Return the values of the fields that `names` finds, with repeated ones joined.  Each line begins with a line feed."""
+    """Return the values of the fields with one of the `names`, by their names in lower case, with repeated ones joined."""
     found: dict[bytes, bytes] = {}
-    for name, value in names.findall(lines):
+    for name, value in named(*names).findall(lines) if names else ():
         name = name.lower()
         found[name] = found[name] + (b"; " if name == b"cookie" else b", ") + value if name in found else value
     return found
-
-
-def reported_origin(lines: bytes) -> tuple[tuple[bytes, bytes], ...]:
-    """Return the forwarding fields without the client's address.  A backend builds its links from them."""
-    found = picked(lines, named(b"forwarded", rb"x[-_]forwarded[-_](?!for:)[^:]*"))
-    return tuple((name, NODES.sub(b"", value) if name == b"forwarded" else value) for name, value in found.items())
 
 
 def can_match(vary: bytes) -> bool:
@@ -57,15 +78,15 @@ def can_match(vary: bytes) -> bool:
     return b"*" not in vary and len(vary) <= VARY_BYTES_MAX
 
 
-def varying_names(vary: bytes) -> Names | None:
-    """Return the names in a Vary field, or None.  They also match with underscores, which WSGI and CGI take for dashes."""
+def varying_names(vary: bytes) -> Names:
+    """Return the names in a Vary field.  They also match with underscores, which WSGI and CGI take for dashes."""
     names = vary.lower().replace(b",", b" ").replace(b"_", b"-").split()
-    return named(*(b"[-_]".join(map(re.escape, name.split(b"-"))) for name in names)) if names else None
+    return tuple(b"[-_]".join(map(re.escape, name.split(b"-"))) for name in sorted(set(names)))
 
 
-def variant_of(lines: bytes, names: Names | None) -> Variant:
+def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
     """Return the fields of a request that have one of the `names`, in a form in which equal meanings compare equal."""
-    found = {} if names is None else picked(lines, names)
+    found = picked(lines, names)
     for name, value in found.items():
         if name in UNORDERED:
             found[name] = b",".join(sorted(value.lower().replace(b" ", b"").split(b",")))

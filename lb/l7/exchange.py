@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from ..cache.bypass import Bypass
 from ..cache.caches import Cache
+from ..cache.repeated_hits import repeat_hit
 from ..cache.step import CachedRequest
 from ..config.listeners import Handling, Route
 from ..config.pools import Timeouts
@@ -164,8 +165,10 @@ class Exchange:
 
     def ask_cache(self, cache: Cache | None) -> None:
         """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
-        step = cache and CachedRequest(self, cache, self.handling.split is not None and self._is_in_share())
-        if step is not None and step.is_cacheable():
+        side = self.handling.split is not None and self._is_in_share()
+        if cache is not None and repeat_hit(self, cache, side):
+            return
+        if cache is not None and (step := CachedRequest(self, cache, side)).is_cacheable():
             self._next = step
             step.start()
         else:

@@ -283,12 +283,12 @@ async def test_4_a_stored_get_answers_a_head(rig):
 
 
 @simulated
-async def test_4_of_two_matching_responses_the_one_with_the_later_date_is_used(rig):
-    origin = await start(rig, response(f"{FRESH} | Vary: A | Date: {date(0)}", b"later"))
+async def test_4_of_two_responses_that_could_match_only_the_recent_one_is_kept(rig):
+    origin = await start(rig, response(f"{FRESH} | Vary: A", b"earlier"))
     await get(rig, "A: 1 | B: 1")
-    origin.answer = response(f"{FRESH} | Vary: B | Date: {date(-9)}", b"earlier")
+    origin.answer = response(f"{FRESH} | Vary: B", b"later")
     await get(rig, "A: 2 | B: 2")
-    assert [(await get(rig, fields)).body for fields in ("A: 1 | B: 2", "A: 3 | B: 2")] == [b"later", b"earlier"]
+    assert ((await get(rig, "A: 1 | B: 2")).body, totals(rig)["objects"]) == (b"later", 1)
 
 
 @pytest.mark.parametrize(

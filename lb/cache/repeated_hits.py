@@ -1,0 +1,45 @@
+"""A fast path for the most common request.  A reader may skip this file, since step.py gives the same responses.
+
+A popular response is asked for many times a second, and its head changes only once a second, with its Age.  So step.py notes
+a plain hit in the entry.  Until the age changes, a request that agrees with that one in all fields that the cache reads gets
+the same head.  One regular expression finds those fields.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from .caches import Cache
+from .store import Entry, Hit
+from .variants import STEERING, key_of, named
+
+if TYPE_CHECKING:
+    from ..l7.exchange import Exchange
+    from ..wire.heads import AnswerHead
+
+SAMPLE_BYTES_MAX = 200
+
+
+def note_hit(entry: Entry, age: float, lines: bytes, head: AnswerHead) -> None:
+    """Note that a GET with these `lines`, and without conditions or directives, has got `head` and a small body."""
+    names = named(*STEERING, *entry.varies_by)
+    sample = names.findall(lines)
+    is_small = sum(len(name) + len(value) for name, value in sample) <= SAMPLE_BYTES_MAX
+    if is_small and int(age) + 1 <= entry.freshness.lifetime and not entry.freshness.is_heuristic:
+        entry.hit = Hit(int(age), names, sample, head)
+
+
+def repeat_hit(exchange: Exchange, cache: Cache, side: bool) -> bool:
+    """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
+    request, shared = exchange.asked, exchange.frontend.shared
+    if request.method != b"GET" or request.length != 0 or request.upgrade:
+        return False
+    url, scope, lines = key_of(exchange, cache, side)
+    for entry in cache.store.entries.get(url, ()):
+        if (hit := entry.hit) is not None and entry.scope == scope:
+            age, names, sample, head = hit
+            if age <= entry.age(shared.now(), shared.wall_ms() / 1000) < age + 1 and names.findall(lines) == sample:
+                cache.counts["hits"] += 1
+                exchange.answer_head(head, bytes(entry.content.data))
+                return True
+    return False
