@@ -146,6 +146,7 @@ simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual
 	$(BIN)/mini simulate rabbit-cluster --seeds $(SEEDS) --resume .rabbit-cluster.seeds
 	$(BIN)/mini simulate kv --seeds $(SEEDS) --resume .kv.seeds
 	$(BIN)/mini simulate lb --seeds $(SEEDS) --resume .lb.seeds
+	$(BIN)/mini simulate cache --seeds $(SEEDS) --resume .cache.seeds
 	$(BIN)/mini simulate discovery --seeds $(SEEDS) --resume .discovery.seeds
 	$(BIN)/mini simulate ratelimit --seeds $(SEEDS) --resume .ratelimit.seeds
 	$(BIN)/mini simulate idempotency --seeds $(SEEDS) --resume .idempotency.seeds

@@ -11,6 +11,7 @@ from click.core import ParameterSource
 
 from cli.words import Group, suggestion
 from lab.faults import campaign
+from lab.faults.cache import simulated as simulated_cache
 from lab.faults.discovery import simulated as simulated_discovery
 from lab.faults.idempotency import simulated as simulated_idempotency
 from lab.faults.kafka import simulated as simulated_kafka
@@ -165,6 +166,9 @@ kv = command(
 lb = command(
     "lb", simulated_lb.judge_lb, simulated_lb.UNTIL_S,
     help="Backends that slow down, die, freeze, flap and misbehave, behind every algorithm.")
+cache = command(
+    "cache", simulated_cache.judge_cache, simulated_cache.UNTIL_S,
+    help="Visitors read and write pages through one to three caches in a row, while the site and the caches fail.")
 discovery = command(
     "discovery", simulated_discovery.judge_discovery, simulated_discovery.UNTIL_S,
     help="Backends register with a Redis or the key-value store, and die, while that registry fails too.")

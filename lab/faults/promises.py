@@ -49,6 +49,11 @@ PROMISES = {
         "A request failed only where the settings allowed no successful retry.",
         "Every message that looked complete was complete.",
     ),
+    "cache": (
+        "No response was older than the site and the visitor allowed, or than a confirmed write or purge.",
+        "Nobody got another user's page, another language, or a part of a body as the whole.",
+        "Each cache stayed within its size, and a visit failed only while something was broken.",
+    ),
     "discovery": (
         "No backend that sent heartbeats was removed, and every dead one was.",
         "Nobody was removed while the registry was down, or for two leases after.",

@@ -12,6 +12,7 @@ The rules against web pages are stricter than those of serving/site.py, because 
 request from another origin is refused.  Without a password, a request for a foreign host name is refused too.
 """
 
+import asyncio
 import base64
 import hmac
 import logging
@@ -125,11 +126,13 @@ class AdminSite:
         return await self._get_status(request)
 
     async def _post_purge(self, request: web.Request) -> web.Response:
-        caches = self._server.shared.caches
+        caches, purged = self._server.shared.caches, 0
         if caches.totals() is None:
             raise web.HTTPConflict(text="No listener or route has a cache.")
         try:
-            purged = caches.purge(request.query.get("url", "").encode())
+            for count in caches.purge(request.query.get("url", "").encode(errors="surrogateescape")):
+                purged += count
+                await asyncio.sleep(0)
         except ValueError as error:
             raise web.HTTPBadRequest(text=f"The url cannot be purged: {error}.") from None
         return web.json_response({"source": self._source, "purged": purged, **status_of(self._server)})

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import count
 
@@ -20,6 +20,7 @@ from .variants import url_of
 
 OUTCOMES = ("hits", "misses", "stale", "revalidated")
 """Each request that a cache may answer is counted as one of these."""
+PURGED_AT_ONCE = 500
 PATTERN = re.compile(rb"(?:(https?://)?([^/?#*\s]+))?(/[^#\s]*?)?(\*?)", re.IGNORECASE)
 
 
@@ -78,18 +79,15 @@ class Caches:
         self._routes = {key: cache for key, cache in self._routes.items() if cache.route in numbers}
         for key, store in list(self._stores.items()):
             if not any(cache.store is store for cache in self._routes.values()):
-                for url in [*store.entries, *store.fetches]:
-                    store.invalidate(url)
-                store.size = 0
-                del self._stores[key]
+                self._stores.pop(key).close()
 
     def invalidate(self, url: bytes) -> None:
         """Forget the responses for `url` in all caches."""
         for store in self._stores.values():
             store.invalidate(url)
 
-    def purge(self, pattern: bytes) -> int:
-        """Forget the responses whose URLs match `pattern`, and return their number.  Raises ValueError.
+    def purge(self, pattern: bytes) -> Iterator[int]:
+        """Forget the responses whose URLs match `pattern`, in short steps.  Yields the count of each.  Raises ValueError.
 
         A pattern is a URL, or a path on any host.  If it ends with `*`, it matches all that begins like it.
         """
@@ -99,12 +97,10 @@ class Caches:
         host = url_of(authority, b"", scheme.lower() == b"https://")
         hosts = re.escape(host) if host else rb"[^/]*"
         wanted = re.compile(hosts + re.escape(target or b"/") + (b".*" if is_prefix else b""), re.DOTALL)
-        return sum(
-            store.invalidate(url)
-            for store in self._stores.values()
-            for url in [*store.entries, *store.fetches]
-            if wanted.fullmatch(url)
-        )
+        for store in list(self._stores.values()):
+            urls = [*store.entries, *store.fetches]
+            for start in range(0, len(urls), PURGED_AT_ONCE):
+                yield sum(map(store.invalidate, filter(wanted.fullmatch, urls[start : start + PURGED_AT_ONCE])))
 
     def totals(self) -> dict[str, int] | None:
         """Return the figures of all caches together, or None if there is no cache."""

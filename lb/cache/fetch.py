@@ -92,7 +92,7 @@ class Fetch:
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
         stored, leader = self._stored, self.leader
-        if head.status in ERRORS and (leader is None or leader.may_fall_back()):
+        if head.status in ERRORS and (leader is None or leader.stand_in()):
             self._upstream.request_abort()
             self.answer_abort(Failure(head.status, "the backend has answered with an error"))
         elif stored is not None and self._keeps_body(stored, head):
@@ -241,9 +241,10 @@ class Fetch:
 
     def _wake(self, entry: Entry | None, has_failed: bool = False) -> None:
         """Let the waiters go on: with `entry` if it suits them, and otherwise by themselves."""
-        waiters, self.waiters = self.waiters, {}
-        for waiter in waiters:
-            waiter.woken(entry, has_failed)
+        for waiter in list(self.waiters):
+            if waiter in self.waiters:  # serving one waiter may end another's connection
+                del self.waiters[waiter]
+                waiter.woken(entry, has_failed)
 
     def _leave_store(self, entry: Entry | None) -> None:
         """Take no further waiters.  `entry` is the outcome, which shows whether waiting for this URL is worth it."""
@@ -261,6 +262,7 @@ class Fetch:
         """Give back all that the fetch holds.  A second call does nothing."""
         if not self._is_over:
             self._is_over = True
+            self._upstream.asker = self._exchange  # what is left of the response is the leader's alone
             self._leave_store(None)
             self._store.orphans.discard(self)
             for entry in filter(None, (self._stored, self.entry)):

@@ -46,7 +46,7 @@ class CachedRequest:
     """One request that a cache may answer.  `side` tells whether a split sends it to the other pool."""
 
     __slots__ = (
-        "_delivery", "_fetch", "_stored", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
+        "_delivery", "_fetch", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
         "exchange", "is_head", "lines", "scope", "store", "url",
     )  # fmt: skip
 
@@ -81,10 +81,7 @@ class CachedRequest:
     def start(self, varies_by: Names = ()) -> None:
         """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
         exchange, demands = self.exchange, self.demands
-        entry = self.store.find(self.url, self.scope, self.lines)
-        if entry is not None and not self._may_get(entry):
-            entry = None
-        if entry is not None:
+        if (entry := self._find()) is not None:
             age = self._age(entry)
             if entry.freshness.satisfies(age, demands):
                 self._serve(entry, age, b"hit")
@@ -106,11 +103,14 @@ class CachedRequest:
         else:
             self._why = b"request" if age < entry.freshness.lifetime else b"stale"
         may_wait = self._waits < WAITS_MAX and demands.max_age > 0 and hash(self.url) not in self.store.unshared
-        self._stored = entry
         if may_wait and (fetch := self._shared_fetch(others[-1].varies_by if others else varies_by)) is not None:
             self._wait_for(fetch)
         else:
             self._begin_fetch(entry, leader=self)
+
+    def _find(self) -> Entry | None:
+        entry = self.store.find(self.url, self.scope, self.lines)
+        return entry if entry is not None and self._may_get(entry) else None
 
     def _may_get(self, entry: Entry) -> bool:
         return not (entry.freshness.is_heuristic and self.is_personal())
@@ -121,8 +121,8 @@ class CachedRequest:
 
     def _begin_fetch(self, stored: Entry | None, leader: CachedRequest | None) -> None:
         """Ask a backend, with the validators of `stored` in place of the client's."""
-        exchange = self.exchange
-        conditions = () if stored is None or self.demands.no_store else validation.conditions_for(stored.head)
+        exchange, stored = self.exchange, None if self.demands.no_store else stored
+        conditions = () if stored is None else validation.conditions_for(stored.head)
         replaced = NARROWING if leader is None else validation.CONDITIONS if conditions else frozenset()
         exchange.fields = without(exchange.fields, replaced) + conditions
         gets_whole = not self.is_head and (NARROWING - replaced).isdisjoint(self._values)
@@ -163,8 +163,6 @@ class CachedRequest:
         """Go on after waiting.  `entry` is what the fetch has brought, if that may be shared."""
         if self._timer is not None:
             self._timer.cancel()
-        if self._fetch is None:  # the client has left while other waiters were served
-            return
         if entry is not None and not entry.matches(self.scope, self.lines):
             self._fetch = None
             self.start(entry.varies_by)
@@ -194,27 +192,25 @@ class CachedRequest:
 
     def take_over(self, upstream: Forward) -> None:
         """Let the rest of the response go from `upstream` to the client directly."""
-        self._fetch, self._delivery, self._upstream, upstream.asker = None, None, upstream, self.exchange
+        self._fetch, self._delivery, self._upstream = None, None, upstream
 
-    def may_fall_back(self) -> bool:
-        """Return whether a stored response may be sent in place of an error."""
-        entry = self._stored
-        if entry is None or entry not in self.store.entries.get(self.url, ()):  # it may have been purged meanwhile
-            return False
-        return entry.freshness.serves_on_error(self._age(entry), self.demands)
+    def stand_in(self) -> Entry | None:
+        """Return the stored response that may be sent in place of an error, or None."""
+        entry = self._find()
+        return entry if entry and entry.freshness.serves_on_error(self._age(entry), self.demands) else None
 
     def _fall_back(self) -> bool:
-        if self._stored is None or not self.may_fall_back():
-            return False
-        self._serve(self._stored, self._age(self._stored), b"fwd=%b; detail=stale-if-error" % self._why)
-        return True
+        """Send a stored response in place of an error if that is allowed, and return whether it was sent."""
+        if (entry := self.stand_in()) is not None:
+            self._serve(entry, self._age(entry), b"fwd=%b; detail=stale-if-error" % self._why)
+        return entry is not None
 
     def failed(self, failure: Failure) -> None:
         """Answer although the fetch has brought no response."""
         self._fetch = None
         if not self._fall_back():
             self.cache.counts["misses"] += 1
-            if self._stored is not None and self._stored.freshness.must_revalidate:  # §5.2.2.2
+            if (stale := self._find()) is not None and stale.freshness.must_revalidate:  # §5.2.2.2
                 failure = failure._replace(status=504)
             self.exchange.answer_abort(failure)
 

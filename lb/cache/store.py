@@ -19,8 +19,8 @@ from .variants import Names, variant_of
 if TYPE_CHECKING:
     from .fetch import Fetch
 
-ENTRY_BYTES, FIELD_BYTES = 1600, 260
-"""What Python's objects need for an entry and for each of its fields, beyond the text.  A test measures both."""
+ENTRY_BYTES, FIELD_BYTES, TEXT_BYTES = 1400, 260, 60
+"""What Python's objects need for an entry, a field and a text, beyond the characters.  A test measures the sum."""
 VARIANTS_MAX = 32
 """The most responses that are kept for one URL, since a request is compared with each."""
 UNSHARED_MAX = 1024
@@ -142,6 +142,11 @@ class Store:
             self.remove(entry)
         return len(entries)
 
+    def close(self) -> None:
+        """Forget everything, and store nothing from now on."""
+        self.entries, self.fetches, self._by_use = {}, {}, OrderedDict()
+        self.size = self._entry_bytes = 0
+
     def stop_sharing(self, url: bytes) -> None:
         """Let no request wait for another one's fetch of `url`, until a response for it is worth waiting for."""
         self.unshared[hash(url)] = None
@@ -177,6 +182,7 @@ class Store:
 
 def _size_of(entry: Entry) -> int:
     """Return the memory of an entry without its body.  Clients choose the length of the URL, the scope and the variant."""
-    fields = (*entry.head.fields, *entry.variant.items(), *((name, b"") for name in entry.varies_by))
-    texts = len(entry.url) + len(repr(entry.scope)) + len(entry.head.reason)
-    return ENTRY_BYTES + texts + sum(FIELD_BYTES + 3 * (len(name) + len(value)) for name, value in fields)
+    key = [entry.url, repr(entry.scope), *entry.varies_by, *entry.variant, *entry.variant.values()]
+    head = [(b"", entry.head.reason), *entry.head.fields]  # its text is in `fields`, in `values`, and in the last hit
+    key_bytes = sum(TEXT_BYTES + len(text) for text in key)
+    return ENTRY_BYTES + key_bytes + sum(FIELD_BYTES + 3 * (len(name) + len(value)) for name, value in head)

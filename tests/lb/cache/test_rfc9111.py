@@ -507,6 +507,14 @@ async def test_5_2_1_7_only_if_cached_never_reaches_a_backend(rig):
     assert ((await get(rig, f"{CC} only-if-cached")).status, origin.requests) == (504, [])
 
 
+@simulated
+async def test_5_2_1_5_no_store_leaves_a_stored_response_alone(rig):
+    origin = await start(rig)
+    await get(rig)
+    origin.answer = response(body=b"two")
+    assert [(await get(rig, fields)).body for fields in (f"{CC} no-store", "")] == [b"two", b"one"]
+
+
 @pytest.mark.parametrize("directives", ['no-cache="A, b"', 'private="A, b"', 'private=a, private="B"'])
 @simulated
 async def test_5_2_2_4_and_5_2_2_7_named_fields_reach_only_the_first_client(rig, directives):

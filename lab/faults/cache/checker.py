@@ -1,0 +1,86 @@
+"""The promises of a cache.  Each visit is compared with the site's note of the response that it has got.
+
+    whole      a response that looks complete has the right bytes
+    right      it is for this page and this language
+    private    it is nobody's own, or this user's
+    fresh      it is no older than the site and the visitor allow, and its Age does not make it younger
+    current    it is not older than a write or a purge that had been confirmed before the visit began
+    progress   a visit fails only while something is broken
+
+Age counts whole seconds, so each cache in a row may take a response for up to one second younger than it is.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from lab.faults.cache.clients import Visit
+from lab.faults.cache.site import Note, Site
+
+MARGIN_S = 1.0
+"""For how long a failure may still be on its way to a visitor."""
+
+
+@dataclass
+class History:
+    """What has happened in a run, besides what the site has noted."""
+
+    visits: list[Visit] = field(default_factory=list)
+    outages: list[tuple[float, float]] = field(default_factory=list)
+    confirmed: list[tuple[float, str, str, int]] = field(default_factory=list)  # a time, a host, a path and its version
+    moves: list[tuple[float, str]] = field(default_factory=list)  # from this time on, the route leads to this host
+
+
+def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
+    """Yield a sentence for each broken promise."""
+    troubles = [*history.outages, *((moment, moment) for moment in site.failed_at)]
+    for visit in history.visits:
+        is_troubled = any(start <= visit.ended and visit.began <= end + MARGIN_S for start, end in troubles)
+        found = []
+        if "x-note" in visit.fields:
+            note = site.notes[int(visit.fields["x-note"])]
+            found += [
+                *_of_content(visit, note),
+                *_of_age(visit, note, tiers, is_troubled),
+                *_of_order(visit, note, history),
+            ]
+        has_failed = visit.body is None or visit.status >= 400
+        if has_failed and not is_troubled and visit.habit not in ("leaves", "writes"):
+            found.append(f"no progress during a quiet time, but the status {visit.status}")
+        for text in found:
+            yield f"visit {visit.number} ({visit.habit}, {visit.page.path}) at {visit.began:.3f} s: {text}"
+
+
+def _of_content(visit: Visit, note: Note) -> Iterator[str]:
+    if note.page is not visit.page or note.language not in ("", visit.sent["accept-language"]):
+        yield f"the response to another request, for {note.page.path} in the language {note.language!r}"
+    if note.owner not in ("", visit.sent["x-user"]):
+        yield f"{visit.sent['x-user']} got the private page of {note.owner}"
+    if visit.status == 304 and visit.sent.get("if-none-match") != f'"{note.tag}"':
+        yield "a 304 for a body that the visitor does not have"
+    if visit.body is not None and visit.status in (200, 206) and visit.habit != "peeks":
+        # If the site ends a body by closing, nobody can tell its first recipient that it has broken off.
+        may_be_cut = note.page.framing == "close" and note.visit == visit.number
+        if visit.body != note.body[7 if visit.status == 206 else 0 :] and not may_be_cut:
+            yield f"a damaged body of {len(visit.body)} bytes, as if it were whole"
+
+
+def _of_age(visit: Visit, note: Note, tiers: int, is_troubled: bool) -> Iterator[str]:
+    kind, age = note.page.kind, visit.began - note.made_at
+    if age <= 0:
+        return
+    staleness = max(kind.while_revalidating, kind.if_error * is_troubled, 4 * (visit.habit == "frugal"))
+    allowed = kind.lifetime + (0 if kind.must_revalidate else staleness)
+    allowed = min(allowed, {"reloads": 0, "picky": 2}.get(visit.habit, allowed))
+    if age >= allowed + (tiers - 1 if allowed else 0):
+        yield f"a stale response, {age:.3f} s old where {allowed} s are allowed"
+    elif int(visit.fields.get("age", 0)) <= age - tiers:
+        yield f"a response of {age:.3f} s claims the Age {visit.fields.get('age', 0)}"
+
+
+def _of_order(visit: Visit, note: Note, history: History) -> Iterator[str]:
+    for moment, host, path, version in history.confirmed:
+        if moment < visit.began and (host, path) == (note.host, note.page.path) and note.version < version:
+            yield f"the outdated version {note.version}, although {version} was confirmed at {moment:.3f} s"
+    earlier_hosts = [host for moment, host in history.moves if moment < visit.began][:-1]
+    if note.host in earlier_hosts:
+        yield f"a response of the old route to {note.host}"

@@ -1,0 +1,230 @@
+"""Requests that share a fetch, clients that are slow or leave, and responses that are served stale."""
+
+import asyncio
+
+import h11
+import pytest
+
+from lb.cache import fetch
+from tests.lb.cache.cached import FRESH, get, is_hit, response, start, totals
+from tests.lb.rig import now, request, simulated, until
+
+LARGE = bytes(range(256)) * 4000
+CHUNKED = b"HTTP/1.1 200 OK\r\nCache-Control: max-age=60\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+
+def chunk(data):
+    return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+def in_parts(*parts):
+    """Return a backend's script that sends each part a second after the one before, and then hangs up."""
+
+    async def script(peer):
+        await peer.read(h11.Connection(h11.SERVER))
+        for part in parts:
+            await asyncio.sleep(1)
+            peer.write(part)
+            await peer.writer.drain()
+
+    return script
+
+
+async def crowd(rig, *all_fields):
+    """Send the requests 10 ms apart, and return their responses or errors."""
+    tasks = []
+    for fields in all_fields:
+        tasks.append(asyncio.create_task(get(rig, fields)))
+        await asyncio.sleep(0.01)
+    return await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def silent_client(rig, target="/"):
+    """Send a request, and read nothing."""
+    client = await rig.connect()
+    client.write(request(target=target))
+    await asyncio.sleep(0.01)
+    return client
+
+
+@simulated
+async def test_many_misses_share_one_fetch_and_each_keeps_its_own_conditions(rig):
+    origin = await start(rig, response(f'{FRESH} | ETag: "a"'))
+    origin.delay = 20
+    answers = await crowd(rig, "", "", "Range: bytes=1-", 'If-None-Match: "a"')
+    assert [(each.status, each.body) for each in answers] == [(200, b"one"), (200, b"one"), (206, b"ne"), (304, b"")]
+    assert [each["cache-status"] for each in answers[:2]] == [
+        "mini-lb; fwd=uri-miss; fwd-status=200; stored",
+        "mini-lb; fwd=uri-miss; collapsed; ttl=40",
+    ]
+    assert (len(origin.requests), totals(rig)["misses"], totals(rig)["hits"]) == (1, 1, 3)
+
+
+@simulated
+async def test_each_variant_has_one_fetch(rig):
+    origin = await start(rig, response(f"{FRESH} | Vary: A"))
+    origin.delay, began = 1, now()
+    await crowd(rig, *["A: 1", "A: 2", "A: 3"] * 3)
+    assert (sorted(each["a"] for each in origin.requests), round(now() - began)) == (["1", "2", "3"], 2)
+
+
+@pytest.mark.parametrize("fields", ["Cache-Control: private", 'Cache-Control: no-cache | ETag: "a"'])
+@simulated
+async def test_if_a_response_cannot_be_shared_the_waiters_ask_side_by_side_and_later_ones_do_not_wait(rig, fields):
+    origin = await start(rig, response(fields))
+    origin.delay = 1
+
+    async def seconds_and_fetches():
+        began, before = now(), len(origin.requests)
+        await crowd(rig, *[""] * 5)
+        return round(now() - began), len(origin.requests) - before
+
+    assert [await seconds_and_fetches(), await seconds_and_fetches()] == [(2, 5), (1, 5)]
+    origin.answer = response("Cache-Control: max-age=5")
+    await get(rig)
+    await asyncio.sleep(5)
+    assert await seconds_and_fetches() == (1, 1)
+
+
+@simulated
+async def test_a_fetch_outlives_the_client_that_began_it(rig):
+    origin = await start(rig)
+    origin.delay = 5
+    (await silent_client(rig)).writer.transport.abort()
+    await until(lambda: totals(rig)["objects"])
+    assert (is_hit(await get(rig)), len(origin.requests)) == (True, 1)
+
+
+@simulated
+async def test_only_so_many_fetches_go_on_without_a_client(rig, monkeypatch):
+    monkeypatch.setattr(fetch, "ORPHANS_MAX", 3)
+    origin = await start(rig)
+    origin.delay = 5
+    for number in range(10):
+        (await silent_client(rig, f"/{number}")).writer.transport.abort()
+    await asyncio.sleep(1)
+    assert rig.backend(origin).active == 3
+
+
+@simulated
+async def test_a_client_that_does_not_read_holds_nobody_up_and_is_cut_off(rig):
+    head = response(body=LARGE)[: -len(LARGE)]
+    origin = await start(rig, script=in_parts(head, LARGE[:500_000], LARGE[500_000:]))
+    await silent_client(rig)
+    await asyncio.sleep(1.5)
+    late, began = await get(rig), now()
+    assert (late.body, len(origin.peers), is_hit(await get(rig))) == (LARGE, 1, True)
+
+    # The body that is still being sent counts, although it is no longer stored.
+    assert sum(rig.server.shared.caches.purge(b"*")) == 1
+    assert totals(rig)["bytes"] == len(LARGE)
+    await asyncio.sleep(began + 121 - now())
+    assert (totals(rig)["bytes"], rig.log()[-1]["error"]) == (0, "the client does not read the answer")
+
+
+@simulated
+async def test_a_body_that_breaks_off_breaks_off_for_all_who_read_along(rig):
+    await start(rig, script=in_parts(response(body=b"abcd")[:-1], b""))
+    assert [type(each) for each in await crowd(rig, "", "")] == [h11.RemoteProtocolError] * 2
+    assert totals(rig)["bytes"] == 0
+
+
+@pytest.mark.parametrize(
+    "parts", [[response(body=LARGE)], [CHUNKED, chunk(LARGE[:300_000]), chunk(LARGE[300_000:]), chunk(b"")]], ids=len
+)
+@simulated
+async def test_a_body_beyond_max_object_reaches_every_client_and_is_not_stored(rig, parts):
+    await start(rig, cache='{ size = "1MB", max_object = "500KB" }', script=in_parts(*parts))
+    slow = await silent_client(rig)
+    assert [each.body for each in await crowd(rig, "", "")] == [LARGE] * 2
+    assert (await slow.ask()).body == LARGE
+    assert totals(rig)["bytes"] == 0
+
+
+@simulated
+async def test_nobody_waits_long_for_the_end_of_an_endless_response(rig):
+    origin = await start(rig, script=in_parts(CHUNKED, *[chunk(b"news")] * 100))
+    await silent_client(rig), await silent_client(rig)
+    await asyncio.sleep(6)
+    assert len(origin.peers) == 2
+
+
+@pytest.mark.parametrize("overtaker", ["write", "purge"])
+@simulated
+async def test_a_fetch_that_is_overtaken_is_neither_stored_nor_joined(rig, overtaker):
+    origin = await start(rig)
+    origin.delay = 5
+    early = asyncio.create_task(get(rig))
+    await until(lambda: origin.requests)
+    origin.delay = 0
+    await get(rig, method="PUT") if overtaker == "write" else sum(rig.server.shared.caches.purge(b"/"))
+    origin.answer = response("Cache-Control: no-store", b"new")
+    assert (await get(rig)).body == b"new"
+    origin.answer = response(body=b"old")
+    assert ((await early).body, totals(rig)["objects"]) == (b"old", 0)
+
+
+@simulated
+async def test_an_earlier_fetch_that_ends_later_does_not_replace_the_newer_response(rig):
+    origin = await start(rig, response(body=b"new"))
+    origin.delay = 5
+    early = asyncio.create_task(get(rig))
+    await until(lambda: origin.requests)
+    origin.delay = 0
+    await get(rig, "Cache-Control: no-cache")
+    origin.answer = response(body=b"old")
+    assert ((await early).body, (await get(rig)).body) == (b"old", b"new")
+
+
+@simulated
+async def test_rfc_5861_3_stale_while_revalidate_answers_at_once_and_refreshes_once(rig):
+    origin = await start(rig, response('Cache-Control: max-age=10, stale-while-revalidate=10 | ETag: "a"'))
+    await get(rig)
+    await asyncio.sleep(12)
+    origin.answer, origin.delay = response("", status=304), 1
+    stale = await crowd(rig, 'Range: bytes=1- | If-None-Match: "b"', "", "")
+    assert [each["cache-status"] for each in stale] == ["mini-lb; hit; ttl=-2"] * 3
+    await asyncio.sleep(1)
+    assert [(each["if-none-match"], each["range"]) for each in origin.requests[1:]] == [('"a"', "")]
+    assert (await get(rig))["cache-status"] == "mini-lb; hit; ttl=9"
+    await asyncio.sleep(20)
+    assert not is_hit(await get(rig))
+    assert [totals(rig)[name] for name in ("misses", "stale", "hits", "revalidated")] == [1, 3, 1, 1]
+
+
+@pytest.mark.parametrize("error", [None, response("", status=500), response(status=503)])
+@pytest.mark.parametrize("by_client", [False, True])
+@simulated
+async def test_rfc_5861_4_stale_if_error_hides_a_failure_within_its_window(rig, error, by_client):
+    wish = "Cache-Control: stale-if-error=10"
+    origin = await start(rig, response(f"{FRESH} | {'' if by_client else wish}"))
+    await get(rig)
+    await asyncio.sleep(62)
+    origin.answer, origin.delay = error, 0.1
+    answers = await crowd(rig, *[wish * by_client] * 3)
+    assert {each["cache-status"] for each in answers} == {"mini-lb; fwd=stale; detail=stale-if-error; ttl=-2"}
+    await asyncio.sleep(8)
+    assert (await get(rig, wish * by_client)).status >= 500
+
+
+@pytest.mark.parametrize(("step", "hits"), [(-3600, [True, False]), (3600, [False])])
+@simulated
+async def test_a_wall_clock_that_steps_never_makes_a_response_younger(rig, step, hits):
+    """A step ahead is also what the balancer sees after its machine has slept."""
+    await start(rig)
+    await get(rig)
+    wall_ms = rig.server.shared.wall_ms
+    rig.server.shared.wall_ms = lambda: wall_ms() + step * 1000
+    for hit in hits:
+        await asyncio.sleep(31)
+        assert is_hit(await get(rig)) == hit
+
+
+@simulated
+async def test_pipelined_hits_and_misses_come_in_order(rig):
+    origin = await start(rig, response(body=LARGE[:100_000]))
+    await get(rig, target="/large")
+    origin.answer = response()
+    client, targets = await rig.connect(), ["/small", "/large", "/small", "/small", "/large", "/other"] * 20
+    client.write(b"".join(request(target=each) for each in targets))
+    assert [len((await client.ask()).body) for _ in targets] == [3, 100_000, 3, 3, 100_000, 3] * 20
