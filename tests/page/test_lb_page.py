@@ -4,6 +4,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from tests.lb.cache import cached
 from tests.lb.rig import on_sockets
 from tests.lb.test_real_peers import running_site
 from tests.lb.test_server import admin_of
@@ -64,3 +65,13 @@ async def test_the_admin_page_shows_backends_and_its_buttons_work(rig):
         await expect(page.get_by_role("alert")).to_contain_text("line 4: listeners.1.<b>typo</b>: unknown")
         await rig.server.admin.stop()
         await expect(page.get_by_role("alert")).to_have_text("The balancer does not answer.")
+
+
+@on_sockets
+async def test_the_admin_page_shows_the_cache_and_empties_it(rig):
+    await cached.start(rig)
+    await rig.who(3)
+    async with browsing(await admin_of(rig)) as page:
+        await expect(page.locator("#cache")).to_contain_text("2 hits · 1 misses · 0 stale · 0 revalidated · 1 objects")
+        await page.get_by_role("button", name="Empty the cache").click()
+        await expect(page.locator("#cache")).to_contain_text("0 objects")

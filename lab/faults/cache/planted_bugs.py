@@ -33,7 +33,7 @@ BUGS = [
     # Stale responses
     Bug("age-ignored", "A response from another cache starts its life again.",
         Change(freshness.initial_age, "max(int(wall) - date, reported + delay)", "delay"),
-        verdict="a stale response|claims the Age", needs=under("short", "kill cache", tiers=2), seed=1),
+        verdict="a stale response|claims the Age", needs=under("long", "kill cache", tiers=2), seed=2),
     Bug("delay-ignored", "The time that a response has spent on its way does not count as age.",
         Change(freshness.initial_age, "max(int(wall) - date, reported + delay)", "reported"),
         verdict="a stale response|claims the Age", needs=under("strict", "slow"), seed=1),
