@@ -198,7 +198,7 @@ def up(rounds: int, seconds: float) -> None:
 @bench.command()
 @rounds_option(9)
 @click.option("--seconds", default=1, show_default=True, type=COUNT, help="The length of one measurement.")
-@click.option("--rows", default="", help=ONLY + "small,varied,browsers,connections,tls,large,tcp,slow,crowd.")
+@click.option("--rows", default="", help=ONLY + "small,varied,browsers,connections,tls,http2,large,tcp,slow,crowd.")
 def lb(rounds: int, seconds: int, rows: str) -> None:
     """Measure the load balancer, haproxy, nginx and a floor, also with a slow backend and with many connections."""
     from lab.bench.lb import rows as benchmark

@@ -8,6 +8,7 @@ from serving.listener import Listener, ListenError, Tcp, Unix, listen_error
 
 from .client_leg import ClientLeg
 from .config.configuration import ListenerConfig
+from .config.listeners import ListenerSettings
 from .config.values import EveryAddress, UnixAddress
 from .forward_proxy.requests import ProxyConnection
 from .frontend import Frontend, Port
@@ -24,21 +25,14 @@ class Listening:
     """A TCP, UDP or Unix socket, and the Port through which its clients find their frontend."""
 
     def __init__(self, frontend: Frontend) -> None:
-        self.port = Port(frontend)
+        self.port, self._client_class = Port(frontend), _client_class(frontend.settings)
         self.address = frontend.settings.listen
         self._tcp = Listener(self._accept, backlog=BACKLOG)
         self._tcp6 = Listener(self._accept, backlog=BACKLOG)
         self.udp: UdpListener | None = None
 
     def _accept(self) -> ClientLeg:
-        settings = self.port.frontend.settings
-        if settings.http2:
-            from .http2.negotiation import EitherConnection  # only such a listener needs the library
-
-            return EitherConnection(self.port)
-        if settings.forward_proxy is not None:
-            return ProxyConnection(self.port)
-        return (ClientConnection if settings.mode == "http" else TcpClient)(self.port)
+        return self._client_class(self.port)
 
     async def open(self) -> None:
         """Begin to listen, and note the port if the kernel has chosen it.  Raises ListenError."""
@@ -80,7 +74,7 @@ class Listening:
             self.port.frontend = frontend
         else:
             self._drain()
-            self.port = Port(frontend)
+            self.port, self._client_class = Port(frontend), _client_class(frontend.settings)
 
     def close(self) -> None:
         """Accept nobody new.  Requests and tunnels that have begun go on."""
@@ -104,6 +98,17 @@ async def _has_listener(path: str) -> bool:
         return error.errno == errno.EAGAIN  # its backlog is full
     transport.close()
     return True
+
+
+def _client_class(settings: ListenerSettings) -> type[ClientLeg]:
+    """Return the class of a listener's connections."""
+    if settings.http2:
+        from .http2.negotiation import EitherConnection  # only such a listener needs the library `h2`
+
+        return EitherConnection
+    if settings.forward_proxy is not None:
+        return ProxyConnection
+    return ClientConnection if settings.mode == "http" else TcpClient
 
 
 def _admission(config: ListenerConfig) -> object:

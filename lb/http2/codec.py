@@ -32,6 +32,8 @@ FRAME_BYTES = 16 * 1024
 STREAMS_MAX = 100
 WINDOW_BYTES = 65_535
 """A client may send this much of each body before the backend has taken any of it.  It is the protocol's default."""
+FIELD_BYTES = 32
+"""HPACK counts this for each field, besides its name and value.  A single byte of a block can stand for a whole field."""
 SETTINGS_MAX = 256
 """The most settings that a client may send on one connection.  `h2` remembers each one, even if it is unknown."""
 UNCHECKED = H2Configuration(
@@ -66,7 +68,7 @@ class Codec(H2Connection):
         super().__init__(UNCHECKED)
         self.encoder, self.decoder = _Encoder(), _Decoder(block_bytes_max)
         self.buffer, self.block_bytes = bytearray(), 0
-        self._preface_missing, self._settings = len(PREFACE), 0
+        self._has_preface, self._settings = False, 0
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: block_bytes_max}
         self.local_settings = Settings(client=False, initial_values=limits)
         self.initiate_connection()
@@ -83,11 +85,11 @@ class Codec(H2Connection):
     def next_events(self) -> list[Event] | None:
         """Take one frame and return its events, or return None until it is complete.  Raises Violation."""
         buffer = self.buffer
-        if len(buffer) < self._preface_missing + HEADER_BYTES:
+        if not self._has_preface and len(buffer) >= len(PREFACE):
+            self._feed(len(PREFACE))
+            self._has_preface = True
+        if not self._has_preface or len(buffer) < HEADER_BYTES:
             return None
-        if self._preface_missing:
-            self._feed(self._preface_missing)
-            self._preface_missing = 0
         length, kind = int.from_bytes(buffer[:3]), buffer[3]
         if length > FRAME_BYTES:
             raise Violation(ErrorCodes.FRAME_SIZE_ERROR, f"a frame is longer than {FRAME_BYTES} bytes")
@@ -132,13 +134,13 @@ class _Decoder(Decoder):
     decoded = 0  # bytes of all blocks so far
 
     def decode(self, data: bytes, raw: bool = True) -> Iterable[HeaderTuple]:
-        self.decoded += len(data)
         try:
             self.fields = tuple(super().decode(data, raw=True))
         except OversizedHeaderListError:
             raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long") from None
         except HPACKError:
             raise Violation(ErrorCodes.COMPRESSION_ERROR, "a header block cannot be decoded") from None
+        self.decoded += len(data) + FIELD_BYTES * len(self.fields)
         return ()
 
 

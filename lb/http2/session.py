@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 CREDIT_MAX, CREDIT_PER_SECOND = 1000, 100
 RESET_COST = 4
 """A reset costs this much credit, and a complete response earns as much.  A frame that carries no request costs 1."""
-FRAMES_PER_TURN = 32
+FRAMES_PER_TURN = 16
 BLOCK_BYTES_PER_TURN = 4096
 """Header blocks are decoded in Python, so they count by their size too."""
 UNREAD_BYTES_MAX = 1024 * 1024
@@ -125,13 +125,13 @@ class Session:
                 return False
         return True
 
-    def _open(self, id: int, has_body: bool) -> None:
+    def _open(self, stream_id: int, has_body: bool) -> None:
         if self._draining or len(self.streams) >= STREAMS_MAX:
             self._spend(RESET_COST)
-            self.codec.reset_stream(id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
+            self.codec.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
             return
         self._shared.extra_streams += bool(self.streams)
-        self.streams[id] = stream = Stream(self, id, has_body)
+        self.streams[stream_id] = stream = Stream(self, stream_id, has_body)
         self._idle_deadline = inf
         stream.begin(self.codec.decoder.fields)
 
@@ -152,10 +152,10 @@ class Session:
         self._credit = min(CREDIT_MAX, self._credit + (now - self._credit_at) * CREDIT_PER_SECOND) - amount
         self._credit_at = now
 
-    def refill_window(self, id: int, size: int) -> None:
-        """Let the client send `size` more bytes on the stream `id`."""
+    def refill_window(self, stream_id: int, size: int) -> None:
+        """Let the client send `size` more bytes on the stream `stream_id`."""
         if not self._stopped:
-            self.codec.acknowledge_received_data(size, id)
+            self.codec.acknowledge_received_data(size, stream_id)
             self.flush_soon()
 
     # Writing

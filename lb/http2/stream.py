@@ -38,10 +38,10 @@ CROWDED_BYTES, CROWDED_PIECES = 64 * 1024, 64
 
 
 class Stream:
-    """The stream `id` of a session.  It is in `session.streams` until both directions have ended, or until it is reset."""
+    """One stream.  It is in `session.streams` until both directions have ended, or until it is reset."""
 
-    def __init__(self, session: Session, id: int, has_body: bool) -> None:
-        self.id, self._session, self._codec = id, session, session.codec
+    def __init__(self, session: Session, stream_id: int, has_body: bool) -> None:
+        self.id, self._session, self._codec = stream_id, session, session.codec
         self._frontend = session.leg.port.frontend
         self._exchange: Exchange | None = None  # until it has given us the end of the response
         self._head = UNREADABLE

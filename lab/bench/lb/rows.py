@@ -43,6 +43,7 @@ class Row:
     mode: str = "http"
     tls: bool = False
     options: tuple[str, ...] = ()  # for wrk
+    http2: bool = False
 
 
 BROWSERS = ("-s", str(Path(__file__).with_name("browsers.lua")))
@@ -52,6 +53,7 @@ ROWS = {
     "browsers": Row("browsers, no two heads alike", "/pages", options=BROWSERS),
     "connections": Row("a connection for each request", options=("-H", "Connection: close")),
     "tls": Row("small responses over TLS", tls=True),
+    "http2": Row("small responses over HTTP/2", http2=True),
     "large": Row("responses of 100 KB", "/large"),
     "tcp": Row("L4, small responses", mode="tcp"),
 }
@@ -71,12 +73,14 @@ VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varie
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
     listener = f'listen = {port}\nmode = "{row.mode}"\npool = "web"\n' + 'tls.certificate = "localhost.pem"\n' * row.tls
     listener += 'cache.size = "64MB"\n' * (row is HITS)
+    listener += "http2 = true\n" * row.http2
     pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"'
     return mini_lb_command(folder, f"[[listeners]]\n{listener}[pools.web]\n{pool}", 0)
 
 
 def _haproxy(folder: Path, row: Row, port: int, backends: Sequence[int], plain: bool = False) -> list[str]:
     lines = ["listen web", f"mode {row.mode}", f"bind 127.0.0.1:{port}" + f" ssl crt {folder}/localhost.pem" * row.tls]
+    lines[-1] += " proto h2" * row.http2
     lines += ["balance roundrobin", *["http-reuse always"] * (row.mode == "http")]
     if not plain:
         lines += ["log global", f"option {row.mode}log", "option httpchk GET /small"]
@@ -90,13 +94,15 @@ def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[s
     tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" * row.tls
     cache = "proxy_cache_path cache keys_zone=web:8m; proxy_cache web; open_file_cache max=500;" * (row is HITS)
     http = f"""{cache} upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
-    server {{ listen 127.0.0.1:{port}{tls}; access_log nginx-access.log combined buffer=64k;
+    server {{ listen 127.0.0.1:{port}{tls}{" http2" * row.http2}; access_log nginx-access.log combined buffer=64k;
         location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffers 8 64k;
             proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; }} }}"""
     return nginx_command(folder, "proxy", http) if row.mode == "http" else []  # its TCP proxy is a separate package
 
 
 def _floor(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
+    if row.http2:
+        return []
     certificate = str(folder / "localhost.pem") if row.tls else "-"
     return our_program("lab.bench.lb.floor", row.mode, certificate, str(port), *map(str, backends))
 
@@ -117,6 +123,15 @@ def wrk(url: str, seconds: int, *options: str) -> int:
     count = re.search(r"(\d+) requests in", output)
     if count is None or "Socket errors" in output or "Non-2xx" in output:
         raise ChildError(f"wrk has met errors:\n{output}")
+    return int(count[1])
+
+
+def h2load(url: str, seconds: int) -> int:
+    """Run h2load with 8 connections of 8 streams, and return the number of requests.  Raises ChildError if any has failed."""
+    command = [program("h2load"), "-c8", "-m8", f"-D{seconds}", url]
+    output = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+    if (count := re.search(r"(\d+) succeeded, 0 failed, 0 errored", output)) is None:
+        raise ChildError(f"h2load has met errors:\n{output}")
     return int(count[1])
 
 
@@ -173,7 +188,7 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
 
     def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
         url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
-        count, cpu_s = with_cpu([proxy[0]], lambda: wrk(url, seconds, *options))
+        count, cpu_s = with_cpu([proxy[0]], lambda: h2load(url, seconds) if row.http2 else wrk(url, seconds, *options))
         return {"rates": count / max(cpu_s, 0.01)}
 
     with ExitStack() as stack:

@@ -5,7 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
+from h2.events import DataReceived, ResponseReceived
+
 from lab.faults import recording
+from lab.faults.lb.http2 import Http2Client
 from lab.faults.lb.wire import BROKEN, content_of, message, read_body, read_head
 
 HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
@@ -13,6 +16,7 @@ PATIENCE_S = 150.0
 """By default, the balancer itself waits a minute for a silent backend."""
 KEEP_ALIVE_S = 30.0
 """A client reuses a connection for this long, which is less than the balancer's default `idle_timeout`."""
+ALSO_IN_HTTP2 = ("plain", "leaves", "keyed")
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -43,6 +47,11 @@ class Call:
         return layer_of(self.habit)
 
     @property
+    def chunked(self) -> bool:
+        """Whether the request's body is sent without a Content-Length."""
+        return self.habit != "http10" and self.sent > 0 and self.number % 3 == 0
+
+    @property
     def repeatable(self) -> bool:
         """Whether the balancer may send the request to a second backend."""
         return self.method != "POST" and self.sent <= 65536 and self.layer == "L7"
@@ -58,6 +67,8 @@ class Clients:
         self.calls: list[Call] = []
         self.trouble = "none"
         self.stopping = False
+        self.http2 = False  # whether every second call of some habits is a stream of HTTP/2
+        self._shared: list[tuple[Http2Client, float]] = []  # as in `_idle`; only the last one gets new streams
 
     async def run(self, rate: float, habits: tuple[str, ...]) -> None:
         """Begin `rate` visits a second until `stopping` is set, and wait for their end."""
@@ -69,6 +80,8 @@ class Clients:
                 visits.create_task(self._visit(self._random.choice(habits)))
         for (_, writer), _ in self._idle:
             writer.close()
+        for client, _ in self._shared:
+            client.transport.close()
 
     def _call(self, behaviour: str) -> Call:
         random = self._random
@@ -85,10 +98,12 @@ class Clients:
 
     async def _visit(self, behaviour: str) -> None:
         calls = [self._call(behaviour) for _ in range(3 if behaviour == "pipelined" else 1)]
+        in_http2 = self.http2 and behaviour in ALSO_IN_HTTP2 and calls[0].number % 2
+        converse = self._converse_in_http2 if in_http2 else self._converse
         if behaviour == "keyed":  # an impatient client sends the request, leaves, and sends it again
-            await self._converse(calls, "leaves")
+            await converse(calls, "leaves")
             await asyncio.sleep(self._random.choice((0.0, 0.5)))
-        await self._converse(calls, behaviour)
+        await converse(calls, behaviour)
 
     async def _converse(self, calls: list[Call], behaviour: str) -> None:
         """Send `calls` on one connection, and note what comes back."""
@@ -125,26 +140,60 @@ class Clients:
             else:
                 writer.transport.abort()
 
-    def _request(self, call: Call) -> bytes:
+    async def _converse_in_http2(self, calls: list[Call], behaviour: str) -> None:
+        """Send one call as a stream of the shared connection, and note what comes back."""
+        (call,), until = calls, self._loop.time() + KEEP_ALIVE_S
+        if self._shared and self._shared[-1][0].has_room and self._loop.time() < self._shared[-1][1]:
+            client = self._shared.pop()[0]
+        else:
+            client = (await self._loop.create_connection(Http2Client, *self._http))[1]
+        self._shared.append((client, until))
+        start = {":method": call.method, ":scheme": "http", ":path": f"/{call.number}"}
+        asked = start | self._fields(call) | ({} if call.chunked else {"content-length": call.sent})
+        id = client.begin([(name, str(value)) for name, value in asked.items()], content_of(call.number, call.sent))
+        fields: dict[str, str] = {}
+        body = b""
+        try:
+            async with asyncio.timeout(self._random.uniform(0, 0.03) if behaviour == "leaves" else PATIENCE_S):
+                async for event in client.response(id):
+                    if isinstance(event, ResponseReceived):
+                        fields = {str(name): str(value) for name, value in event.headers}
+                        call.status, call.backend = int(fields[":status"]), fields.get("x-backend", "")
+                    elif isinstance(event, DataReceived):
+                        body += event.data
+                self._judge(call, fields, None if call.method == "HEAD" else body)
+        except OSError as error:
+            if isinstance(error, TimeoutError) and behaviour != "leaves":
+                call.wrong = "was never answered"
+        finally:
+            client.leave(id)
+            call.ended = self._loop.time()
+
+    def _fields(self, call: Call) -> dict[str, object]:
         fields = {"host": "shop", "x-sent": call.sent, "x-wanted": call.wanted, "x-trouble": self.trouble}
         fields["x-user"] = call.number % 23
         if call.habit == "keyed":
             fields["idempotency-key"] = f'"key-{call.number}"'
         if call.habit.startswith("tcp"):
             fields["x-await-end"] = "yes"
+        return fields
+
+    def _request(self, call: Call) -> bytes:
         old = call.habit == "http10"
-        chunked = not old and call.sent > 0 and call.number % 3 == 0
         first_line = f"{call.method} /{call.number} HTTP/1.{0 if old else 1}"
-        return b"".join(message(first_line, fields, content_of(call.number, call.sent), chunked))
+        return b"".join(message(first_line, self._fields(call), content_of(call.number, call.sent), call.chunked))
 
     async def _read_response(self, call: Call, reader: asyncio.StreamReader) -> bool:
         """Read the response to `call`, and return whether the connection stays open."""
         (_, status, _), fields = await read_head(reader)
         call.status, call.backend = int(status), fields.get("x-backend", "")
-        body = None if call.method == "HEAD" else await read_body(reader, fields)
+        self._judge(call, fields, None if call.method == "HEAD" else await read_body(reader, fields))
+        return fields.get("connection") != "close"
+
+    def _judge(self, call: Call, fields: dict[str, str], body: bytes | None) -> None:
+        """Note that the response to `call` looks whole, and whether it is the right one."""
         call.whole = True
         if call.backend and fields["x-number"] != str(call.number):
             call.wrong = "got the answer to another request"
         elif call.backend and body not in (None, content_of(call.number, call.wanted)):
             call.wrong = "got a damaged body as if it were whole"
-        return fields.get("connection") != "close"

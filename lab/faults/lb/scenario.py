@@ -51,6 +51,7 @@ class Plan:
     standby: bool = True
     attempts: int = 4  # the most backends that one request tries
     defaults: bool = False  # the pools name only their backends, so they have no health checks and no sessions
+    http2: bool = False  # some clients share a connection of HTTP/2
 
     @property
     def backends(self) -> tuple[str, ...]:
@@ -127,7 +128,7 @@ def lb_toml(stage: Stage, plan: Plan, algorithm: str, without: str = "") -> str:
         for name, address in stage.addresses.items()
         if name != without
     )
-    http = f'[[listeners]]\nlisten = "{stage.http[0]}:{stage.http[1]}"\npool = "web"'
+    http = f'[[listeners]]\nlisten = "{stage.http[0]}:{stage.http[1]}"\npool = "web"' + "\nhttp2 = true" * plan.http2
     tcp = f'[[listeners]]\nlisten = "{stage.tcp[0]}:{stage.tcp[1]}"\npool = "raw"\nmode = "tcp"'
     web, raw = (f"[pools.{pool}]\nbackends = [{backends}]" for pool in ("web", "raw"))
     if plan.defaults:
@@ -154,6 +155,7 @@ class Run:
         self._stage, self._plan, self._random, self._note = stage, plan, random, note
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
+        self._clients.http2 = plan.http2
         self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
         self._patience_s = PATIENCE_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)

@@ -120,6 +120,7 @@ def draw_shape(world: World) -> scenario.Plan:
     return replace(
         plan,
         algorithms=tuple(world.draw(what, tuple(ALGORITHMS)) for what in ("algorithm", "second algorithm")),
+        http2=world.draw("http2", (False, True)),
         attempts=world.draw("attempts", (1, 2, 6, 6)),
         extras=(
             f"timeouts.keep_alive = {world.draw('keep_alive', (0, 1, 4, 4))}",

@@ -6,6 +6,10 @@ from contextlib import closing, contextmanager, suppress
 from functools import partial
 from http.client import HTTPException, HTTPResponse
 
+from h2.connection import H2Connection
+from h2.events import ResponseReceived
+from h2.exceptions import ProtocolError
+
 from lab.processes.lb import self_signed
 from tests.contracts import web
 from tests.contracts.doors import ratelimit
@@ -23,6 +27,7 @@ def every_port(server, folder):
 OPEN, TLS = "answer.status = 200\n", 'tls.certificate = "server.pem"\n'
 CERTIFIED = OPEN + TLS + 'client_authorities = "authority.pem"\n'
 TUNNEL, PROXIED = 'mode = "tcp"\npool = "open"\n', 'accept_proxy = "127.0.0.1"\n'
+HTTP2 = "http2 = true\n"
 BY_ADDRESS = 'answer.status = 403\nroutes = [{ header.X-Forwarded-For = "192.0.2.1", answer.status = 200 }]\n'
 CHANGES = {
     "route: closed": (OPEN, OPEN + 'routes = [{ path = "/", answer.status = 403 }]'),
@@ -37,6 +42,9 @@ CHANGES = {
     "certificate: its authority is replaced": (CERTIFIED, CERTIFIED + "# replaced"),
     "PROXY header: another peer": (OPEN + PROXIED, OPEN + 'accept_proxy = "192.0.2.1"'),
     "trusted proxy: another peer": (BY_ADDRESS + 'trusted_proxies = "127.0.0.1"', BY_ADDRESS),
+    "HTTP/2: a route is closed": (OPEN + HTTP2, OPEN + HTTP2 + 'routes = [{ path = "/", answer.status = 403 }]'),
+    "HTTP/2: turned off": (OPEN + HTTP2, OPEN),
+    "HTTP/2: needs a PROXY header": (OPEN + HTTP2, OPEN + HTTP2 + PROXIED),
     "tunnel: removed": (TUNNEL, None),
     "tunnel: needs a PROXY header": (TUNNEL, TUNNEL + PROXIED),
 }
@@ -68,6 +76,25 @@ def connect(server, lines):
     return context.wrap_socket(client, server_hostname="server")
 
 
+def in_http2(client):
+    """Begin HTTP/2 on a connection, and return a function that says whether a request on it is served."""
+    codec = H2Connection()
+    codec.initiate_connection()
+
+    def works():
+        with suppress(ConnectionError, ProtocolError):
+            fields = {":method": "GET", ":scheme": "http", ":path": "/", ":authority": "shop"}
+            codec.send_headers(codec.get_next_available_stream_id(), fields.items(), end_stream=True)
+            client.sendall(codec.data_to_send())
+            while data := client.recv(4096):
+                for event in codec.receive_data(data):
+                    if isinstance(event, ResponseReceived):
+                        return event.headers[0] == (b":status", b"200")
+        return False
+
+    return works
+
+
 @contextmanager
 def granted(before, after, server):
     def trust(name):
@@ -92,7 +119,7 @@ def granted(before, after, server):
     trust("client")
     server.reload(before)
     with connect(server, before) as client:
-        yield Use(works, take_away)
+        yield Use(in_http2(client) if HTTP2 in before else works, take_away)
 
 
 RIGHTS = Rights(

@@ -17,12 +17,14 @@ from ratelimit.idempotency.record import Claim
 from serving.background import Background
 from tests.contracts.cases import Exempt, Job
 from tests.contracts.subject import PATIENCE_S, Subject
+from tests.lb.http2 import client as http2
 
 HTTP, TCP = 80, 81
 CONFIGURATION = f"""
 [[listeners]]
 listen = "n1:{HTTP}"
 pool = "web"
+http2 = true
 idempotency.who = "anyone"
 routes = [{{ path = "/own", answer.body = "own" }}, {{ path = "/many", pool = "many" }}]
 
@@ -121,6 +123,22 @@ def get(path):
     return b"GET %b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n" % path
 
 
+def sending_frames(data):
+    """Return a job that sends frames of HTTP/2, and waits until they have all been read."""
+
+    async def job(subject):
+        client = http2.Client(*await asyncio.open_connection("n1", HTTP))
+        with closing(client.writer):
+            client.write(data)
+            await client.sync()
+
+    return job
+
+
+def own_streams(count, *fields):
+    return b"".join(http2.headers(id, http2.fields("GET", "/own", *fields)) for id in range(1, 2 * count, 2))
+
+
 async def until_all_are_down(subject):
     backends = subject.server.pools["many"].backends.values()
     await wait_until("the checks", lambda: not any(each.health.up for each in backends), PATIENCE_S)
@@ -142,6 +160,9 @@ FAIRNESS = {
     "tiny chunks of a request": Job(Balancer, nothing, sending(UPLOAD + CHUNKED + TINY_CHUNKS)),
     "tiny chunks of a response": Job(Balancer, nothing, sending(get(b"/chunks"))),
     "interim responses": Job(Balancer, nothing, sending(get(b"/interim"))),
+    "streams of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(450))),
+    "long heads of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(25, *[("a", "b")] * 200))),
+    "window updates of HTTP/2": Job(Balancer, nothing, sending_frames(http2.window(0, 1) * 4500)),
     "a stream at L4": Job(Balancer, nothing, sending(STREAM, port=TCP), constant=True),
     "health checks": Job(Balancer, reloading(300, 'check = { interval = "50ms", fall = 3 }'), until_all_are_down),
     "a reload with maglev": Job(Balancer, nothing, reloading(10, 'algorithm = "maglev"')),

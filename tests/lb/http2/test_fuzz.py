@@ -14,6 +14,7 @@ from tests.lb.rig import ok, simulated
 ANSWERS = [
     ok(b"a"),
     ok(bytes(100_000)),
+    ok(bytes(100_000), b"Cache-Control: max-age=2\r\n"),
     ok(b"broken off")[:-1],
     ok(status=503),
     b"HTTP/1.1 103 Hints\r\n\r\n" + ok(),
@@ -73,7 +74,7 @@ async def test_whatever_a_client_sends_no_request_is_smuggled_and_nothing_is_lef
 
     await rig.origin(script=converse)
     listener = 'idempotency.who = "anyone"\nbody_timeout = "3s"\nroutes = [{ path = "/own", answer.body = "own" }]'
-    await rig.start(ON + listener, "retry.status = [503]")
+    await rig.start(ON + 'cache.size = "8MB"\n' + listener, "retry.status = [503]")
     for _ in range(40):
         client = await connect(rig, stream_window=random.choice([0, 1000, 2**20]))
         reading = asyncio.create_task(client.end())

@@ -53,6 +53,18 @@ async def test_a_backend_that_does_not_read_holds_its_upload_back_and_no_other(r
 
 
 @simulated
+async def test_streams_share_a_fetch_of_the_cache_even_if_the_first_is_reset_and_the_second_stalls(rig):
+    origin = await rig.origin()
+    origin.answer, origin.delay = ok(LARGE[:500_000], b"Cache-Control: max-age=60\r\n"), 1
+    await rig.start(ON + 'cache.size = "64MB"')
+    client = await connect(rig, stream_window=0)
+    first, _, third = (client.begin() for _ in range(3))
+    client.write(reset(first) + window(third, 500_000))
+    assert (await client.response(third)).body == LARGE[:500_000]
+    assert "hit" in (await rig.ask())["cache-status"] and len(origin.requests) == 1
+
+
+@simulated
 async def test_long_responses_take_turns(rig):
     await rig.origin()
     await rig.start(ON + f'routes = [{{ path = "/own", answer.body = "{"x" * 40_000}" }}]')
