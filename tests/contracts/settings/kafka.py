@@ -122,7 +122,7 @@ OF_GROUPS = {
 def table(kind, name, names, values, **more):
     """Describe dynamic settings.  Only a read by name can see them: an attribute has the value of the file."""
     reads = {each: [by_key(each), *(SOURCE.followers.get(each, ()) if kind == "broker" else ())] for each in names}
-    reads |= {each: [] for each in names if each.startswith("sasl.")}  # they are read only at the start
+    reads |= {each: [] for each in names if each.startswith(("sasl.", "listener.security."))}  # read at the start
     return Changed(reads, partial(change, kind, name, values), partial(described, kind, name), **more)
 
 
