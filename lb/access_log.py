@@ -17,7 +17,7 @@ from .backend import Backend
 
 logger = logging.getLogger("lb")
 
-BATCH_SECONDS, BATCH_ENTRIES = 0.1, 256
+BATCH_SECONDS, BATCH_ENTRIES = 0.1, 1024
 UNSAFE = re.compile(rb"[^ !#-\[\]-~]")
 """Bytes that could end a line or a quoted part of it, or steer a terminal.  They are written as escapes."""
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from ratelimit.service.options import read_file
 from serving.config import SettingError
 from serving.encodings import decode_utf8
+from serving.garbage import collect_seldom
 from serving.logs import LEVELS
 from serving.program import Process, Program, StartError, load
 from serving.program import main as run
@@ -77,6 +78,7 @@ def build(process: Process) -> Server:
         machine = real_machine(Path(process.config_file).parent, settings.access_log)
     except OSError as error:
         raise StartError(f"Cannot write the access log {settings.access_log}: {error.strerror}") from None
+    collect_seldom(shorter=4)
     server = Server(settings, loader, machine, process.background)
     if settings.admin_port:
         from .admin.site import AdminSite  # aiohttp takes longer to import than all the rest

@@ -33,6 +33,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING, cast
 
 from serving.fairness import SLICE_BYTES, SLICE_BYTES_MAX, TURN_SECONDS, BrokenTransport
@@ -77,13 +78,17 @@ class Limits:
 
     def high_water(self) -> int:
         """Return the transport's high-water mark, which is just below the lowest limit on unread output."""
-        thresholds = (self.output_hard_bytes, self.output_soft_bytes, self.slow_reader_bytes, self.crowded_bytes)
-        return min((each - 1 for each in thresholds if 0 < each <= MARK_MAX), default=MARK_MAX)
+        return _below_all(self.output_hard_bytes, self.output_soft_bytes, self.slow_reader_bytes, self.crowded_bytes)
 
     def low_water(self) -> int:
         """Return the unread output at which the transport calls `resume_writing`."""
         mark = self.high_water()
         return min(mark, self.crowded_bytes // 2) if self.crowded_bytes else mark
+
+
+@lru_cache(16)  # each new connection asks
+def _below_all(*limits: int) -> int:
+    return min((each - 1 for each in limits if 0 < each <= MARK_MAX), default=MARK_MAX)
 
 
 RELAY_LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024)
@@ -438,9 +443,10 @@ class Link(asyncio.BaseProtocol):
     def _write_posted(self) -> None:
         posted, self.connections.posted = self.connections.posted, []
         for link in posted:
-            if len(link._queued) == 1 and not link._congested and not link.limits.output_hard_bytes:
+            queued = link._queued
+            if len(queued) == 1 and not link._congested and not link.limits.output_hard_bytes:
                 link._plain = True
-                link.write(link._queued.pop())
+                link.write(queued.pop())
             else:
                 link.flush()
 

@@ -41,12 +41,12 @@ class Exchange:
     asked     the head as the client has sent it; `head` is the one that the backend gets
     client    the client's address, as reported by trusted proxies if there are any
     block     the field lines that the backend gets, if the head is usual and no step has used `fields`; otherwise empty
-    added     fields that the response gets
+    added     fields that the response gets, besides the id of the request
     waiting   a task, while the request waits for a rate limit
     """
 
     __slots__ = (
-        "_began", "_downstream", "_fields", "_forward", "_id", "_next", "_room", "_sent", "_status", "added", "asked",
+        "_began", "_downstream", "_fields", "_forward", "_id", "_id_line", "_next", "_room", "_sent", "_status", "added", "asked",
         "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
@@ -63,13 +63,15 @@ class Exchange:
         self._status = self._sent = 0
         if head.block is None:
             self._id = head.values.get(b"x-request-id") or next(frontend.shared.request_ids)
+            self._id_line = b"X-Request-Id: " + self._id + b"\r\n"
             self.client, self.fields = caller.forwarding(head, frontend)
             if b"x-request-id" not in head.values:
                 self.fields += ((b"X-Request-Id", self._id),)
         else:  # a usual head brings no id, and does not claim who the client is
             self._id, self.client = next(frontend.shared.request_ids), caller.address
-            self.block = b"".join((head.block, caller.block(head, frontend), b"X-Request-Id: ", self._id, b"\r\n"))
-        self.added: Fields = ((b"X-Request-Id", self._id),)
+            self._id_line = b"X-Request-Id: " + self._id + b"\r\n"
+            self.block = head.block + caller.block(head, frontend) + self._id_line
+        self.added: Fields = ()
 
     @property
     def fields(self) -> Fields:
@@ -269,8 +271,8 @@ class Exchange:
         edits = self.frontend.settings.response_headers or self.handling.response_headers
         if head.block is None or edits or (forward is not None and forward.pool.sessions is not None):
             block, fields = b"", self._fields_of(head)
-        else:  # a usual head has a Date and no id, so nothing but `added` is left of `_fields_of`
-            block, fields = head.block, self.added
+        else:  # a usual head has a Date and no id, so nothing but the id and `added` is left of `_fields_of`
+            block, fields = head.block + self._id_line, self.added
         if body is not None:
             self._sent = len(body)
             self._finish("")
@@ -304,7 +306,7 @@ class Exchange:
     def _fields_of(self, head: AnswerHead) -> Fields:
         """Return the fields that the client gets with a response."""
         listener, forward = self.frontend.settings, self._forward
-        fields = head.fields + (self.added[1:] if b"x-request-id" in head.values else self.added)
+        fields = head.fields + ((b"X-Request-Id", self._id),) * (b"x-request-id" not in head.values) + self.added
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_answers.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:

@@ -49,6 +49,7 @@ class RequestHead:
     upgrade: bytes = b""  # the protocols to which the client wants to switch
     takes_trailers: bool = False
     block: bytes | None = field(default=None, init=False)  # `fields` as lines, if the head is usual: see usual_heads.py
+    size: int = field(default=0, init=False)  # of a usual head as it was received, in bytes
 
     @property
     def expects_continue(self) -> bool:
@@ -69,6 +70,7 @@ class AnswerHead:
     keep_alive: bool = True
     upgrade: bytes = b""
     block: bytes | None = field(default=None, init=False)
+    size: int = field(default=0, init=False)
 
 
 def fields_in(block: bytes) -> Fields:

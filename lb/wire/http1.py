@@ -23,6 +23,7 @@ HARMLESS_CONTROLS = re.compile(rb"[\x01-\x08\x0e-\x1f\x7f]")
 """Control bytes that end no line, and that HTTP does not take for a space.  Real cookies hold them (RFC 9110 §5.5)."""
 NOT_IN_REQUESTS = HOP_BY_HOP | {b"host"}
 CHUNKED = (b"Transfer-Encoding", b"chunked")
+STATUS_STARTS = [b"HTTP/1.1 %d " % status for status in range(1000)]
 NEVER_UPGRADED = re.compile(rb"\b(h2c?|http|tls)\b", re.IGNORECASE)
 """Protocols that carry further requests.  In a tunnel those would pass every route and limit unseen."""
 
@@ -183,7 +184,7 @@ def encode_answer(head: AnswerHead, fields: Fields, block: bytes = b"") -> bytes
     """Return a response's head for a client, with the lines of `block` and then `fields` in place of its own fields."""
     if fields:
         block += encode_fields(fields)
-    return b"HTTP/1.1 %d %b\r\n%b\r\n" % (head.status, head.reason, block)
+    return b"".join((STATUS_STARTS[head.status], head.reason, b"\r\n", block, b"\r\n"))
 
 
 def encode_chunk(data: bytes) -> bytes:

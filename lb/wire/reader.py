@@ -58,12 +58,14 @@ class Reader(Generic[Head]):
 
     def next_head(self, bytes_max: int) -> Head | None:
         """Return the next head, or None until it is complete.  `begin_body` must follow each head.  Raises BadMessage."""
+        if not self._searched and (head := self._usual(self.buffer)) is not None and head.size <= bytes_max:
+            self._head_bytes = head.size
+            return head
         buffer = self.buffer.lstrip(b"\r\n")
         end = buffer.find(EMPTY_LINE, self._searched, bytes_max) + 4
         if end > 3:
             self.buffer, self._head_bytes, self._searched = buffer, end, 0
-            data = buffer[:end]
-            return self._usual(data) or (self._cached(data) if end <= CACHED_BYTES_MAX else self._parse(data))
+            return self._cached(buffer[:end]) if end <= CACHED_BYTES_MAX else self._parse(buffer[:end])
         if buffer and (not buffer[:1].isalpha() or buffer.find(b"\n\n", self._searched, bytes_max) >= 0):
             raise BadMessage(400, "this is not HTTP with lines that end in CR LF")
         if len(buffer) >= bytes_max:

@@ -16,6 +16,7 @@ two on damaged heads.
 
 import re
 from functools import cached_property
+from string import ascii_letters
 from typing import Any
 
 from .heads import HOP_BY_HOP, AnswerHead, Fields, RequestHead, fields_in
@@ -28,11 +29,20 @@ SPECIAL = [
 ]  # fmt: skip
 """The names of the fields that the balancer acts on.  Code may rely on it that a block has none but Content-Length."""
 
-INITIALS = bytes({name[0] for name in SPECIAL})  # a look at the first letter saves most comparisons of names
-NOT_SPECIAL = rb"(?!(?=[%b])(?i:%b):)" % (INITIALS + INITIALS.upper(), b"|".join(SPECIAL))
-ORDINARY = rb"(?:%b[-0-9A-Za-z]+: [!-~][ -~]*(?<! )\r\n)*" % NOT_SPECIAL
+
+def _ordinary_initial() -> bytes:
+    """Return a pattern for the first letter of a name that is not special.  Most names need no further comparison."""
+    initials = bytes(sorted({name[0] for name in SPECIAL}))
+    choices = [b"[%b]" % ascii_letters.encode().translate(None, initials + initials.upper())]
+    for initial in initials:
+        rests = b"|".join(name[1:] for name in SPECIAL if name[0] == initial)
+        choices.append(b"[%c%b](?!(?i:%b):)" % (initial, bytes([initial]).upper(), rests))
+    return b"(?:%b)" % b"|".join(choices)
+
+
+ORDINARY = rb"(?:%b[-0-9A-Za-z]*+: [!-~][ -~]*+(?<! )\r\n){0,64}" % _ordinary_initial()
 LINES = rb"(%b(?:(?i:content-length): (\d{1,18})\r\n%b)?)" % (ORDINARY, ORDINARY)
-KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*)\r\n)*"
+KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"
 HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b)?" % (KEEP_ALIVE, KEEP_ALIVE)
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
 FIELDS = rb"%b(?:(?=(?i:connection|keep-alive|transfer-encoding):)%b%b)?\r\n" % (LINES, HOPS, LINES)
@@ -41,7 +51,10 @@ USUAL_REQUEST = re.compile(
     rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*) HTTP/1\.1)\r\n[Hh]ost: (%b)\r\n%b'
     % (AUTHORITY.pattern, FIELDS)
 )
-USUAL_ANSWER = re.compile(rb"HTTP/1\.1 ([2-5]\d\d) ([ -~]*)\r\n(?=(?:.+\n)*?[Dd]ate: )%b" % FIELDS)
+USUAL_ANSWER = re.compile(rb"HTTP/1\.1 ([2-5]\d\d) ([ -~]*)\r\n(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )%b" % FIELDS)
+"""A usual response has a Date, since the balancer would have to add one otherwise."""
+STATUSES = {b"%d" % status: status for status in range(200, 600)}
+_uninitialised = object.__new__  # the constructor of a head would ask for `fields` and `values`
 
 
 def _fields_of(head: RequestHead | AnswerHead) -> Fields:
@@ -72,42 +85,40 @@ class _UsualAnswer(_SplitLater, AnswerHead):
 
 
 def usual_request(data: bytes) -> RequestHead | None:
-    """Return what `parse_request` would return, or None if the head is not usual."""
-    match = USUAL_REQUEST.fullmatch(data)
+    """Return the head at the start of `data` as `parse_request` would, or None if it is not whole or not usual."""
+    match = USUAL_REQUEST.match(data)
     if match is None:
         return None
-    head = object.__new__(_UsualRequest)  # the constructor would ask for `fields` and `values`
+    head = _uninitialised(_UsualRequest)
     head.line, head.method, head.target, head.authority, before, length, close, chunked, after, late_length = (
         match.groups(b"")
     )
     if chunked or (length and late_length):
         return None
-    head.block, head.length = before + after, int(length or late_length) if length or late_length else 0
+    head.block, head.size = before + after, match.end()
+    head.length = int(length or late_length) if length or late_length else 0
     head.version, head.keep_alive = b"1.1", not close
     head.upgrade, head.takes_trailers = b"", False
     return head
 
 
 def usual_answer(data: bytes) -> AnswerHead | None:
-    """Return what `parse_answer` would return, or None if the head is not usual.  A usual response has a Date."""
-    match = USUAL_ANSWER.fullmatch(data)
+    """Return the head at the start of `data` as `parse_answer` would, or None if it is not whole or not usual."""
+    match = USUAL_ANSWER.match(data)
     if match is None:
         return None
-    head = object.__new__(_UsualAnswer)
+    head = _uninitialised(_UsualAnswer)
     status, head.reason, before, length, close, chunked, after, late_length = match.groups(b"")
-    # The end of a body must be given in exactly one way.
-    if status in (b"204", b"304"):
-        if length or late_length or chunked:
+    head.status = status = STATUSES[status]
+    # The end of a body must be given in exactly one way: by the status, by chunks, or by one length.
+    if chunked or status == 304 or status == 204:
+        if length or late_length or (chunked and status in (204, 304)):
             return None
-        head.length = 0
-    elif chunked:
-        if length or late_length:
-            return None
-        head.length = None
-    elif (not length) == (not late_length):
-        return None
+        head.length, head.chunked = (None, True) if chunked else (0, False)
+    elif (not length) is not (not late_length):
+        head.length, head.chunked = int(length or late_length), False
     else:
-        head.length = int(length or late_length)
-    head.block, head.status, head.upgrade = before + after, int(status), b""
-    head.chunked, head.keep_alive = chunked != b"", not close
+        return None
+    head.block, head.size = before + after, match.end()
+    head.keep_alive, head.upgrade = not close, b""
     return head

@@ -44,7 +44,8 @@ def test_a_usual_head_means_what_the_plain_parser_says(starts, usual, parse):
         data = damaged(data, random) if random.random() < 0.5 else data
         if (head := usual(data)) is None:
             continue
-        plain, compared = parse(data), compared + 1
+        assert head.size == data.index(b"\r\n\r\n") + 4, data
+        plain, compared = parse(data[: head.size]), compared + 1
         assert (meaning(head), head.block) == (meaning(plain), encode_fields(plain.fields)), data
 
         # The steps of a request do not look for these fields in a block.
