@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from copy import copy
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 
 from ratelimit.matching.who import Proxies
 from serving.background import Background
@@ -28,6 +28,12 @@ from .config.pools import PoolSettings
 from .leg import Leg
 from .pool import Pool
 from .stores import Stores
+
+SIMPLE_KEYS = {
+    "listen", "socket_mode", "mode", "http2", "pool", "tls", "client_authorities", "accept_proxy", "trusted_proxies",
+    "max_head", "max_target", "max_body", "head_timeout", "body_timeout", "idle_timeout", "error_pages", "redirect_status",
+}  # fmt: skip
+"""A listener that sets no other key is simple: it sends every GET to its pool unchanged.  See l7/shortcut.py."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +72,7 @@ class Shared:
 class Frontend:
     """One listener in one configuration, with each pool and the settings that the pool has in that configuration."""
 
-    __slots__ = ("_variants", "caches", "config", "now", "pools", "proxies", "restricts", "settings", "shared")
+    __slots__ = ("_variants", "caches", "config", "is_simple", "now", "pools", "proxies", "restricts", "settings", "shared")
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
         self.config, self.settings, self.pools = config, config.settings, pools
@@ -75,6 +81,8 @@ class Frontend:
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
         # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.
         self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
+        others = [getattr(self.settings, each.name) for each in fields(self.settings) if each.name not in SIMPLE_KEYS]
+        self.is_simple = not self.restricts and all(value in (None, ()) for value in others)
         self._variants: dict[RouteTimeouts, Frontend] = {}
 
     def with_timeouts(self, timeouts: RouteTimeouts | None) -> Frontend:

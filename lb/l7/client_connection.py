@@ -27,8 +27,10 @@ from ..leg import EARLY_BYTES_MAX, NOT_YET, Leg
 from ..wire.heads import AnswerHead, BadMessage, Body, Fields, RequestHead
 from ..wire.http1 import CHUNKED, encode_answer, encode_chunk, encode_last_chunk
 from ..wire.reader import request_reader
+from ..wire.usual_heads import usual_request
 from .exchange import Exchange
 from .forwarding_fields import Caller
+from .shortcut import Shortcut
 from .sides import Failure
 
 LINGER_SECONDS = 5.0
@@ -53,7 +55,7 @@ class ClientConnection(ClientLeg):
     def __init__(self, port: Port) -> None:
         super().__init__(port)
         self._reader = request_reader()
-        self._exchange: Exchange | None = None
+        self._exchange: Exchange | Shortcut | None = None
         self._head = UNREADABLE  # of the current request
         self._head_begun = True  # the deadline for a head is already set
         self._last = False  # the connection ends after the current response
@@ -78,11 +80,25 @@ class ClientConnection(ClientLeg):
     # From bytes to calls
 
     def received(self, data: bytes) -> None:
-        if not self.eof_written:
+        if not self.eof_written and not (self.port.frontend.is_simple and self._take_shortcut(data)):
             self._reader.buffer += data
             self._work()
             if self._exchange is None and len(data) > EARLY_BYTES_MAX:
                 self.give_way()  # empty lines between requests could go on without end
+
+    def _take_shortcut(self, data: bytes) -> bool:
+        """Begin a request without an Exchange if `data` is exactly one usual GET or HEAD, and return whether it is."""
+        if self._exchange is not None or self._reader.buffer or self.held or self.is_crowded:
+            return False
+        head, frontend = usual_request(data), self.port.frontend
+        if head is None or head.length or head.method not in (b"GET", b"HEAD"):
+            return False
+        if not len(data) == head.size <= frontend.settings.max_head or head.size > frontend.settings.max_target:
+            return False
+        self._head, self.deadline, now = head, inf, self.now()
+        self._exchange = shortcut = Shortcut(self, frontend, self._caller, head, now)
+        shortcut.seek(now)
+        return True
 
     def _work(self) -> None:
         """Hand on as much of the input as is wanted now."""
@@ -162,7 +178,7 @@ class ClientConnection(ClientLeg):
         exchange.start()
         return True
 
-    def _continue_request(self, exchange: Exchange) -> None:
+    def _continue_request(self, exchange: Exchange | Shortcut) -> None:
         """Hand on the next piece of a streamed body.  Raises BadMessage."""
         if len(self._reader.buffer) > EARLY_BYTES_MAX and self._reader.reads_chunks:
             self.give_way()  # the chunks may be tiny, so one such piece is enough for this turn
@@ -187,7 +203,7 @@ class ClientConnection(ClientLeg):
         if self._exchange is None:
             self._head = UNREADABLE
             self._exchange = Exchange(self, self.port.frontend, self._caller, UNREADABLE, b"")
-        self._exchange.refuse(failure)
+        _whole(self._exchange).refuse(failure)
 
     def pause_request(self) -> None:
         self._paused, self.deadline = True, inf
@@ -310,4 +326,8 @@ class ClientConnection(ClientLeg):
         super().lost(why)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:
-            exchange.request_abort()
+            _whole(exchange).request_abort()
+
+
+def _whole(exchange: Exchange | Shortcut) -> Exchange:
+    return exchange.exchange() if isinstance(exchange, Shortcut) else exchange

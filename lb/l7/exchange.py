@@ -50,7 +50,7 @@ class Exchange:
         "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
-    def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None) -> None:
+    def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None, request_id: bytes = b"") -> None:
         self._downstream, self.frontend, self.caller = face, frontend, caller
         self.asked = self.head = head
         self.body = body
@@ -68,7 +68,7 @@ class Exchange:
             if b"x-request-id" not in head.values:
                 self.fields += ((b"X-Request-Id", self._id),)
         else:  # a usual head brings no id, and does not claim who the client is
-            self._id, self.client = next(frontend.shared.request_ids), caller.address
+            self._id, self.client = request_id or next(frontend.shared.request_ids), caller.address
             self._id_line = b"X-Request-Id: " + self._id + b"\r\n"
             self.block = head.block + caller.block(head, frontend) + self._id_line
         self.added: Fields = ()
@@ -195,6 +195,11 @@ class Exchange:
             pool = split.pool
         self._forward = Forward(self, asker, pool, self._began)
         return self._forward
+
+    def adopt(self, forward: Forward, began: float) -> None:
+        """Go on with a request that has begun without an Exchange, in place of `start`.  See shortcut.py."""
+        self._next = self._forward = forward
+        self._began = began
 
     def _count_hop(self) -> bool:
         """Lower Max-Forwards of a TRACE or OPTIONS request, and return whether it may go on.  RFC 9110 §7.6.2."""
