@@ -81,7 +81,9 @@ class ClientLeg(Leg):
             self.abort("reset before it was accepted")
             return
         self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]
-        self.expire_at(self.now() + frontend.settings.head_timeout)
+        now = self.now()
+        self.spare_timer(frontend.shared.newcomers, now)
+        self.expire_at(now + frontend.settings.head_timeout)
         if len(self.connections) > frontend.shared.clients_max:
             self.overflowed()
         elif not frontend.settings.accept_proxy:
@@ -189,6 +191,7 @@ class ClientLeg(Leg):
         if self.opening and self.tls is not None and isinstance(why, OSError):
             self._give_up_opening("reset by the client")
         super().lost(why)
+        self.port.frontend.shared.newcomers.legs.pop(self, None)
         self._step = None  # it refers to this leg, which would then wait for the garbage collector
 
     # Writing

@@ -25,7 +25,7 @@ from .cache.caches import Caches
 from .config.configuration import ListenerConfig
 from .config.listeners import RouteTimeouts
 from .config.pools import PoolSettings
-from .leg import Leg
+from .leg import Leg, Newcomers
 from .pool import Pool
 from .stores import Stores
 
@@ -64,6 +64,7 @@ class Shared:
     statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many responses have had each status
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
     caches: Caches = field(default_factory=Caches)
+    newcomers: Newcomers = field(default_factory=Newcomers)
     extra_streams: int = 0  # the open streams of HTTP/2, without the first of each connection
     outside: Outside | None = None
     own_ports: Collection[int] = ()  # of all TCP listeners, and the admin port
@@ -72,7 +73,18 @@ class Shared:
 class Frontend:
     """One listener in one configuration, with each pool and the settings that the pool has in that configuration."""
 
-    __slots__ = ("_variants", "caches", "config", "is_simple", "now", "pools", "proxies", "restricts", "settings", "shared")
+    __slots__ = (
+        "_variants",
+        "caches",
+        "config",
+        "is_simple",
+        "now",
+        "pools",
+        "proxies",
+        "restricts",
+        "settings",
+        "shared",
+    )
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
         self.config, self.settings, self.pools = config, config.settings, pools

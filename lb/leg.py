@@ -41,6 +41,25 @@ EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 
 
+NEWCOMER_SECONDS = 1.0
+
+
+class Newcomers:
+    """New legs, which share one timer.  Many of them end before they need a timer of their own."""
+
+    def __init__(self) -> None:
+        self.legs: dict[Leg, None] = {}
+        self.will_look = False
+
+    def look(self) -> None:
+        """Give each leg its own timer."""
+        legs, self.legs, self.will_look = self.legs, {}, False
+        for leg in legs:
+            if leg._timer is None and leg._timer_at < inf:  # it has never had one
+                leg._timer_at = inf
+                leg.expire_at(leg.deadline)
+
+
 class Leg(Connection):
     """A connection with a deadline.  Until it is joined to a partner, its bytes go to `received`."""
 
@@ -125,6 +144,14 @@ class Leg(Connection):
                 self._timer.cancel()
             self._timer_at = deadline
             self._timer = self.loop.call_later(max(deadline - self.now(), 0.001), self._check_deadline)
+
+    def spare_timer(self, newcomers: Newcomers, now: float) -> None:
+        """Set no timer during the next second, unless the deadline is that near.  Call this before `expire_at`."""
+        self._timer_at = now + NEWCOMER_SECONDS
+        newcomers.legs[self] = None
+        if not newcomers.will_look:
+            newcomers.will_look = True
+            self.loop.call_later(NEWCOMER_SECONDS, newcomers.look)
 
     def _check_deadline(self) -> None:
         self._timer, self._timer_at = None, inf

@@ -19,6 +19,7 @@ from .l7.client_connection import ClientConnection
 logger = logging.getLogger("lb")
 
 BACKLOG = 4096
+ACCEPTS_PER_TURN = 8
 
 
 class Listening:
@@ -52,6 +53,7 @@ class Listening:
             await self._tcp.start([Unix(host, None if mode is None else int(mode, 8))])
         else:
             await self._tcp.start([Tcp(host, port)])
+            await self._tcp.accept_in_batches(ACCEPTS_PER_TURN)
             port = self._tcp.port
         self.address = self.address._replace(port=port)
 
@@ -61,6 +63,7 @@ class Listening:
         if isinstance(settings.listen, EveryAddress) and settings.mode != "udp":
             try:
                 await self._tcp6.start([Tcp("-::*", self.address.port)])
+                await self._tcp6.accept_in_batches(ACCEPTS_PER_TURN)
             except ListenError as error:
                 logger.info("%s takes only IPv4: %s", self.address, error)
 

@@ -46,11 +46,19 @@ class Exchange:
     """
 
     __slots__ = (
-        "_began", "_downstream", "_fields", "_forward", "_id", "_id_line", "_next", "_room", "_sent", "_status", "added", "asked",
-        "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
+        "_began", "_downstream", "_fields", "_forward", "_id", "_id_line", "_next", "_room", "_sent", "_status", "added",
+        "asked", "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
-    def __init__(self, face: Face, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None, request_id: bytes = b"") -> None:
+    def __init__(
+        self,
+        face: Face,
+        frontend: Frontend,
+        caller: Caller,
+        head: RequestHead,
+        body: Body | None,
+        request_id: bytes = b"",
+    ) -> None:
         self._downstream, self.frontend, self.caller = face, frontend, caller
         self.asked = self.head = head
         self.body = body

@@ -1,8 +1,8 @@
 """A fast path for the most common request.  A reader may skip this file.
 
-On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing to decide about a usual GET.  So such a request
-begins as a Forward alone, which sends it and passes a whole, usual response back.  If anything else happens, the Forward
-needs its Exchange.  That is made at this moment, and from then on the request is like every other.
+On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing to decide about a usual GET.  So such a
+request begins as a Forward alone, which sends it and passes a whole, usual response back.  If anything else happens, the
+Forward needs its Exchange.  That is made at this moment, and from then on the request is like every other.
 
 A test sends the same traffic with and without this file, and compares all bytes, the log and the counters.
 """
@@ -43,7 +43,7 @@ class Shortcut(Forward):
         return exchange
 
     def _make_exchange(self) -> Exchange:
-        self._is_alone, self.sent, self._kept, self._trailers = False, self._connection is not None, b"", None
+        self._is_alone, self.sent, self._kept, self._trailers = False, bool(self.tried), b"", None
         exchange = Exchange(self._face, self.frontend, self._caller, self._head, b"", self._id)
         exchange.adopt(self, self._arrived)
         return exchange

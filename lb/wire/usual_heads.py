@@ -20,7 +20,6 @@ from string import ascii_letters
 from typing import Any
 
 from .heads import HOP_BY_HOP, AnswerHead, Fields, RequestHead, fields_in
-from .http1 import AUTHORITY
 
 SPECIAL = [
     *sorted(HOP_BY_HOP), b"close", b"content-length", b"host", b"max-forwards", b"x-request-id",
@@ -40,18 +39,19 @@ def _ordinary_initial() -> bytes:
     return b"(?:%b)" % b"|".join(choices)
 
 
+# `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
 ORDINARY = rb"(?:%b[-0-9A-Za-z]*+: [!-~][ -~]*+(?<! )\r\n){0,64}" % _ordinary_initial()
-LINES = rb"(%b(?:(?i:content-length): (\d{1,18})\r\n%b)?)" % (ORDINARY, ORDINARY)
+LINES = rb"(%b(?:(?i:content-length): ([0-9]{1,18}+)\r\n%b|))" % (ORDINARY, ORDINARY)
 KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"
-HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b)?" % (KEEP_ALIVE, KEEP_ALIVE)
+HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b|)" % (KEEP_ALIVE, KEEP_ALIVE)
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
-FIELDS = rb"%b(?:(?=(?i:connection|keep-alive|transfer-encoding):)%b%b)?\r\n" % (LINES, HOPS, LINES)
+FIELDS = rb"%b(?:\r\n|(?=(?i:connection|keep-alive|transfer-encoding):)%b%b\r\n)" % (LINES, HOPS, LINES)
 
 USUAL_REQUEST = re.compile(
-    rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*) HTTP/1\.1)\r\n[Hh]ost: (%b)\r\n%b'
-    % (AUTHORITY.pattern, FIELDS)
+    rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*+) HTTP/1\.1)\r\n'
+    rb"[Hh]ost: ([-.0-9A-Za-z_]++(?::[0-9]++|))\r\n" + FIELDS
 )
-USUAL_ANSWER = re.compile(rb"HTTP/1\.1 ([2-5]\d\d) ([ -~]*)\r\n(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )%b" % FIELDS)
+USUAL_ANSWER = re.compile(rb"HTTP/1\.1 ([2-5][0-9][0-9]) ([ -~]*+)\r\n(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )" + FIELDS)
 """A usual response has a Date, since the balancer would have to add one otherwise."""
 STATUSES = {b"%d" % status: status for status in range(200, 600)}
 _uninitialised = object.__new__  # the constructor of a head would ask for `fields` and `values`
@@ -108,8 +108,8 @@ def usual_answer(data: bytes) -> AnswerHead | None:
     if match is None:
         return None
     head = _uninitialised(_UsualAnswer)
-    status, head.reason, before, length, close, chunked, after, late_length = match.groups(b"")
-    head.status = status = STATUSES[status]
+    digits, head.reason, before, length, close, chunked, after, late_length = match.groups(b"")
+    head.status = status = STATUSES[digits]
     # The end of a body must be given in exactly one way: by the status, by chunks, or by one length.
     if chunked or status == 304 or status == 204:
         if length or late_length or (chunked and status in (204, 304)):
