@@ -24,6 +24,7 @@ PROMISES = {
         "Every acknowledged record was at its offset, in every replica.",
         "Idempotent producers' records were stored once, and in order.",
         "Groups kept their committed offsets, and skipped no record.",
+        "In the consumer protocol, a partition was handed on only after its owner gave it up or was fenced.",
         "Where transactional workers ran, each input was in the output once.",
         "Where partitions moved, each move ended, and left no log behind.",
     ),

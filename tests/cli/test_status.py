@@ -112,7 +112,7 @@ def test_kafka_shows_log_ends_lag_and_last_records_and_only_a_part_of_many_parti
     assert [(each["key"], each["value"]) for each in status["records"]] == [("k", "7"), ("k", "8"), ("k", "9")]
     assert "... 6 of 8 partitions" in mini("kafka status shown").stdout
     assert found(mini, "kafka groups describe readers")[0]["lag"] == 6
-    assert found(mini, "kafka groups list") == [{"group": "readers", "state": "Empty"}]
+    assert found(mini, "kafka groups list") == [{"group": "readers", "state": "Empty", "type": "classic"}]
     assert len(found(mini, "kafka topics describe shown")[0]["partitions"]) == 8
     assert found(mini, "kafka configs describe --topic shown") == {"shown": {}}
     assert found(mini, "kafka consume shown --partition 1 --offset 9 --count 1")["value"] == "9"

@@ -9,6 +9,7 @@ import asyncio
 import subprocess
 import sys
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 from lab.faults.kafka.real import EVERY_S, PARTITIONS, TOPIC
@@ -59,6 +60,15 @@ def transact(bootstrap: str) -> None:
     producer.commit_transaction(PATIENCE_S)
 
 
+def first_message(bootstrap: str) -> str:
+    """Return the first record or error that a consumer of the consumer protocol gets."""
+    settings = {"group.id": "upgraded", "group.protocol": "consumer", "auto.offset.reset": "earliest"}
+    with closing(confluent().Consumer({"bootstrap.servers": bootstrap} | settings)) as consumer:
+        consumer.subscribe(["upgraded"])
+        message = consumer.poll(PATIENCE_S)
+        return str(message.error() or message.value().decode())
+
+
 def move(bootstrap: str, target: list[int]) -> int:
     """Ask broker 1 to move a partition of the load, and wait until nothing moves.  Return the error code."""
     host, _, port = bootstrap.partition(",")[0].rpartition(":")
@@ -78,10 +88,12 @@ async def upgrade(cluster: MixedCluster, released: Path) -> None:
     await cluster.roll(released)
     await cluster.roll(ROOT)
     assert await asyncio.to_thread(move, cluster.bootstrap, [1, 2]) == ErrorCode.UNSUPPORTED_VERSION
+    assert "version not supported" in await asyncio.to_thread(first_message, cluster.bootstrap)
     assert await cluster.finalize()
     for target in ([1, 2], [3, 2], [3, 2, 1]):
         assert await asyncio.to_thread(move, cluster.bootstrap, target) == ErrorCode.NONE
     await asyncio.to_thread(transact, cluster.bootstrap)
+    assert await asyncio.to_thread(first_message, cluster.bootstrap) == "committed"
     await cluster.replace(1, released)
     async with asyncio.timeout(PATIENCE_S):
         while cluster.running(1):  # noqa: ASYNC110 — another process

@@ -55,9 +55,8 @@ class Heartbeats:
     def heartbeat(self, request: Request, caller: Caller, reply: Callable[[Response], None]) -> None:
         """Answer a heartbeat when its changes are committed.  Raises KafkaError before it changes anything."""
         if caller.version == 0 and request.member_epoch == JOIN and not request.member_id:
-            request.member_id = self.membership.fresh_member_id(
-                caller.client_id[:100]
-            )  # later, members choose their ids
+            # From version 1 on, a member chooses its own id.
+            request.member_id = self.membership.fresh_member_id(caller.client_id[:100])
         check_heartbeat(request, self.membership.settings.assignors)
         change = Change(self.membership, self._group_of(request))
         response = self._leave(change, request) if request.member_epoch < 0 else self._stay(change, request, caller)
@@ -208,6 +207,7 @@ def subscribe(change: Change, request: Request, caller: Caller) -> None:
     """Store what a heartbeat says about its member.  Raise the group epoch if the member or its subscription is new."""
     known = change.group.members.get(request.member_id)
     old, names, pattern = known or Member(), request.subscribed_topic_names, request.subscribed_topic_regex
+    timeout_ms = request.rebalance_timeout_ms
     new = Member(
         instance_id=request.instance_id or old.instance_id,
         rack_id=request.rack_id or old.rack_id,
@@ -215,9 +215,7 @@ def subscribe(change: Change, request: Request, caller: Caller) -> None:
         client_host=caller.client_host,
         subscribed_topic_names=old.subscribed_topic_names if names is None else sorted(set(names)),
         subscribed_topic_regex=(old.subscribed_topic_regex or "") if pattern is None else pattern,
-        rebalance_timeout_ms=old.rebalance_timeout_ms
-        if request.rebalance_timeout_ms == -1
-        else request.rebalance_timeout_ms,
+        rebalance_timeout_ms=old.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
         server_assignor=request.server_assignor or old.server_assignor,
     )
     change.put(MEMBER, request.member_id, new)

@@ -21,6 +21,7 @@ LENGTH_MAX = 4096
 STEPS_MAX = 20_000
 """The steps that one name may take.  `orders-.*` takes about one for each character of the name."""
 LOOKAROUND = re.compile(r"(?<!\\)\(\?<?[=!]")
+WIDE_ESCAPE = re.compile(r"\\[uUN]")
 
 
 class TooManySteps(Exception):
@@ -61,6 +62,8 @@ def topic_pattern(text: str) -> TopicPattern:
     """Compile a pattern.  Raises INVALID_REGULAR_EXPRESSION."""
     if len(text) > LENGTH_MAX:
         reason = f"it has more than {LENGTH_MAX} characters"
+    elif not text.isascii() or WIDE_ESCAPE.search(text):  # `re` takes seconds to compile many wide ranges
+        reason = "it has a character outside of ASCII, which no name of a topic has"
     elif LOOKAROUND.search(text):
         reason = "RE2, the dialect of Kafka's brokers, cannot look ahead or behind"
     else:

@@ -22,10 +22,7 @@ def check_heartbeat(request: ConsumerGroupHeartbeatRequest, assignors: tuple[str
     texts = (*ids, *(request.subscribed_topic_names or ()))
     unsubscribed = request.subscribed_topic_names is None and request.subscribed_topic_regex is None
     for wrong, reason in (
-        (
-            any(each is not None and not each.strip() for each in ids),
-            "The id of a group, member, instance or rack is empty.",
-        ),
+        (any(each is not None and not each.strip() for each in ids), "An id is empty."),
         (any(len(each or "") > TEXT_MAX for each in texts), f"An id or a name has more than {TEXT_MAX} characters."),
         (epoch < LEAVE_FOR_A_WHILE, "The member epoch is invalid."),
         (epoch == LEAVE_FOR_A_WHILE and request.instance_id is None, "Only a static member can leave with epoch -2."),

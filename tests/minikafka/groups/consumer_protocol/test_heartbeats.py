@@ -184,7 +184,10 @@ def test_a_pattern_that_would_take_forever_matches_nothing_and_a_backtracking_on
     assert desk.group().patterns["(a+)+|t"].topics == [TOPIC]
 
 
-@pytest.mark.parametrize("pattern", ["(" * 2000 + ")" * 2000, "a" * 5000, "a{99999999999}", r"\pL", "a++", "(?u)a"])
+@pytest.mark.parametrize(
+    "pattern",
+    ["(" * 2000 + ")" * 2000, "a" * 5000, "a{99999999999}", r"\pL", "a++", "(?u)a", "[ -\uffff]", r"[ -\uffff]"],
+)
 def test_a_pattern_that_cannot_be_used_is_refused(pattern):
     assert (
         Member(desk_with(1), "a", subscribed_topic_regex=pattern).beat().error is ErrorCode.INVALID_REGULAR_EXPRESSION
