@@ -1,4 +1,4 @@
-"""Settings of features that this broker does not have: tiered storage, newer kinds of groups, quotas.
+"""Settings of features that this broker does not have: tiered storage, share groups, streams groups, quotas.
 
 A client that asks for one of these features is refused, so their settings can be accepted without harm.  Tiered storage
 is the exception: an operator who turns it on expects copies of the records elsewhere, and would have none.
@@ -61,7 +61,7 @@ TIERED_STORAGE = [
     silent("remote.log.storage.manager.impl.prefix", Text, "rsm.config.", check=not_empty),
 ]
 
-CONSUMER_GROUPS = [
+CONSUMER_GROUPS = [  # groups never mix the protocols, and patterns are matched again whenever the topics change
     silent("group.consumer.migration.policy", OneInAnyCase, "bidirectional",
            choices=("DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL")),
     silent("group.consumer.regex.refresh.interval.ms", Int, 600_000, minimum=10_000, hidden=True),
