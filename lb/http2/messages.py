@@ -63,10 +63,8 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings) -> R
     head = usual_request(text) or parse_request(text)
     if head.length and not has_body:
         raise StreamError("the body is shorter than Content-Length")
-    head.version, head.line = (
-        b"2",
-        b"%b %b HTTP/2.0" % (method, target),
-    )  # this head is not cached, so it may be changed
+    # This head is not cached, so it may be changed.
+    head.version, head.line = b"2", b"%b %b HTTP/2.0" % (method, target)
     return head
 
 
