@@ -13,16 +13,20 @@ errors and warnings show only the names.
 Source: the start scripts of the images apache/kafka, confluentinc/cp-kafka and bitnami/kafka.
 """
 
+import logging
 import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePosixPath
 
+from minikafka.addresses import PROTOCOL_MAP
 from minikafka.security.jaas import PLAIN_MODULE
 from minikafka.security.plain import PLAIN
 from minikafka.security.scram import SCRAMS
 from minikafka.settings.listener_settings import overridden
 from minikafka.settings.security_options import JAAS_FILE
 from serving.config import Given, SettingError, Table
+
+logger = logging.getLogger("minikafka")
 
 FLAG = "--image-variables"
 VARIABLE = re.compile(r"KAFKA_[\w-]+|CLUSTER_ID")
@@ -85,12 +89,9 @@ def text_of(path: str, variable: str, read: Callable[[str], str]) -> str:
 def completed(from_files: list[Given], variables: list[Given], table: Table) -> list[Given]:
     """Return the settings of the `variables`, and those that the images derive from them.
 
-    Raises SettingError if they are for ZooKeeper, or if one asks for a protection and would have no effect.
+    Raises SettingError if one asks for a protection and would have no effect.
     """
     given = {each.name: each for each in from_files + variables}
-    if "zookeeper.connect" in given and "process.roles" not in given:
-        reason = "Kafka 4 has no ZooKeeper: set KAFKA_PROCESS_ROLES=broker,controller, and add a CONTROLLER listener"
-        raise SettingError("", "", given["zookeeper.connect"].where, reason)
     settings = [each for each in variables if not BITNAMI_LOGINS.fullmatch(each.name)]
     for each in settings:
         is_property = table.find(each.name) or overridden(each.name)
@@ -105,30 +106,52 @@ def completed(from_files: list[Given], variables: list[Given], table: Table) -> 
         derived.append(Given("listeners", [re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])], advertised.where))
     if logins := [each for each in variables if each not in settings]:
         derived += bitnami_logins({each.name: each.words[0] for each in [*derived, *given.values()]}, logins[0].where)
-    return [each for each in derived if each.name not in given] + settings
+    settings = [each for each in derived if each.name not in given] + settings
+    if "zookeeper.connect" in given and "process.roles" not in given:
+        settings += own_controller({each.name: each for each in from_files + settings})
+    return settings
+
+
+def own_controller(given: Mapping[str, Given]) -> Iterator[Given]:
+    """Yield the settings that replace ZooKeeper by a controller in this process.  Raises SettingError.
+
+    Such a broker is a cluster of its own.  An id above 1 shows that a larger cluster was meant, so it is refused.
+    """
+    where = given["zookeeper.connect"].where
+    if "broker.id" in given and given["broker.id"].words[0].strip() not in ("0", "1"):
+        reason = "only a single broker with the id 0 or 1 runs without ZooKeeper: set process.roles and the controllers"
+        raise SettingError("", "", where, reason)
+    logger.warning("%s: Kafka 4 has no ZooKeeper, so this broker is its own controller, and a cluster of one", where)
+    for name, more in (("listeners", "CONTROLLER://127.0.0.1:0"), (PROTOCOL_MAP, "CONTROLLER:PLAINTEXT")):
+        if name in given:
+            yield given[name]._replace(words=[f"{given[name].words[0]},{more}"])
 
 
 def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
-    """Yield the properties for KAFKA_CLIENT_USERS and its like.  Unlike the image, we have no default password."""
+    """Yield the properties for KAFKA_CLIENT_USERS and its like.  Raises SettingError.
+
+    The image has a default password for brokers and controllers.  Here they log in as the first client instead.
+    """
 
     def listed(name: str, default: str = "") -> list[str]:
         return re.findall(r"[^,;\s]+", values.get(name, default))
 
     def login(name: str, default_user: str) -> dict[str, str]:
         password = values.get(f"{name}.password")
-        return {values.get(f"{name}.user", default_user): password} if password else {}
+        return {values.get(f"{name}.user", default_user): password} if password else dict(clients[:1])
 
     # Find the users, and the listeners that ask for a login.
     passwords = listed("client.passwords")
     if len(names := listed("client.users", "user" if passwords else "")) != len(passwords):
         raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
+    clients = list(zip(names, passwords, strict=True))
     of_brokers, of_controllers = login("inter.broker", "user"), login("controller", "controller_user")
-    users = [*zip(names, passwords, strict=True), *of_brokers.items()]
+    users = [*clients, *of_brokers.items()]
     if len(dict(users)) != len(set(users)):
         raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")
     if any(re.search(r'["\\]', name + password) for name, password in [*users, *of_controllers.items()]):
         raise SettingError("", "", where, "names and passwords cannot have quotation marks or backslashes here")
-    protocols = dict(each.upper().partition(":")[::2] for each in listed("listener.security.protocol.map"))
+    protocols = dict(each.upper().partition(":")[::2] for each in listed(PROTOCOL_MAP))
     listeners = {each.upper().partition(":")[0] for each in listed("listeners")}
     controllers = {each.upper() for each in listed("controller.listener.names", "CONTROLLER")}
     if not (

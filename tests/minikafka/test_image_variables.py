@@ -89,6 +89,16 @@ def test_missing_listeners_are_derived_from_the_advertised_ones(set_variables):
     assert ",".join(loaded(Given("listeners", [own], "file")).listeners) == own
 
 
+def test_a_single_broker_of_zookeeper_gets_a_controller_of_its_own(set_variables, caplog):
+    set_variables("""
+        KAFKA_BROKER_ID=1
+        KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://events:29092
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT""")
+    assert loaded().listeners == ("PLAINTEXT://0.0.0.0:29092", "CONTROLLER://127.0.0.1:0")
+    assert "a cluster of one" in caplog.text
+
+
 def test_one_underscore_is_a_dot_two_are_an_underscore_and_three_a_dash():
     assert property_of("KAFKA_A__B___C_D") == "a_b-c.d"
 
@@ -148,7 +158,6 @@ def test_bitnamis_users_log_in_with_each_mechanism(set_variables, tmp_path):
         KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
         KAFKA_CLIENT_USERS=ann,bob
         KAFKA_CLIENT_PASSWORDS=hunter2,b]b
-        KAFKA_INTER_BROKER_PASSWORD=hunter2-of-brokers
         KAFKA_CONTROLLER_USER=carl
         KAFKA_CONTROLLER_PASSWORD=hunter2-of-controllers"""
     with node_of(block, set_variables, tmp_path) as admits:
@@ -171,7 +180,7 @@ def test_a_name_that_is_no_property_is_one_warning_without_its_value(set_variabl
         ("KAFKA_CFG_LISTENERS=hunter2", "expected NAME://host:port"),
         ("KAFKA_CONFIG_PROVIDERS=hunter2", "no config providers"),
         ("KAFKA_MINI_DIAL_2=hunter2", "expected host:port"),
-        ("KAFKA_ZOOKEEPER_CONNECT=hunter2:2181", "Kafka 4 has no ZooKeeper"),
+        ("KAFKA_ZOOKEEPER_CONNECT=hunter2:2181 \n KAFKA_BROKER_ID=2", "only a single broker"),
         ("KAFKA_AUTHORIZER_CLASS_NAME=hunter2", "checks no rights"),
         ("KAFKA_LISTENER_NAME_MY_OWN_MAX_CONNECTIONS=hunter2", "limits connections only as a whole"),
         ("KAFKA_SSL_KEY_CREDENTIALS=/nowhere/hunter2", "cannot read the file"),
