@@ -120,15 +120,11 @@ class Rebalance:
             await self._carry_out(*await reassignment.under_way(self.cluster), rate, start=False)
             report = await self.propose()
         show(report)
-        before, targets = (
-            {(row["topic"], row["partition"]): row[key] for row in report["moves"]} for key in ("from", "to")
-        )
-        if not await self._carry_out(before, targets, rate, start=True):
-            raise click.ClickException("somebody else has cancelled or changed the moves")
-        misled = [place for place, each in (await self._partitions()).items() if each.leader != each.replicas[0]]
-        await reassignment.elect_preferred(
-            self.cluster, [each for each in misled if not self.topics or each[0] in self.topics]
-        )
+        before = {(row["topic"], row["partition"]): row["from"] for row in report["moves"]}
+        targets = {(row["topic"], row["partition"]): row["to"] for row in report["moves"]}
+        await self._carry_out(before, targets, rate, start=True)
+        places = [place for place in await self._partitions() if not self.topics or place[0] in self.topics]
+        await reassignment.elect_preferred(self.cluster, places)
         return report
 
     async def cancel(self) -> list[Report]:
@@ -138,14 +134,14 @@ class Rebalance:
         await reassignment.remove_throttle(self.cluster)
         return rows_of(before, targets)
 
-    async def _carry_out(self, before: Assignment, targets: Assignment, rate: int | None, start: bool) -> bool:
-        """Throttle the moves, start them if `start` says so, and wait.  Return whether they have reached their targets."""
+    async def _carry_out(self, before: Assignment, targets: Assignment, rate: int | None, start: bool) -> None:
+        """Throttle the moves, start them if `start` says so, and wait until they have reached their targets."""
         try:
             if rate and targets:
                 await reassignment.set_throttle(self.cluster, before, targets, rate)
             if start and targets:
                 await reassignment.reassign(self.cluster, targets, resizes=bool(self.replication_factor))
-            return await self._watch(targets)
+            await self._watch(targets)
         except asyncio.CancelledError:
             click.echo(INTERRUPTED, err=True)
             rate = None
@@ -154,11 +150,12 @@ class Rebalance:
             if rate and not (await reassignment.under_way(self.cluster))[1]:
                 await reassignment.remove_throttle(self.cluster)
 
-    async def _watch(self, targets: Assignment) -> bool:
-        """Show the progress until these partitions stand still.  Return whether they are at their targets."""
-        still_polls = 0
+    async def _watch(self, targets: Assignment) -> None:
+        """Show the progress until these partitions are at their targets."""
+        left, still_polls = targets, 0
         with live(stderr=True) as show:
-            while targets:
+            while left:
+                await asyncio.sleep(POLL_S)
                 try:
                     _, moving = await reassignment.under_way(self.cluster)
                     now = await self._partitions()
@@ -171,10 +168,8 @@ class Rebalance:
                 megabytes = await reassignment.bytes_to_copy(self.cluster, left) / 1e6
                 show(f"Moved {len(targets) - len(left)} of {len(targets)} partitions; {megabytes:.1f} MB to copy.")
                 still_polls = still_polls + 1 if moving.keys().isdisjoint(left) else 0
-                if not left or still_polls > LAGGING_POLLS:
-                    return not left
-                await asyncio.sleep(POLL_S)
-        return True
+                if left and still_polls > LAGGING_POLLS:
+                    raise click.ClickException("somebody else has cancelled or changed the moves")
 
     async def _partitions(self) -> dict[Place, PartitionInfo]:
         await self.cluster.retrying(self.cluster.refresh)

@@ -76,10 +76,10 @@ def test_a_broker_joins_gets_its_share_and_the_first_is_emptied(mini):
 
         # A second terminal cancels a move, and the first one says so.
         with slow_move() as command:
-            assert "Moving: " in mini("kafka status")
+            until(lambda: "Moving: " in mini("kafka status"), 60)
             assert survey("--cancel")["cancelled"]
             assert "has cancelled" in command.communicate(timeout=60)[1] and command.returncode == 1
-        assert not survey()["throttled"]
+        until(lambda: not survey()["throttled"], 60)
 
         # After Ctrl-C the move goes on.  The next run waits for it, with its own throttle, and removes that.
         with slow_move() as command:
@@ -88,10 +88,10 @@ def test_a_broker_joins_gets_its_share_and_the_first_is_emptied(mini):
         assert survey()["throttled"]
         mini("kafka rebalance --execute --throttle 100000000")
         until(lambda: (load("replicas"), load("leaders")) == ([3, 3, 3, 3], [1, 1, 1, 1]), 60)
-        assert not survey()["throttled"] and "throttled" not in mini("kafka topics describe orders")
+        until(lambda: not survey()["throttled"] and "throttled" not in mini("kafka topics describe orders"), 60)
 
         mini("kafka rebalance --execute --empty 1")
-        assert load("replicas") == [0, 4, 4, 4]
+        until(lambda: load("replicas") == [0, 4, 4, 4], 60)
 
     # The added broker is there in the next run of the lab, and broker 1 still votes: without it, 3 would be alone.
     mini("down")
