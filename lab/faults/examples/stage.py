@@ -124,6 +124,10 @@ class Stage(RealNodes[str]):
         """Start processes, and return when they answer.  Raises ChildError."""
         for name in names:
             self.start(name)
+        await self.ready(*names)
+
+    async def ready(self, *names: str) -> None:
+        """Wait until processes answer.  Raises ChildError."""
         for name in names:
             await self.children[name].until_ready(partial(self._answers[name], self.ports[name]), START_S)
 

@@ -1,0 +1,1 @@
+"""A judge of submissions.  README.md has the tour."""

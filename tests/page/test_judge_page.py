@@ -1,0 +1,26 @@
+"""The judge's page, while nodes are killed."""
+
+import pytest
+
+from tests.page.example_lab import example_page
+
+pytestmark = pytest.mark.page
+
+
+def test_submissions_are_judged_while_nodes_are_dead(tmp_path):
+    from playwright.sync_api import expect
+
+    with example_page("judge", tmp_path) as (page, mini):
+
+        def submit(puzzle, answer):
+            page.get_by_label("Puzzle").select_option(puzzle)
+            page.get_by_label("Answer").fill(answer)
+            page.get_by_role("button", name="Submit").click()
+
+        page.get_by_label("Your name").fill("<img src=x>")
+        submit("broken", "2")
+        submit("prime", "97")
+        expect(page.locator("#totals")).to_contain_text("solved: <img src=x> 1")
+        mini("kill", "judge-worker-1", "rabbit-1")
+        expect(page.locator("#totals")).to_contain_text("1 dead")
+        assert page.locator("img").count() == 0
