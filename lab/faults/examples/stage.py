@@ -43,9 +43,12 @@ class Edit(NamedTuple):
         return before + self.wrong.replace("\n", "\n" + " " * (len(line) - len(line.lstrip(" ")))) + after
 
 
-def point(name: str, file: str, statement: str) -> Edit:
-    """Return the edit that puts a named point before the statement that begins with the words `statement`."""
-    return Edit(file, statement, f"{DIE.format(point=name)}\n{statement}")
+def point(name: str, file: str, statement: str, condition: str = "True") -> Edit:
+    """Return the edit that puts a named point before the statement that begins with the words `statement`.
+
+    The point is reached only if the expression `condition` is true there.
+    """
+    return Edit(file, statement, f"if {condition}: {DIE.format(point=name)}\n{statement}")
 
 
 def edited_copy(example: Example, edits: Sequence[Edit], sources: Path) -> None:

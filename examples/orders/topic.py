@@ -1,0 +1,56 @@
+"""The Kafka topic that joins the services.
+
+The key of each record is the id of its order.  So the messages of one order are in one partition, in their sequence.
+"""
+
+import logging
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+from aiokafka import ConsumerRecord
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from aiokafka.errors import TopicAlreadyExistsError, for_code
+from pydantic import ValidationError
+
+from .messages import Message
+
+TOPIC, PARTITIONS = "orders", 3
+TIMEOUT_MS = 5000  # a frozen broker holds a client up for this long; aiokafka's default is 40 seconds
+
+log = logging.getLogger(__name__)
+
+
+async def create_topic(servers: str) -> None:
+    """Create the topic if it is missing.  It keeps its records forever, so that the view can replay them."""
+    topic = NewTopic(TOPIC, PARTITIONS, 1, topic_configs={"retention.ms": "-1"})
+    topic.replication_factor = -1  # the cluster's default, which the constructor does not accept
+    admin = AIOKafkaAdminClient(bootstrap_servers=servers, request_timeout_ms=TIMEOUT_MS)
+    try:
+        await admin.start()
+        [(_, code, *reason)] = (await admin.create_topics([topic])).topic_errors
+    finally:
+        await admin.close()
+    if code not in (0, TopicAlreadyExistsError.errno):
+        raise for_code(code)(*reason)
+
+
+@asynccontextmanager
+async def connected(client_class: Any, servers: str, *topics: str, **settings: object) -> AsyncIterator[Any]:
+    """Run a producer or a consumer for the length of a block.  Raises KafkaError."""
+    await create_topic(servers)
+    client = client_class(*topics, bootstrap_servers=servers, request_timeout_ms=TIMEOUT_MS, **settings)
+    try:
+        await client.start()
+        yield client
+    finally:
+        await client.stop()
+
+
+def messages_in(records: Iterable[ConsumerRecord]) -> Iterator[Message]:
+    """Yield the message of each record.  One that cannot be read is skipped, or it would block its partition forever."""
+    for record in records:
+        try:
+            yield Message.model_validate_json(record.value)
+        except ValidationError:
+            log.warning("offset %d of partition %d holds no message, and is skipped", record.offset, record.partition)

@@ -1,0 +1,190 @@
+"""The drill of the shop: customers order, and send orders again, while its services and Kafka's brokers die and freeze.
+
+Every saga must end.  Then money and stock must add up, and the view must be right, also after it is rebuilt.
+"""
+
+import asyncio
+import json
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from lab.faults import frame
+from lab.faults.examples.orders import checker
+from lab.faults.examples.orders.checker import Request
+from lab.faults.examples.stage import Edit, Stage, point, staged, taken_out
+from lab.faults.frame import Drill, Note, Violated, counted, wait_until
+from lab.faults.real import by_name
+from lab.processes.examples.orders import EXAMPLE
+from lab.processes.kv import http
+
+IN_PAYMENTS = "self._name == 'orders-payments'"
+POINTS: dict[str, tuple[str, ...]] = {
+    "order-not-answered": ("orders.py", 'return {"id": order.id'),
+    "payment-not-committed": ("payments.py", "return Kind.PAYMENT_TAKEN"),
+    "refund-not-committed": ("payments.py", "return Kind.PAYMENT_REFUNDED"),
+    "message-not-sent": ("service.py", "acks = ["),
+    "message-not-deleted": ("service.py", 'self.database.execute("DELETE FROM outbox', IN_PAYMENTS),
+    "offset-not-committed": (
+        "service.py",
+        "await consumer.commit()",
+        f"{IN_PAYMENTS} and self._outbox_filled.is_set()",
+    ),
+    "view-not-committed": ("view.py", 'self.database.execute("REPLACE INTO offsets'),
+}
+FAULTS = (*POINTS, "kill a service", "freeze a service", "kill a broker", "freeze a broker", "kill all brokers")
+PATTERNS = {
+    "outbox": [Edit("service.py", "TABLE IF NOT EXISTS outbox", "TEMP TABLE outbox")],  # it dies with its process
+    "key": [Edit("orders.py", "UNIQUE (customer, key)", "CHECK (TRUE)")],
+    "handled-ids": [Edit("service.py", "handled (id TEXT PRIMARY KEY)", "handled (id TEXT)")],
+    "compensation": [Edit("payments.py", "-order.cents", "0")],
+}
+WISHES = (("ada", "pen"), ("ada", "pen"), ("cleo", "pen"), ("bob", "piano"))  # cleo has little, and pianos are out
+USERS, PAUSE_S, ORDERS_EACH_FAULT, PATIENCE_S = 2, 0.15, 4, 60.0
+
+
+@dataclass
+class Report(frame.Report):
+    """The orders that were accepted, by their ids, and what has happened meanwhile."""
+
+    orders: dict[str, Request] = field(default_factory=dict)
+    repeated: int = 0
+    ends: Counter[str] = field(default_factory=Counter)
+    faults: Counter[str] = field(default_factory=Counter)
+    violations: list[str] = field(default_factory=list)
+
+    LAYOUT = frame.Layout(violations_max=10)
+
+    def rows(self) -> dict[str, object]:
+        return {"faults": counted(self.faults), "orders": counted(self.ends), "answered as known": self.repeated}
+
+
+async def place(stage: Stage, report: Report, key: str, request: Request) -> str:
+    """Send an order until it is answered, and return its id."""
+    body, fields = json.dumps(request._asdict()).encode(), {"Content-Type": "application/json", "Idempotency-Key": key}
+    while True:
+        await asyncio.sleep(PAUSE_S)
+        with suppress(OSError):
+            response = await asyncio.to_thread(http, stage.address, "POST", "/orders", body, fields)
+            if response.status in (200, 201):
+                report.repeated += response.status == 200
+                return str(response.json()["id"])
+
+
+async def use(stage: Stage, report: Report, name: str, random: Random, stop: asyncio.Event) -> None:
+    """Place orders of both kinds until `stop` is set.  Every third is sent twice at once, as by a double click."""
+    for number in count():
+        if stop.is_set():
+            return
+        request = Request(
+            *random.choice(WISHES), random.randint(1, 2), random.choice(["choreography", "orchestration"])
+        )
+        copies = [place(stage, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
+        report.orders[min(await asyncio.gather(*copies))] = request
+
+
+def have_ended(stage: Stage, order_ids: list[str]) -> bool:
+    states = checker.states(stage.data)
+    return all(states.get(each) in ("confirmed", "cancelled") for each in order_ids)
+
+
+async def new_sagas_end(stage: Stage, report: Report, when: str) -> None:
+    """Wait until some more orders have been placed, and their sagas have ended.  Raises Violated."""
+    first, last = len(report.orders), len(report.orders) + ORDERS_EACH_FAULT
+    await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, PATIENCE_S)
+    new = list(report.orders)[first:last]
+    await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), PATIENCE_S)
+
+
+async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
+    """Begin and end one fault, and see that the shop goes on.  Raises Violated."""
+    if fault in POINTS:
+        victims = [await stage.killed_at(fault)]
+    else:
+        among = stage.services if "service" in fault else stage.servers
+        victims = among if "all" in fault else [random.choice(among)]
+        for victim in victims:
+            stage.pause(victim) if "freeze" in fault else stage.kill(victim)
+
+    if fault.endswith("a broker") and len(stage.servers) > 1:
+        await new_sagas_end(stage, report, f"without {victims[0]}")
+    else:
+        await asyncio.sleep(random.uniform(0, 12 if "freeze" in fault else 1))  # a group's session lasts 10 seconds
+
+    if "freeze" in fault:
+        stage.resume(victims[0])
+    else:
+        await stage.started(*victims)
+    await new_sagas_end(stage, report, f"after {fault}")
+
+
+async def complete_view(stage: Stage) -> dict[str, Any]:
+    """Wait until the view shows the end of every order, and return its documents.  Raises Violated."""
+    documents: dict[str, Any] = {}
+
+    def is_complete() -> bool:
+        rows = checker.query(stage.data, "orders-view", "SELECT id, document FROM orders")
+        documents.update((order_id, json.loads(text)) for order_id, text in rows)
+        return {key for key, each in documents.items() if each["state"] != "pending"} == set(checker.states(stage.data))
+
+    await wait_until("the end of every saga in the view", is_complete, PATIENCE_S / 2, poll_s=0.2)
+    return documents
+
+
+async def check(stage: Stage, report: Report, before: dict[str, tuple[int, int]]) -> None:
+    """Wait for the end of all sagas, check the books and the view, and rebuild the view.  Raises Violated."""
+    await wait_until("the end of every saga", lambda: have_ended(stage, list(report.orders)), PATIENCE_S / 2)
+    documents = await complete_view(stage)
+    report.ends.update(checker.states(stage.data).values())
+    report.violations += checker.wrong_books(stage.data, before, report.orders)
+    report.violations += checker.wrong_stories(stage.data, documents)
+    emptied = await asyncio.to_thread(http, ("127.0.0.1", stage.ports["orders-view"]), "DELETE", "/view")
+    if emptied.status != 204 or await complete_view(stage) != documents:
+        report.violations.append("the view is different after its replay")
+
+
+async def play(
+    plan: int,
+    folder: Path,
+    random: Random,
+    note: Note,
+    brokers: int = 3,
+    *,
+    rounds: int | None = None,
+    without: str | None = None,
+) -> Report:
+    """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
+    report, faults, stop = Report(), random.sample(FAULTS, len(FAULTS)), asyncio.Event()
+    edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
+    async with staged(EXAMPLE, folder, edits, brokers) as stage:
+        before = checker.books(stage.data)
+        users = [asyncio.create_task(use(stage, report, f"user-{n}", frame.fork(random), stop)) for n in range(USERS)]
+        try:
+            for number in range(rounds or plan):
+                await asyncio.sleep(random.uniform(0.2, 1.0))
+                fault = faults[number % len(faults)]
+                note(f"round {number + 1} of {rounds or plan}: {fault}")
+                report.faults[fault] += 1
+                await one_fault(stage, report, fault, random)
+            stop.set()
+            await wait_until("the last answers", lambda: all(user.done() for user in users), PATIENCE_S)
+            await check(stage, report, before)
+        except Violated as violation:
+            report.violations.append(str(violation))
+        report.violations += [*map(repr, await frame.cancel(users)), *stage.tracebacks()]
+    return report
+
+
+DRILLS = by_name(
+    Drill(
+        "example-orders",
+        "its services and Kafka's brokers die and freeze, and orders are sent twice: every saga ends, money and stock add "
+        "up, and each order is paid once",
+        play,
+        len(FAULTS),
+    )
+)

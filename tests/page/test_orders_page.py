@@ -1,0 +1,45 @@
+"""The page of the shop, while nodes are killed."""
+
+import pytest
+
+from tests.page.example_lab import example_page
+
+pytestmark = pytest.mark.page
+
+
+def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
+    from playwright.sync_api import expect
+
+    with example_page("orders", tmp_path) as (page, mini):
+        rows, status = page.locator("#orders tbody tr"), page.get_by_role("status")
+
+        def order(item, saga):
+            page.get_by_label("Item").select_option(item)
+            page.get_by_label("Saga").select_option(saga)
+            page.get_by_role("button", name="Order", exact=True).click()
+            expect(status).to_contain_text("201")
+
+        # A customer's name stays text.
+        body = {"customer": "<img src=x onerror=alert(1)>", "item": "pen", "quantity": 1}
+        assert page.request.post(f"{page.url}orders", data=body, headers={"Idempotency-Key": "1"}).ok
+        expect(rows.first).to_contain_text(body["customer"])
+
+        for saga, commands in ("choreography", 0), ("orchestration", 3):
+            order("piano", saga)
+            expect(rows.filter(has_text="piano").filter(has_text=saga)).to_contain_text("OrderCancelled")
+            expect(rows.first.locator(".command")).to_have_count(commands)
+
+        mini("kill", "orders-stock", "kafka-1")
+        order("lamp", "choreography")
+        expect(page.locator("#stock")).to_have_class("stale")
+        expect(page.locator("#accounts")).to_contain_text("ada$9,975.00$25.00")
+        expect(rows.first).to_contain_text("pending")
+        page.get_by_role("button", name="Send it again").click()
+        expect(status).to_contain_text("Nothing new")
+        mini("start", "orders-stock")
+        expect(page.locator("#stock")).to_contain_text("lamp191")
+
+        page.get_by_role("button", name="Rebuild").click()
+        expect(status).to_contain_text("emptied")
+        expect(rows.first).to_contain_text("confirmed")
+        expect(rows).to_have_count(4)
