@@ -246,8 +246,10 @@ class ClientConnection(ClientLeg):
             self._stream(self._encode(head, fields, block))
             return
         data = self._encode(head, fields, block) if self._sent_early else encode_answer(head, fields, block)
-        if type(body) is bytes or self.tls is not None:
+        if self.tls is not None:
             self.post(data + body)
+        elif type(body) is bytes:
+            (Leg.write if self._last else Leg.post)(self, data + body)  # the close would write it at once anyway
         else:
             self.write_pieces([data, body])
         self._response_sent()
