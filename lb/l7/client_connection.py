@@ -80,24 +80,27 @@ class ClientConnection(ClientLeg):
     # From bytes to calls
 
     def received(self, data: bytes) -> None:
-        if not self.eof_written and not (self.port.frontend.is_simple and self._take_shortcut(data)):
+        if not self.eof_written and not (self.exchange_type is Exchange and self._begin_usual(data)):
             self._reader.buffer += data
             self._work()
             if self._exchange is None and len(data) > EARLY_BYTES_MAX:
                 self.give_way()  # empty lines between requests could go on without end
 
-    def _take_shortcut(self, data: bytes) -> bool:
-        """Begin a request without an Exchange if `data` is exactly one usual GET or HEAD, and return whether it is."""
+    def _begin_usual(self, data: bytes) -> bool:
+        """Do in fewer steps what `_work` does, if `data` is exactly one small, usual request.  Returns whether it is."""
         if self._exchange is not None or self._reader.buffer or self.held or self.is_crowded:
             return False
-        head, frontend = usual_request(data), self.port.frontend
-        if head is None or head.length or head.method not in (b"GET", b"HEAD"):
+        head, frontend, size = usual_request(data), self.port.frontend, len(data)
+        settings = frontend.settings
+        if head is None or size - head.size != head.length or size > settings.max_head or size > settings.max_target:
             return False
-        if not len(data) == head.size <= frontend.settings.max_head or head.size > frontend.settings.max_target:
-            return False
-        self._head, self.deadline, now = head, inf, self.now()
-        self._exchange = shortcut = Shortcut(self, frontend, self._caller, head, now)
-        shortcut.seek(now)
+        self._head, self.deadline, self._paused = head, inf, False
+        if frontend.is_simple and not head.length and head.method in (b"GET", b"HEAD"):
+            self._exchange = shortcut = Shortcut(self, frontend, self._caller, head, now := self.now())
+            shortcut.seek(now)
+        else:
+            self._exchange = exchange = Exchange(self, frontend, self._caller, head, data[head.size :])
+            exchange.start()
         return True
 
     def _work(self) -> None:

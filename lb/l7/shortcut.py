@@ -4,7 +4,7 @@ On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing
 request begins as a Forward alone, which sends it and passes a whole, usual response back.  If anything else happens, the
 Forward needs its Exchange.  That is made at this moment, and from then on the request is like every other.
 
-A test sends the same traffic with and without this file, and compares all bytes, the log and the counters.
+A test sends the same traffic with and without the shortcut, and compares all bytes, the log and the counters.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ class Shortcut(Forward):
         exchange.adopt(self, self._arrived)
         return exchange
 
+    # Every method of Forward that uses one of these two thereby makes the Exchange.
     _exchange: Any = cached_property(_make_exchange)
     asker: Any = cached_property(exchange)
 

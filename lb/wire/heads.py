@@ -4,7 +4,7 @@ A head holds the end-to-end fields as they were received, in their order and the
 hop-by-hop fields (Connection, Transfer-Encoding, Upgrade), since a proxy must not pass them on.  Their meaning is kept in
 attributes such as `keep_alive`.
 
-reader.py caches parsed heads, so several requests may share one object.  Therefore a head must never be changed.
+reader.py caches some parsed heads, so several requests may share one object.  Therefore a head must never be changed.
 
 Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 """

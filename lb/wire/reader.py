@@ -18,7 +18,7 @@ import httptools
 
 from .heads import RESERVED, AnswerHead, BadMessage, Body, Field, Fields, RequestHead, without
 from .http1 import parse_answer, parse_request
-from .usual_heads import usual_answer, usual_request
+from .usual_heads import usual_answer
 
 Head = TypeVar("Head", RequestHead, AnswerHead)
 
@@ -30,13 +30,17 @@ ENDS_PER_PIECE = 1000
 VIEW_BYTES = 16 * 1024
 """From this size on, copying a body costs more than making a view of it."""
 CACHED_BYTES_MAX = 2048
-"""Clients poll, and so repeat their heads.  If a head is not usual, it is cached up to this size."""
+"""Clients poll, and so repeat their heads.  Heads that take no fast path are cached up to this size."""
 
 _cached_request, _cached_response = lru_cache(256)(parse_request), lru_cache(256)(parse_answer)
 
 
 class Reader(Generic[Head]):
-    """One direction of one connection.  Its owner appends what arrives to `buffer`."""
+    """One direction of one connection.  Its owner appends what arrives to `buffer`.
+
+    cached   `parse` with a cache
+    usual    a fast path that is tried first, and that may return None
+    """
 
     __slots__ = ("_cached", "_chunks", "_head_bytes", "_missing", "_parse", "_searched", "_usual", "buffer", "trailers")
 
@@ -112,7 +116,7 @@ class Reader(Generic[Head]):
 
 def request_reader() -> Reader[RequestHead]:
     """Return a reader of what a client sends."""
-    return Reader(parse_request, _cached_request, usual_request)
+    return Reader(parse_request, _cached_request)
 
 
 def answer_reader() -> Reader[AnswerHead]:

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from lb.l7.client_connection import ClientConnection
 from lb.l7.shortcut import Shortcut
 from tests.lb.rig import ok, request, simulated
 
@@ -35,7 +36,7 @@ POOLS = [
 
 
 @simulated
-async def play(rig, pool, is_simple, seen):
+async def play(rig, pool, seen):
     async def backend(peer):
         while data := await peer.reader.readuntil(b"\r\n\r\n"):
             seen.append(data)
@@ -51,7 +52,8 @@ async def play(rig, pool, is_simple, seen):
                 for _ in range(4):
                     fields = f"User: {random.randrange(9)}\r\n" + random.choice(["", "", "", "Connection: close\r\n"])
                     peer.write(
-                        request(random.choice(["GET", "GET", "HEAD"]), fields=fields) * random.choice([1, 1, 1, 2])
+                        request(random.choice(["GET", "GET", "HEAD", "POST"]), fields=fields)
+                        * random.choice([1, 1, 1, 2])
                     )
                     seen.append(await asyncio.wait_for(peer.reader.read(2**20), random.choice([0.01, 2, 2, 2])))
             random.choice([peer.writer.close, peer.writer.transport.abort])()
@@ -61,8 +63,6 @@ async def play(rig, pool, is_simple, seen):
         await rig.origin(name, backend)
     await rig.start(pool=TIMEOUTS + pool)
     frontend = rig.server.listeners[0].port.frontend
-    assert frontend.is_simple
-    frontend.is_simple = is_simple
     await asyncio.gather(*(client() for _ in range(4)))
     await asyncio.sleep(5)
     backends = [(each.requests, each.failures, each.times.counts) for each in rig.pool.backends.values()]
@@ -73,10 +73,11 @@ async def play(rig, pool, is_simple, seen):
 def test_the_shortcut_changes_nothing(pool, monkeypatch):
     plain, short, taken = [], [], []
     monkeypatch.setattr(Shortcut, "seek", lambda self, now, seek=Shortcut.seek: (taken.append(self), seek(self, now)))
-    play(pool=pool, is_simple=False, seen=plain)
-    play(pool=pool, is_simple=True, seen=short)
+    play(pool=pool, seen=short)
+    monkeypatch.setattr(ClientConnection, "_begin_usual", lambda self, data: False)
+    play(pool=pool, seen=plain)
     assert short == plain
-    assert len(taken) > 50
+    assert len(taken) > 30
 
 
 @pytest.mark.parametrize("key", ['deny = ["10.0.0.0/8"]', 'limit = "9/s"', 'backend_host = "a"', 'cache.size = "1MB"'])

@@ -67,7 +67,7 @@ ORIGIN = """server {{ {listen} root .; sendfile on;
         add_header Vary Accept-Encoding; return 200 "hello $uri\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
 VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
-"""Ours caches parsed heads.  With this script for wrk the cache never hits, for requests or for responses."""
+"""With this script for wrk, no request and no response has the head of an earlier one."""
 
 
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
