@@ -18,8 +18,8 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -223,6 +223,21 @@ def _hold_back(probe: socket.socket) -> None:
     probe.listen()
     with socket.create_connection(probe.getsockname()):
         probe.accept()[0].close()
+
+
+@contextmanager
+def kept_for_a_server(ports: Iterable[int]) -> Iterator[None]:
+    """Keep Linux from giving these ports to outgoing connections while their server is dead.
+
+    That takes a socket which is bound and does not listen.  The server can still listen there.
+    """
+    with ExitStack() as sockets:
+        for port in ports if sys.platform == "linux" else ():
+            with suppress(OSError):
+                holder = sockets.enter_context(socket.socket())
+                holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                holder.bind(("127.0.0.1", port))
+        yield
 
 
 def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:

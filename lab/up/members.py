@@ -4,6 +4,7 @@ import asyncio
 import logging
 import signal
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -95,6 +96,7 @@ class Lab:
     members: dict[str, Member] = field(default_factory=dict)
     ending: asyncio.Event = field(default_factory=asyncio.Event)
     busy: asyncio.Lock = field(default_factory=asyncio.Lock)  # one change at a time
+    kept_ports: ExitStack = field(default_factory=ExitStack)  # those that the kernel has chosen
 
     def members_of(self, server: str) -> list[Member]:
         """Return the processes of a server."""

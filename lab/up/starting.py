@@ -14,7 +14,7 @@ from itertools import chain, count
 from typing import Any
 
 from lab.processes import demo
-from lab.processes.child import PORT_TAKEN, Child, ChildError, free_ports
+from lab.processes.child import PORT_TAKEN, Child, ChildError, free_ports, kept_for_a_server
 from lab.processes.forker import ForkedChild
 from lab.processes.links import Links
 from lab.up.members import Lab, Member
@@ -130,7 +130,9 @@ class Start:
         port = free_ports(wanted, size)
         while not promised.isdisjoint(range(port, port + size)):
             port = free_ports(port + 1 if wanted else 0, size)
-        if wanted and port != wanted:
+        if not wanted:
+            self.lab.kept_ports.enter_context(kept_for_a_server(range(port, port + size)))
+        elif port != wanted:
             which = f"port {wanted}" if size == 1 else f"a port from {wanted} to {wanted + size - 1}"
             if self.strict_ports:
                 raise ChildError(f"{name}: {which} is taken, and --strict-ports allows no other")

@@ -79,6 +79,7 @@ class Supervisor:
             held.callback(os.close, self._lock)  # that releases the folder
             held.enter_context(log_files.writing(self.lab.log, self.lab.log_of(SUPERVISOR)))
             self.lab.forker = held.enter_context(forking())
+            held.enter_context(self.lab.kept_ports)
             allow_many_files()
             self._hear_signals()
             listening = await control.serve(self.data, self.act)

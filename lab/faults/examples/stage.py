@@ -17,7 +17,7 @@ from typing import NamedTuple
 from lab.faults import recording
 from lab.faults.frame import wait_until
 from lab.faults.real import RealNodes
-from lab.processes.child import Child, free_ports
+from lab.processes.child import Child, free_ports, kept_for_a_server
 from lab.processes.examples import NEEDS, SOURCES, Example, service_answers
 from lab.processes.lb import accepts
 from mini_infra.servers import TABLE
@@ -72,7 +72,7 @@ class Stage(RealNodes[str]):
         super().__init__({})
         self._folder, self.data = folder, folder / f"{example.name}-data"
         self.ports: dict[str, int] = {}
-        self._promised: set[int] = set()
+        self.promised: set[int] = set()
         self._answers: dict[str, Callable[[int], bool]] = {}
         self.addresses = {name: NEEDS[name].value(self._add_server(name, cluster_nodes)) for name in example.needs}
         self.servers = list(self.children)
@@ -94,8 +94,8 @@ class Stage(RealNodes[str]):
         """Return the first of `count` free neighbouring ports that no other process of the stage will take."""
         while True:
             first = free_ports(0, count)
-            if self._promised.isdisjoint(ports := range(first, first + count)):
-                self._promised.update(ports)
+            if self.promised.isdisjoint(ports := range(first, first + count)):
+                self.promised.update(ports)
                 return first
 
     def _add(self, name: str, port: int, command: Sequence[str], answers: Callable[[int], bool]) -> None:
@@ -155,10 +155,11 @@ async def staged(example: Example, folder: Path, edits: Sequence[Edit], cluster_
     example.require_libraries()
     stage = Stage(example, folder, edits, cluster_nodes)
     try:
-        await stage.started(*stage.servers)
-        await stage.started(*stage.services)
-        await stage.started(example.balancer)
-        yield stage
+        with kept_for_a_server(stage.promised):
+            await stage.started(*stage.servers)
+            await stage.started(*stage.services)
+            await stage.started(example.balancer)
+            yield stage
     finally:
         for child in stage.children.values():
             child.kill()

@@ -1,12 +1,13 @@
 """One child process, from start to every kind of end."""
 
+import errno
 import signal
 import socket
 import sys
 
 import pytest
 
-from lab.processes.child import Child, ChildError, free_port
+from lab.processes.child import Child, ChildError, free_port, kept_for_a_server
 from tests.lab.waiting import until
 
 
@@ -120,3 +121,12 @@ def test_the_kernel_gives_a_chosen_port_to_no_other_server():
         with socket.create_server(("127.0.0.1", 0)) as other:
             assert other.getsockname()[1] not in chosen
     socket.create_server(("127.0.0.1", chosen.pop())).close()
+
+
+def test_a_port_that_is_kept_refuses_clients_and_still_takes_its_server():
+    port = free_port()
+    with kept_for_a_server([port]):
+        with socket.socket() as client:
+            assert client.connect_ex(("127.0.0.1", port)) == errno.ECONNREFUSED
+        with socket.create_server(("127.0.0.1", port)), socket.create_connection(("127.0.0.1", port)):
+            pass

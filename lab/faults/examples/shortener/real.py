@@ -110,6 +110,7 @@ async def play(
         report.violations += map(repr, await cancel(users))
 
         # Empty the cache, and follow every link.
+        await stage.started(*(name for name in stage.children if not stage.running(name)))
         reader, writer = await asyncio.open_connection("127.0.0.1", stage.ports["redis"])
         writer.write(b"FLUSHALL\r\n")
         await reader.readline()
