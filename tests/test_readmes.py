@@ -26,6 +26,7 @@ ROOT = Path(__file__).parent.parent
 PAGES = [
     *sorted(path for path in ROOT.glob("*/README.md") if path.parent.name != "data"),
     *sorted(ROOT.glob("lab/*/README.md")),
+    *sorted(ROOT.glob("lb/*/README.md")),
     ROOT / "tests/contracts/README.md",
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "GLOSSARY.md")),
     *sorted(ROOT.glob("docs/**/*.md")),

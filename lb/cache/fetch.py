@@ -92,32 +92,36 @@ class Fetch:
 
     def answer_head(self, head: AnswerHead, body: Body | None) -> None:
         stored, leader = self._stored, self.leader
+        is_about_stored = self._validates if head.status == 304 else self.request.is_head
         if head.status in ERRORS and (leader is None or leader.stand_in()):
             self._upstream.request_abort()
             self.answer_abort(Failure(head.status, "the backend has answered with an error"))
-        elif stored is not None and self._keeps_body(stored, head):
+        elif stored is None or head.status >= 500:
+            self._receive(head, body)
+        elif is_about_stored and validation.confirms(head, stored.head):
             self._refresh(stored, head)
+        elif is_about_stored and head.status == 304:
+            self._ask_again(stored)
         else:
-            if stored is not None and head.status < 500 and head.status not in freshness.NEVER_STORED - {206}:
+            if head.status == 206 or head.status not in freshness.NEVER_STORED:
                 self._store.remove(stored)  # the backend has something else now
-            whole, content = ranges.as_whole(head), Content(bytearray(), head.length)
-            knows_end = head.length is not None or head.chunked  # otherwise a crash would look like the end
-            entry = self._entry_for(whole, content) if knows_end and not self.request.is_head else None
-            if entry is not None and self._store.grow(content, head.length or 0):
-                self._gather(entry, whole, head.status, body)
-            else:
-                self._pass_on(head, body)
+            self._receive(head, body)
 
-    def _keeps_body(self, stored: Entry, head: AnswerHead) -> bool:
-        """Return whether a response says that the stored body is still good."""
-        if head.status == 304:
-            return self._validates
-        return self.request.is_head and validation.confirms(head, stored.head)
+    def _receive(self, head: AnswerHead, body: Body | None) -> None:
+        """Take a new response, and keep it if that is allowed and there is room."""
+        whole, content = ranges.as_whole(head), Content(bytearray(), head.length)
+        knows_end = head.length is not None or head.chunked  # otherwise a crash would look like the end
+        entry = self._entry_for(whole, content) if knows_end and not self.request.is_head else None
+        if entry is not None and self._store.grow(content, head.length or 0):
+            self._gather(entry, whole, head.status, body)
+        else:
+            self._pass_on(head, body)
 
     def _entry_for(self, head: AnswerHead, content: Content) -> Entry | None:
         """Return the entry for a response that has just arrived, or None if it must not be stored."""
         request, frontend = self.request, self._exchange.frontend
-        if not self._may_fill() or request.demands.no_store or not self._exchange.may_share(self._upstream):
+        is_from_fallback = self._upstream.pool.name != self._exchange.chosen_pool()  # such as a page "back soon"
+        if not self._may_fill() or request.demands.no_store or is_from_fallback:
             return None
         now, wall = frontend.now(), frontend.shared.wall_ms() / 1000
         said, vary = freshness.directives_of(head.values, request.cache.is_cdn), head.values.get(b"vary", b"")
@@ -144,18 +148,24 @@ class Fetch:
 
     def _refresh(self, stored: Entry, new: AnswerHead) -> None:
         """Serve the stored body, which the backend has declared good, with the fields that it has sent now."""
-        head, entry = stored.head, None
-        if validation.confirms(new, stored.head):
-            head = validation.updated(stored.head, new)
-            if (entry := self._entry_for(head, stored.content)) is None:
-                self._store.remove(stored)
-            else:
-                self._store.add(entry)
+        head = validation.updated(stored.head, new)
+        if (entry := self._entry_for(head, stored.content)) is None:
+            self._store.remove(stored)
+        else:
+            self._store.add(entry)
         self._leave_store(entry)
         if self.leader is not None:
             self.leader.fetched(head, stored.content, new.status, is_stored=entry is not None, is_validated=True)
         self._wake(entry)
         self._finish()
+
+    def _ask_again(self, stored: Entry) -> None:
+        """Begin again without the stored response, since a 304 has named another one."""
+        self._store.remove(stored)
+        self._finish()
+        if self.leader is not None:
+            self.leader.ask_without_conditions()
+        self._wake(None)
 
     def _pass_on(self, head: AnswerHead, body: Body | None) -> None:
         """Connect the leader directly to a response that is not stored."""

@@ -29,12 +29,12 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: AnswerHead) -> None:
         entry.hit = Hit(int(age), names, sample, head)
 
 
-def repeat_hit(exchange: Exchange, cache: Cache, side: bool) -> bool:
+def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
     request, shared = exchange.asked, exchange.frontend.shared
     if request.method != b"GET" or request.length != 0 or request.upgrade:
         return False
-    url, scope, lines = key_of(exchange, cache, side)
+    url, scope, lines = key_of(exchange, cache)
     for entry in cache.store.entries.get(url, ()):
         if (hit := entry.hit) is not None and entry.scope == scope:
             age, names, sample, head = hit

@@ -43,17 +43,17 @@ PATIENCE_SECONDS = 5.0
 
 
 class CachedRequest:
-    """One request that a cache may answer.  `side` tells whether a split sends it to the other pool."""
+    """One request that a cache may answer."""
 
     __slots__ = (
         "_delivery", "_fetch", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
         "exchange", "is_head", "lines", "scope", "store", "url",
     )  # fmt: skip
 
-    def __init__(self, exchange: Exchange, cache: Cache, side: bool) -> None:
+    def __init__(self, exchange: Exchange, cache: Cache) -> None:
         self.exchange, self.cache, self.store = exchange, cache, cache.store
         self.is_head = exchange.asked.method == b"HEAD"
-        self.url, self.scope, self.lines = key_of(exchange, cache, side)
+        self.url, self.scope, self.lines = key_of(exchange, cache)
         self._values = picked(self.lines, STEERING)
         self.demands = demands_of(self._values) if self._values else NO_DEMANDS
         self._fetch: Fetch | None = None  # which the request leads, waits for, or reads along with
@@ -183,6 +183,11 @@ class CachedRequest:
         self.cache.counts["revalidated" if is_validated else "misses"] += 1
         outcome = b"fwd=%b; fwd-status=%d%b" % (self._why, status, b"; stored" * is_stored)
         self._send(with_fields(head, self.cache.status(outcome)), content)
+
+    def ask_without_conditions(self) -> None:
+        """Begin another fetch, which brings a whole response."""
+        self.exchange.fields = without(self.exchange.fields, validation.CONDITIONS)
+        self._begin_fetch(None, leader=self)
 
     def pass_on(self, upstream: Forward, head: AnswerHead, body: Body | None) -> None:
         """Send a response that the cache does not keep."""

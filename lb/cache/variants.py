@@ -43,13 +43,13 @@ def url_of(authority: bytes, target: bytes, secure: bool) -> bytes:
     return authority.lower().removesuffix(b":443" if secure else b":80") + target
 
 
-def key_of(exchange: Exchange, cache: Cache, side: bool) -> tuple[bytes, Hashable, bytes]:
+def key_of(exchange: Exchange, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     """Return the URL of a request, its scope, and the field lines that a backend would get, each after a line feed."""
     head, caller = exchange.asked, exchange.caller
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
     lines = b"\n" + (exchange.block or encode_fields(exchange.fields))
     origin = _reported_origin(lines) if cache.trusts_proxies else b""
-    return url, (cache.route, side, caller.secure, origin), lines
+    return url, (cache.route, exchange.chosen_pool(), caller.secure, origin), lines
 
 
 def _reported_origin(lines: bytes) -> bytes:

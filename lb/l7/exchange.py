@@ -12,10 +12,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from ..cache.bypass import Bypass
-from ..cache.caches import Cache
-from ..cache.repeated_hits import repeat_hit
-from ..cache.step import CachedRequest
+from ..cache.entrance import ask_cache
 from ..config.listeners import Handling, Route
 from ..config.pools import Timeouts
 from ..config.values import KeySource
@@ -156,7 +153,7 @@ class Exchange:
             self._next = step = IdempotentRequest(self, idempotency, head.authority)
             step.start()
         elif self.frontend.caches is not None:
-            self.ask_cache(self.frontend.caches.get(id(handling)))
+            ask_cache(self, self.frontend.caches)
         else:
             self._next = forward = self.forward(self)
             forward.seek(self._began if self.waiting is None else self.frontend.now())
@@ -173,35 +170,21 @@ class Exchange:
         limit = self.handling.max_body or self.frontend.settings.max_body
         return Failure(413, f"the body is longer than {limit} bytes")
 
-    def ask_cache(self, cache: Cache | None) -> None:
-        """Go on with a request of a listener that has caches.  `cache` is that of the request's route, if it has one."""
-        side = self.handling.split is not None and self._is_in_share()
-        if cache is not None and repeat_hit(self, cache, side):
-            return
-        if cache is not None and (step := CachedRequest(self, cache, side)).is_cacheable():
-            self._next = step
-            step.start()
-        else:
-            self._next = forward = self.forward(Bypass(self, self, cache))
-            forward.seek(self.frontend.now())
+    def go_on_with(self, step: Answerer) -> None:
+        """Make `step` the upstream neighbour."""
+        self._next = step
 
-    def may_share(self, forward: Forward) -> bool:
-        """Return whether a cache may keep what `forward` has brought.  A fallback pool only stands in for the real one."""
-        split = self.handling.split
-        return forward.pool.name == (split.pool if split and self._is_in_share() else self.handling.pool)
-
-    def _is_in_share(self) -> bool:
-        split = self.handling.split
-        assert split is not None
-        return routes.is_in_share(split, self.value_of(split.by) or self.client)
-
-    def forward(self, asker: Asker) -> Forward:
-        """Choose the pool, and return the step that gets a response from it for `asker`."""
+    def chosen_pool(self) -> str:
+        """Return the name of the request's pool, which a split may choose."""
         pool, split = self.handling.pool, self.handling.split
         assert pool is not None
-        if split is not None and self._is_in_share():
-            pool = split.pool
-        self._forward = Forward(self, asker, pool, self._began)
+        if split is not None and routes.is_in_share(split, self.value_of(split.by) or self.client):
+            return split.pool
+        return pool
+
+    def forward(self, asker: Asker) -> Forward:
+        """Return the step that gets a response from the request's pool for `asker`."""
+        self._forward = Forward(self, asker, self.chosen_pool(), self._began)
         return self._forward
 
     def adopt(self, forward: Forward, began: float) -> None:

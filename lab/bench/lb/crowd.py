@@ -81,11 +81,11 @@ async def _crowd(outcome: Outcome, balancer: Child, port: int, admin: int, new_b
             outcome.visits += 1
 
     # Each idle connection has served one request.
-    outcome.start_mb, waiting = _peak_mb(balancer), []
+    outcome.start_mb, waiting = peak_mb(balancer), []
     for _ in range(outcome.idle):
         waiting.append(await asyncio.open_connection("127.0.0.1", port))
         await expect(waiting[-1], GET, "hello")
-    outcome.idle_mb = _peak_mb(balancer)
+    outcome.idle_mb = peak_mb(balancer)
 
     # Visitors open new connections for as long as the upload lasts.
     uploading = asyncio.create_task(upload())
@@ -95,9 +95,10 @@ async def _crowd(outcome: Outcome, balancer: Child, port: int, admin: int, new_b
     for streams in waiting:
         await expect(streams, GET, f"hello from {new_backend}")
         streams[1].close()
-    outcome.peak_mb = _peak_mb(balancer)
+    outcome.peak_mb = peak_mb(balancer)
     return outcome
 
 
-def _peak_mb(child: Child) -> float:
+def peak_mb(child: Child) -> float:
+    """Return the most resident memory that a process has had."""
     return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{child.pid}/status").read_text())[0]) / 1024

@@ -13,11 +13,12 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import uvloop
 
-from lab.bench.lb import crowd
+from lab.bench.lb import crowd, full_cache
 from lab.bench.machine import with_cpu
 from lab.bench.printer import BY_ROUND, MINI, Line, compared, heading, paragraph, table
 from lab.bench.runner import Note, collect
@@ -58,7 +59,7 @@ ROWS = {
     "tcp": Row("L4, small responses", mode="tcp"),
 }
 HITS = Row("browsers, no two heads alike, 400 objects", "/cached", options=BROWSERS)
-NAMES = (*ROWS, "cache", "slow", "crowd")
+NAMES = (*ROWS, "cache", "full", "slow", "crowd")
 ORIGIN = """server {{ {listen} root .; sendfile on;
     location /small {{ return 200 "hello, world\\n"; }}
     location /pages {{ add_header ETag '"$request_id"'; add_header Cache-Control "private, max-age=$request_length";
@@ -89,10 +90,10 @@ def _haproxy(folder: Path, row: Row, port: int, backends: Sequence[int], plain: 
     return haproxy_command(folder, "\n ".join(lines))
 
 
-def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
+def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int], tuning: str = "") -> list[str]:
     servers = " ".join(f"server 127.0.0.1:{each};" for each in backends)
     tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" * row.tls
-    cache = "proxy_cache_path cache keys_zone=web:8m; proxy_cache web; open_file_cache max=500;" * (row is HITS)
+    cache = f"proxy_cache_path cache{port} keys_zone=web:8m; proxy_cache web; {tuning}" * (row is HITS)
     http = f"""{cache} upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
     server {{ listen 127.0.0.1:{port}{tls}{" http2" * row.http2}; access_log nginx-access.log combined buffer=64k;
         location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffers 8 64k;
@@ -113,6 +114,11 @@ CONTESTANTS: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
     "plain haproxy": lambda folder, row, port, backends: _haproxy(folder, row, port, backends, plain=True),
     "nginx": _nginx,
     "floor": _floor,
+}
+CACHES: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
+    "ours": _ours,
+    "nginx": _nginx,
+    "tuned nginx": partial(_nginx, tuning="open_file_cache max=500;"),
 }
 
 
@@ -177,6 +183,12 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
                 yield from table("Cache hits for each CPU-second of the proxy.", hits)
             if "slow" in wanted:
                 yield from _with_a_slow_backend(folder, backends, seconds, note)
+        if "full" in wanted:
+            note("a full cache")
+            full = {
+                f"objects of {size:,} bytes": full_cache.run(folder, 32, size, wrk) for size in (100, 10_000, 1_000_000)
+            }
+            yield from table("A cache of 32 MB, after ten times as many objects as it holds.", full)
         if "crowd" in wanted:
             note("a crowd, an upload and a reload")
             yield from paragraph(str(crowd.run(folder, idle=5000, upload_mb=1024)))
@@ -193,12 +205,13 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
 
     with ExitStack() as stack:
         proxies = {}
-        for name, command_of in CONTESTANTS.items():
-            has_cache = name in ("ours", "nginx")
-            if (has_cache or row is not HITS) and (command := command_of(folder, row, port := free_port(), backends)):
+        for name, command_of in (CACHES if row is HITS else CONTESTANTS).items():
+            if command := command_of(folder, row, port := free_port(), backends):
                 proxies[name.replace("ours", MINI)] = stack.enter_context(running(name, command, folder, port)), port
         measured = collect(rounds, {row.title: row}, proxies, measure, note)[row.title]
-    return compared(measured, "rates", *(["nginx"] if row is HITS else ["haproxy", "plain haproxy"]), by_round=True)
+    return compared(
+        measured, "rates", *(["nginx", "tuned nginx"] if row is HITS else ["haproxy", "plain haproxy"]), by_round=True
+    )
 
 
 def _with_a_slow_backend(folder: Path, backends: Sequence[int], seconds: int, note: Note) -> list[str]:

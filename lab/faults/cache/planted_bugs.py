@@ -86,7 +86,7 @@ BUGS = [
         Change(Fetch.answer_abort, "self._finish()", "if self.entry:\n    return self.answer_end(())\nself._finish()"),
         verdict="as if it were whole", needs=under("strict", "break_off", "writes", framings=("chunks",)), seed=1),
     Bug("unframed-body-stored", "A body that ends with its connection is stored.",
-        Change(Fetch.answer_head, "head.length is not None or head.chunked", "True"),
+        Change(Fetch._receive, "head.length is not None or head.chunked", "True"),
         verdict="as if it were whole", needs=under("long", "break_off", "writes", framings=("close",)), seed=4),
     Bug("departed-reader-counted", "A client that leaves keeps the memory of its response.",
         Change(CachedRequest.request_abort, "self._delivery.close()", "self._delivery.is_open = False"),

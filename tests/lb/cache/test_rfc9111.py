@@ -2,6 +2,7 @@
 
 import asyncio
 
+import h11
 import pytest
 
 from tests.lb.cache.cached import FRESH, date, get, is_hit, response, start, totals
@@ -425,11 +426,17 @@ async def test_4_3_3_a_full_response_replaces_the_stored_one_but_an_error_does_n
 )
 @simulated
 async def test_4_3_4_a_304_updates_only_the_response_that_its_validator_names(rig, validator, updates):
-    origin = await start(rig, response(f"{CC} max-age=0 | {TAG} | {OLD}"))
-    await get(rig)
-    origin.answer = response(f"{FRESH} | {validator}", status=304)
-    assert (await get(rig))["etag"] == '"a"'
-    assert is_hit(await get(rig)) == updates
+    answers = [response(f"{CC} max-age=0 | {TAG} | {OLD}"), response(f"{FRESH} | {validator}", status=304)]
+    asked = []
+
+    async def script(peer):
+        for answer in *answers, response(body=b"two"):
+            asked.append((await peer.read(h11.Connection(h11.SERVER)))["if-none-match"])
+            peer.write(answer)
+
+    await start(rig, script=script)
+    bodies = [(await get(rig)).body for _ in range(3)]
+    assert (bodies, asked) == (([b"one"] * 3, ["", '"a"']) if updates else ([b"one", b"two", b"two"], ["", '"a"', ""]))
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import httpx
 import pytest
 
 from lab.bench.lb import crowd as lb_crowd
+from lab.bench.lb import full_cache
 from lab.bench.lb import rows as lb
 from lab.faults.frame import report_lines
 from lab.faults.lb.real import DRILLS
@@ -47,6 +48,11 @@ def test_a_drill_keeps_every_promise(name):
 def test_a_crowd_loses_nothing_and_an_upload_takes_no_memory(tmp_path):
     outcome = lb_crowd.run(tmp_path, idle=500, upload_mb=200)
     assert outcome.lost == 0 and outcome.visits > 0 and outcome.peak_mb - outcome.start_mb < 30
+
+
+def test_a_cache_stays_within_its_size_under_ten_times_as_many_objects(tmp_path):
+    figures = full_cache.run(tmp_path, 32, 200_000, lb.wrk)
+    assert 30 < figures["counted MB"] <= 32 and figures["process grew by MB"] < 48
 
 
 def test_every_contestant_of_the_benchmark_answers():
