@@ -15,7 +15,7 @@ Source: KIP-73; Kafka `ReplicationQuotaManager`.
 from collections.abc import Set
 from math import ceil
 
-from minikafka.records.batch import Buffer, walk
+from minikafka.records.batch import BadBatch, Buffer, walk
 
 PORTION_MS = 50
 """One fetch carries the bytes of this much time, so that a throttled move runs evenly.  A batch is never split."""
@@ -54,7 +54,10 @@ class Throttle:
 
     def count(self, records: Buffer, now_ms: int) -> None:
         """Count the whole batches in `records` against the rate.  A batch that is cut off comes again, and counts then."""
-        size = sum(batch.size for _, batch in walk(records))
+        try:
+            size = sum(batch.size for _, batch in walk(records))
+        except BadBatch:  # the follower's log reports the damage
+            size = len(records)
         if self.rate is not None:
             self.total += size
             self._drained_ms = max(self._drained_ms, now_ms - SAVED_MS) + size * 1000 / max(1, self.rate)
