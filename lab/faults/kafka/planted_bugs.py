@@ -20,7 +20,7 @@ from lab.faults.kafka.transactions import planted_bugs as transactions
 from lab.faults.planted import Bug, Change
 from minikafka.broker import Broker
 from minikafka.controller import elections, image, isr, partitions, reassignments
-from minikafka.controller.features import FEATURES, TRANSACTION_VERSION
+from minikafka.controller.features import FEATURES, MINIKAFKA_VERSION
 from minikafka.coordination import Coordinating
 from minikafka.groups import group_records
 from minikafka.groups.group import Group
@@ -43,12 +43,15 @@ CUTS = ("cut_off", "cut_one_way", "cut_pair", "pause", "isolate_controller")
 KILLS = ("kill", "restart_storm", "kill_all", "pause")
 
 
-def without_transactions(scenario: Scenario[object]) -> Scenario[object]:
-    """Return `scenario` for brokers without the feature transaction.version, which these bugs do not need."""
+def without_transactions(scenario: Scenario[object], keep: str = "") -> Scenario[object]:
+    """Return `scenario` for brokers without transactions and the other optional features, except for `keep`.
+
+    These bugs do not need them.  And a new feature would change the sizes of messages, and so the course of their seeds.
+    """
 
     async def judge(world: World) -> object:
-        with patch.dict(FEATURES):
-            del FEATURES[TRANSACTION_VERSION]
+        needed = {name: levels for name, levels in FEATURES.items() if levels.minimum or name == keep}
+        with patch.dict(FEATURES, needed, clear=True):
             return await scenario(world)
 
     return judge
@@ -110,7 +113,7 @@ def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Sce
         weather = replace(plan.weather, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4))
         return await kafka_run(world, replace(plan, weather=weather, operator=True, moves=True, calm_s=10.0), shape)
 
-    return without_transactions(judge)
+    return without_transactions(judge, keep=MINIKAFKA_VERSION)
 
 
 # fmt: off
