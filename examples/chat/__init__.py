@@ -1,0 +1,1 @@
+"""A chat.  README.md has the tour."""

@@ -1,0 +1,10 @@
+"""The chat's drill."""
+
+from lab.faults.examples.chat.real import DRILLS, EXAMPLE, PATTERNS
+from tests.lab.faults.examples.drilling import failing, passing
+
+DRILL = DRILLS["example-chat"]
+VERDICTS = dict.fromkeys(PATTERNS, "has missed") | {"message-id": "twice"}
+
+test_it_keeps_its_promises = passing(DRILL, rounds=2)
+test_it_fails_without_a_pattern = failing(DRILL, EXAMPLE, PATTERNS, VERDICTS)

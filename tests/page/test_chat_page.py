@@ -1,0 +1,43 @@
+"""The chat's page, with two users, while their servers are killed."""
+
+import pytest
+
+from tests.page.example_lab import example_page
+
+pytestmark = pytest.mark.page
+
+
+def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
+    from playwright.sync_api import expect
+
+    def enter(page, label, text):
+        page.get_by_label(label).fill(text)
+        page.get_by_label(label).press("Enter")
+
+    with example_page("chat", tmp_path) as (ann, mini):
+        bob = ann.context.browser.new_context().new_page()
+        bob.goto(ann.url)
+        for page, name in (ann, "ann"), (bob, "bob"):
+            page.get_by_label("Name").fill(name)
+            enter(page, "Password", "a long password")
+            expect(page.get_by_role("status")).to_contain_text("served by")
+        bob.get_by_label("Transport").select_option("long polling")
+        enter(ann, "New group", "#team bob")
+        bob.get_by_role("button", name="#team").click()
+        enter(bob, "Message", "<img src=x onerror=alert(1)>")
+        expect(ann.get_by_role("log")).to_contain_text("<img src=x")
+        expect(ann.get_by_role("navigation")).to_contain_text("bob online")
+
+        mini("kill", ann.get_by_role("status").inner_text().split()[-1], "redis")
+        enter(ann, "Message", "Are you still there?")
+        expect(ann.get_by_role("log")).to_contain_text("not yet acknowledged")
+        mini("start", "redis")
+        expect(bob.get_by_role("log")).to_contain_text("still there?")
+        ann.get_by_label("Transport").select_option("long polling")
+        enter(ann, "Message", "Now I poll too.")
+        for page in ann, bob:
+            expect(page.locator("bdi")).to_contain_text(["made this group", "<img", "still there?", "poll too"])
+            expect(page.locator("bdi")).to_have_count(4)
+            assert page.locator("img").count() == 0
+        bob.get_by_role("button", name="Log out").click()
+        expect(bob.get_by_label("Password")).to_be_visible()
