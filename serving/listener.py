@@ -135,7 +135,7 @@ class Listener:
         """Accept up to `size` clients in each turn of the loop, on each socket without TLS.  Call this once, after `start`.
 
         uvloop accepts one client in each turn from each file descriptor, so a busy server would let the others wait.
-        Therefore the loop is given copies of the descriptor.  Each copy costs a lone client one vain system call.
+        Therefore the loop is given copies of the descriptor.  Each copy costs a lone client one useless system call.
         """
         for listening in [sock for sock in self.sockets if sock.fileno() >= 0]:  # a simulated socket has no descriptor
             with contextlib.suppress(OSError):  # too many open files

@@ -52,11 +52,12 @@ ROWS = {
     "small": Row("small responses"),
     "varied": Row("small, no two heads alike", "/varied"),
     "browsers": Row("browsers, no two heads alike", "/pages", options=BROWSERS),
-    "connections": Row("a connection for each request", options=("-H", "Connection: close")),
     "tls": Row("small responses over TLS", tls=True),
     "http2": Row("small responses over HTTP/2", http2=True),
     "large": Row("responses of 100 KB", "/large"),
     "tcp": Row("L4, small responses", mode="tcp"),
+    # This row comes last, since it leaves tens of thousands of ports in TIME_WAIT for a minute.
+    "connections": Row("a connection for each request", options=("-H", "Connection: close")),
 }
 HITS = Row("browsers, no two heads alike, 400 objects", "/cached", options=BROWSERS)
 NAMES = (*ROWS, "cache", "full", "slow", "crowd")
