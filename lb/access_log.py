@@ -20,6 +20,7 @@ logger = logging.getLogger("lb")
 BATCH_SECONDS, BATCH_ENTRIES = 0.1, 1024
 UNSAFE = re.compile(rb"[^ !#-\[\]-~]")
 """Bytes that could end a line or a quoted part of it, or steer a terminal.  They are written as escapes."""
+SAFE = UNSAFE.sub(b"", bytes(range(256)))
 
 Entry = tuple[bytes, bytes, int, int, float, float, tuple[Backend, ...], bytes, str]
 """The client, what it asked, the status, the bytes sent, the start, the end, the backends tried, the id, the trouble."""
@@ -67,7 +68,7 @@ def _common_lines(entries: list[Entry], wall_offset: float) -> bytes:
     """Return lines of the Common Log Format.  It has whole seconds only, so a batch shares the time of its last entry."""
     stamp = datetime.fromtimestamp(entries[-1][5] + wall_offset, UTC).strftime("%d/%b/%Y:%H:%M:%S +0000")
     line = b"%b - - [" + stamp.encode() + b'] "%b" %d %d\n'
-    if UNSAFE.search(b"".join([entry[1] for entry in entries])):
+    if b"".join([entry[1] for entry in entries]).translate(None, SAFE):  # this is quicker than a search
         entries = [(entry[0], UNSAFE.sub(_escape, entry[1]), *entry[2:]) for entry in entries]
     return b"".join([line % entry[:4] for entry in entries])
 

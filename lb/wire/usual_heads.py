@@ -26,7 +26,10 @@ SPECIAL = [
     b"forwarded", b"x-forwarded-[^:]*", b"x-real-ip",
     b"proxy-authorization", rb"authorization(?!: (?:basic|bearer) [^,\r]*\r)",
 ]  # fmt: skip
-"""The names of the fields that the balancer acts on.  Code may rely on it that a block has none but Content-Length."""
+"""The names of the fields that the balancer acts on.  A block has none of them, except one Content-Length.
+
+`Connection: close` would drop a field named Close.  Authorization is special if it may log in a connection.
+"""
 
 
 def _ordinary_initial() -> bytes:
@@ -39,6 +42,7 @@ def _ordinary_initial() -> bytes:
     return b"(?:%b)" % b"|".join(choices)
 
 
+# The groups of FIELDS are: lines, their length, "close", "chunked", further lines, their length.
 # `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
 ORDINARY = rb"(?:%b[-0-9A-Za-z]*+: [!-~][ -~]*+(?<! )\r\n){0,64}" % _ordinary_initial()
 LINES = rb"(%b(?:(?i:content-length): ([0-9]{1,18}+)\r\n%b|))" % (ORDINARY, ORDINARY)
