@@ -90,9 +90,10 @@ class ClientConnection(ClientLeg):
         """Do in fewer steps what `_work` does, if `data` is exactly one small, usual request.  Returns whether it is."""
         if self._exchange is not None or self._reader.buffer or self.held or self.is_crowded:
             return False
-        head, frontend, size = usual_request(data), self.port.frontend, len(data)
-        settings = frontend.settings
-        if head is None or size - head.size != head.length or size > settings.max_head or size > settings.max_target:
+        frontend, size = self.port.frontend, len(data)
+        if size > frontend.settings.max_head or size > frontend.settings.max_target:
+            return False
+        if (head := usual_request(data)) is None or size - head.size != head.length:
             return False
         self._head, self.deadline, self._paused = head, inf, False
         if frontend.is_simple and not head.length and head.method in (b"GET", b"HEAD"):
