@@ -19,13 +19,19 @@ export function draw(views) {
   // Some servers, such as the demo backends, are drawn in the panel of another.  A server needs no view to be drawn.
   const servers = [...new Set([...lab.hello.views, ...lab.nodes.map((node) => node.server)])];
   const hosts = servers.filter((server) => nodesOf(server).length).map((server) => {
-    const view = views[server] ?? { title: server };
+    const view = views[server] ?? viewOfExample(server, servers) ?? { title: server };
     return { server, view, nodes: nodesOf(server), behind: (view.beside ?? []).flatMap(nodesOf) };
   });
   const panels = hosts.filter(({ nodes }) => !hosts.some(({ behind }) => behind.includes(nodes[0])));
   const isCluster = (panel) => panel.nodes.length + panel.behind.length > 1;
   const upper = spread(panels.filter(isCluster), CLUSTERS), lower = spread(panels.filter((panel) => !isCluster(panel)), SINGLES);
   return [clients([...upper, ...lower]), upper.map(clusterPanel), lower.map(singlePanel)];
+}
+
+/** Let the balancer of an application, NAME-lb, have the application's services in its panel. */
+function viewOfExample(server, servers) {
+  const title = server.match(/^(.+)-lb$/)?.[1];
+  return title && { title, beside: servers.filter((each) => each !== server && `${each}-`.startsWith(`${title}-`)) };
 }
 
 /** Give the panels of a row their places. */
@@ -50,7 +56,7 @@ function frame({ server, view, width, height }, lineY) {
   const line = reading ? view.summary(reading.status) : "";
   return [
     box(0, 0, width, height, "panel", 8),
-    view.draw ? h("a", { href: `#${server}` }, label(14, lineY - 16, `${view.title} ›`, "bold")) : label(14, lineY - 16, server, "bold"),
+    view.draw ? h("a", { href: `#${server}` }, label(14, lineY - 16, `${view.title} ›`, "bold")) : label(14, lineY - 16, view.title, "bold"),
     flowTo(server) === "failing" && label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end"),
     label(14, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 20 : 120)) / 5.6)),
   ];
@@ -67,7 +73,7 @@ function singlePanel(panel) {
 }
 
 function clusterPanel(panel) {
-  const draw = panel.behind.length ? fan : cluster, scale = Math.min(1, panel.width / 256);
+  const draw = panel.behind.length ? fan : cluster, scale = Math.min(1, panel.width / (panel.behind.length > 3 ? 310 : 256));
   return at(panel.x, panel.y, { key: panel.server },
     frame(panel, 38),
     h("g", { transform: `translate(${panel.width / 2} 132) scale(${scale})` }, draw([...panel.nodes, ...panel.behind], roles(panel))));
@@ -90,7 +96,8 @@ export function cluster(nodes, roleOf = () => ({})) {
 
 /** Draw the first node before all the others, as a balancer stands before its backends. */
 function fan([front, ...others], roleOf) {
-  const places = others.map((_, index) => [25, (index - (others.length - 1) / 2) * 52]);
+  const step = others.length > 3 ? 132 / (others.length - 1) : 52;
+  const places = others.map((_, index) => [25, (index - (others.length - 1) / 2) * step]);
   const styleOf = (node) => (node.state !== "running" || node.cut || front.state !== "running" ? "dead" : flowTo(front.server));
   return [
     others.map((node, index) => wire([-75, 0], places[index], styleOf(node))),
