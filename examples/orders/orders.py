@@ -64,7 +64,7 @@ def create_app(kafka_servers: str, data: Path) -> FastAPI:
     ) -> dict[str, str]:
         """Accept an order, and begin its saga.  If its key is known, answer 200 with the order that has this key."""
         if new.item not in PRICES_CENTS:
-            raise HTTPException(400, "item: there is no such item")
+            raise HTTPException(400, "body.item: there is no such item")
         order, request = Order(**dict(new), cents=PRICES_CENTS[new.item] * new.quantity), new.model_dump_json()
 
         # The key, the order and its first event are stored together, or not at all.

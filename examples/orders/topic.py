@@ -16,7 +16,10 @@ from pydantic import ValidationError
 from .messages import Message
 
 TOPIC, PARTITIONS = "orders", 3
-TIMEOUT_MS = 5000  # a frozen broker holds a client up for this long; aiokafka's default is 40 seconds
+PATIENCE = {
+    "request_timeout_ms": 5000,  # a frozen broker holds a client up for this long; the default is 40 seconds
+    "retry_backoff_ms": 500,  # each attempt to reach a dead broker is logged
+}
 
 log = logging.getLogger(__name__)
 
@@ -25,7 +28,7 @@ async def create_topic(servers: str) -> None:
     """Create the topic if it is missing.  It keeps its records forever, so that the view can replay them."""
     topic = NewTopic(TOPIC, PARTITIONS, 1, topic_configs={"retention.ms": "-1"})
     topic.replication_factor = -1  # the cluster's default, which the constructor does not accept
-    admin = AIOKafkaAdminClient(bootstrap_servers=servers, request_timeout_ms=TIMEOUT_MS)
+    admin = AIOKafkaAdminClient(bootstrap_servers=servers, **PATIENCE)
     try:
         await admin.start()
         [(_, code, *reason)] = (await admin.create_topics([topic])).topic_errors
@@ -39,7 +42,7 @@ async def create_topic(servers: str) -> None:
 async def connected(client_class: Any, servers: str, *topics: str, **settings: object) -> AsyncIterator[Any]:
     """Run a producer or a consumer for the length of a block.  Raises KafkaError."""
     await create_topic(servers)
-    client = client_class(*topics, bootstrap_servers=servers, request_timeout_ms=TIMEOUT_MS, **settings)
+    client = client_class(*topics, bootstrap_servers=servers, **PATIENCE, **settings)
     try:
         await client.start()
         yield client

@@ -123,6 +123,6 @@ def test_the_view_is_rebuilt_by_replay(shop, tmp_path):
 def test_a_bad_order_is_refused(shop):
     for wrong in {"quantity": 0}, {"quantity": 10**30}, {"item": "moon"}, {"customer": "x" * 41}, {"saga": "none"}:
         response = shop.post(**wrong)
-        assert (response.status_code, response.json()["detail"].split(":")[0]) == (400, *wrong)
+        assert (response.status_code, response.json()["detail"].split(":")[0]) == (400, "body." + next(iter(wrong)))
     keyless = shop.running[orders].post("/orders", json={"customer": "ada", "item": "pen", "quantity": 1})
-    assert (keyless.status_code, keyless.json()) == (400, {"detail": "idempotency-key: Field required"})
+    assert (keyless.status_code, keyless.json()) == (400, {"detail": "header.idempotency-key: Field required"})

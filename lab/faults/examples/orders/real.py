@@ -22,18 +22,16 @@ from lab.faults.real import by_name
 from lab.processes.examples.orders import EXAMPLE
 from lab.processes.kv import http
 
-IN_PAYMENTS = "self._name == 'orders-payments'"
+# Two points wait for a payment of ada's, so that a repeated message would move money or stock.
+HAS_SENT_PAYMENT = """self._name == 'orders-payments' and '"ada"' in rows[0]['value']"""
+HAS_TAKEN_PAYMENT = "(self._name, message.kind, message.order.customer) == ('orders-payments', 'TakePayment', 'ada')"
 POINTS: dict[str, tuple[str, ...]] = {
     "order-not-answered": ("orders.py", 'return {"id": order.id'),
     "payment-not-committed": ("payments.py", "return Kind.PAYMENT_TAKEN"),
     "refund-not-committed": ("payments.py", "return Kind.PAYMENT_REFUNDED"),
     "message-not-sent": ("service.py", "acks = ["),
-    "message-not-deleted": ("service.py", 'self.database.execute("DELETE FROM outbox', IN_PAYMENTS),
-    "offset-not-committed": (
-        "service.py",
-        "await consumer.commit()",
-        f"{IN_PAYMENTS} and self._outbox_filled.is_set()",
-    ),
+    "message-not-deleted": ("service.py", 'self.database.execute("DELETE FROM outbox', HAS_SENT_PAYMENT),
+    "offset-not-committed": ("service.py", "await consumer.commit()", HAS_TAKEN_PAYMENT),
     "view-not-committed": ("view.py", 'self.database.execute("REPLACE INTO offsets'),
 }
 FAULTS = (*POINTS, "kill a service", "freeze a service", "kill a broker", "freeze a broker", "kill all brokers")
@@ -80,9 +78,8 @@ async def use(stage: Stage, report: Report, name: str, random: Random, stop: asy
     for number in count():
         if stop.is_set():
             return
-        request = Request(
-            *random.choice(WISHES), random.randint(1, 2), random.choice(["choreography", "orchestration"])
-        )
+        saga = random.choice(["choreography", "orchestration"])
+        request = Request(*random.choice(WISHES), random.randint(1, 2), saga)
         copies = [place(stage, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
         report.orders[min(await asyncio.gather(*copies))] = request
 
