@@ -148,3 +148,22 @@ def test_a_slow_reader_gets_batches_and_is_told_what_has_left_the_history(redis_
 
     updates = [(texts(each), each["gap"]) for each in asyncio.run(read_slowly())]
     assert updates == [(["15", "16", "17"], True), (["18", "19"], False)]
+
+
+def test_a_notice_wakes_a_reader_before_its_next_heartbeat(redis_url, session, monkeypatch):
+    monkeypatch.setattr(inboxes, "HEARTBEAT_SECONDS", 3600)
+
+    async def read():
+        async with asyncio.timeout(30), Redis.from_url(redis_url, decode_responses=True) as redis:
+            one, two = inboxes.Inboxes(redis), inboxes.Inboxes(redis)
+            listening = asyncio.create_task(two.listen())
+            while not await redis.pubsub_channels():
+                pass
+            async with aclosing(two.follow("bob", inboxes.START)) as updates:
+                await anext(updates)
+                await one.send("ann", inboxes.Message(**message("bob")))
+                update = await anext(updates)
+            listening.cancel()
+            return update
+
+    assert texts(asyncio.run(read())) == ["hello"]
