@@ -244,13 +244,16 @@ class Arena:
             self._verify()  # its error says where the replicas differ
             raise
         ends = {partition: self._end(partition) for partition in range(self.plan.partitions)}
-        await self._until(
+        await self._until_stalled(
             "consumers to read to the end",
             lambda: all(consumer.positions[each] >= end for consumer in consumers for each, end in ends.items()),
+            progress=lambda: sum(sum(consumer.positions.values()) for consumer in consumers),
         )
         for group in self._with_members():
-            await self._until(
-                f"the group {group.name} to commit where partitions end", partial(group.has_committed, ends)
+            await self._until_stalled(
+                f"the group {group.name} to commit where partitions end",
+                partial(group.has_committed, ends),
+                progress=lambda: sum(each.committed(index) for each in self._with_members() for index in ends),
             )
         self._verify()
         for group in self._with_members():
@@ -287,6 +290,19 @@ class Arena:
                 await self._until("every replica to be in sync again", self.cluster.all_in_sync)
         if not self.cluster.all_in_sync():
             raise Violated(f"not every replica is in sync again, and nothing was copied for {self.plan.calm_s:g} s")
+
+    async def _until_stalled(self, what: str, reached: Callable[[], bool], progress: Callable[[], int]) -> None:
+        """Wait until `reached()`, for as long as `progress()` has risen after each `calm_s`.  Raises Violated.
+
+        A fetch reads from one segment, so a reader that is far behind needs long if the segments are small.
+        """
+        while True:
+            before = progress()
+            try:
+                return await self._until(what, reached)
+            except Violated:
+                if progress() <= before:
+                    raise
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
         await wait_until(what, reached, self.plan.calm_s, LOOK_S)
