@@ -10,6 +10,7 @@ import tomllib
 import zipfile
 from pathlib import Path
 
+import httpx
 import pytest
 
 from lab.processes.child import free_port
@@ -70,6 +71,7 @@ def environment(wheel, tmp_path_factory):
         "starlette",
         "confluent-kafka",
         "grpclib",
+        *("fastapi", "uvicorn", "httpx"),  # for an example
     )
     return environment_with(tmp_path_factory.mktemp("environment"), wheel, *others)
 
@@ -176,6 +178,27 @@ def test_the_lessons_take_no_bare_name(from_git, tmp_path):
     ran = run(from_git, tmp_path, "import cli.learn, mini_infra.learn.hashing; import learn")
     assert ran.stderr.endswith("No module named 'learn'\n")
     assert "a new node moves" in succeed(from_git / "bin/mini", "learn", "hashing", cwd=tmp_path)
+
+
+def test_an_example_names_the_command_for_its_missing_libraries(from_git, tmp_path):
+    command = [from_git / "bin/mini", "example", "judge"]
+    ran = subprocess.run(command, cwd=tmp_path, env=clean(), capture_output=True, text=True, check=False)
+    assert ran.returncode == 1 and "aio_pika; get it with: pip install 'mini-infra[examples]'" in ran.stderr
+    assert not (tmp_path / "data").exists()
+
+
+def test_an_example_runs_from_the_wheel_in_a_project_with_the_same_names(environment, project):
+    (project / "shortener.py").write_text("raise SystemExit('the shortener of the project')\n")
+    (project / "mini.toml").write_text("[kv]\nnodes = 1\n")
+    ports = [f"--port={name}=0" for name in ("redis", "kv", "shortener", "shortener-lb", "page")]
+    try:
+        printed = succeed(environment / "bin/mini", "example", "shortener", "-d", "--no-browser", *ports, cwd=project)
+        with httpx.Client(base_url=re.search(r"its page is (\S+)", printed)[1], trust_env=False, timeout=30) as browser:
+            assert "<h1>Shortener</h1>" in browser.get("/").text
+            code = browser.post("/links", json={"url": "https://example.org/"}).json()["code"]
+            assert browser.get(f"/{code}").headers["Location"] == "https://example.org/"
+    finally:
+        succeed(environment / "bin/mini", "down", cwd=project)
 
 
 def test_a_type_checker_knows_our_bare_names(from_git, tmp_path):

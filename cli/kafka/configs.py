@@ -124,11 +124,16 @@ def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str
         print_json(values)
 
 
+def joined(ctx: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> str:
+    """Return the values of an option that may be repeated, as one list with commas."""
+    return ",".join(filter(None, values))
+
+
 @configs.command()
 @bootstrap_option
 @entity_options
-@click.option("--add-config", metavar="K=V,K=[V,V],...", default="", help="Settings to set.")
-@click.option("--delete-config", metavar="K,K,...", default="", help="Settings to reset to their defaults.")
+@click.option("--add-config", metavar="K=V,K=[V,V],...", multiple=True, callback=joined, help="Settings to set.")
+@click.option("--delete-config", metavar="K,K,...", multiple=True, callback=joined, help="Settings to reset.")
 def alter(bootstrap: list[Address], add_config: str, delete_config: str, **who: str | bool | None) -> None:
     """Change settings while the cluster runs."""
     kind, name = entity(**who)  # type: ignore[arg-type]

@@ -191,7 +191,9 @@ def test_settings_are_changed_and_shown_with_their_origin(mini):
         "  retention.ms=7000 sensitive=false",
     ]
     assert "{DYNAMIC_TOPIC_CONFIG:retention.ms=7000" in lines[1]
-    mini("configs alter --entity-type topics --entity-name settled --delete-config retention.ms,cleanup.policy")
+    mini(
+        "configs alter --entity-type topics --entity-name settled --delete-config retention.ms --delete-config cleanup.policy"
+    )
     assert mini("configs describe --topic settled")[1].splitlines() == [head]
     assert "  segment.bytes=" in mini("configs describe --topic settled --all")[1]
     code, _, error = mini("configs alter --topic settled --add-config nonsense=1")
