@@ -85,7 +85,7 @@ tests/java/%/node_modules: tests/java/%/package.json
 test-page: setup  ## the pages for people, in a headless Chromium
 	@lab/install chromium
 	[ -x $(BIN)/playwright ] || $(BIN)/pip install --quiet --disable-pip-version-check --editable '.[page]'
-	$(BIN)/pytest -q -n 3 --dist loadfile -m page tests/page
+	$(BIN)/pytest -q -n 2 --dist loadfile -m page tests/page
 
 picture:        ## run test-page, and keep its picture of the lab's page as docs/page.png
 	@lab/install fonts-inter fonts-jetbrains-mono

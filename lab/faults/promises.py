@@ -24,7 +24,7 @@ PROMISES = {
         "Every acknowledged record was at its offset, in every replica.",
         "Idempotent producers' records were stored once, and in order.",
         "Groups kept their committed offsets, and skipped no record.",
-        "In the consumer protocol, a partition was handed on only after its owner gave it up or was fenced.",
+        "With KIP-848, a partition moved on only after its owner let go or was fenced.",
         "Where transactional workers ran, each input was in the output once.",
         "Where partitions moved, each move ended, and left no log behind.",
     ),
@@ -51,9 +51,9 @@ PROMISES = {
         "Every message that looked complete was complete.",
     ),
     "cache": (
-        "No response was older than the site and the visitor allowed, or than a confirmed write or purge.",
-        "Nobody got another user's page, another language, or a part of a body as the whole.",
-        "Each cache stayed within its size, and a visit failed only while something was broken.",
+        "No response was older than was allowed, or than a confirmed write or purge.",
+        "Nobody got another user's page or language, or a part of a body as the whole.",
+        "Each cache stayed within its size, and visits failed only during faults.",
     ),
     "discovery": (
         "No backend that sent heartbeats was removed, and every dead one was.",

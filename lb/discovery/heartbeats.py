@@ -28,7 +28,7 @@ async def keep_listed(registry: Registry, backend: BackendSettings, lease_second
             await registry.put(address, Entry(backend, counter, lease_seconds))
         except RegistryDown as error:
             if is_listed is not False:
-                logger.warning("The registry is down, and is tried again until it answers: %s", error)
+                logger.warning("The registry cannot be used, and is tried again until it can: %s", error)
             is_listed = False
         else:
             if not is_listed:

@@ -22,6 +22,7 @@ def expect(locator):
     """What the browser shows there, to be awaited.  Playwright is imported late: only `make test-page` installs it."""
     from playwright.async_api import expect
 
+    expect.set_options(timeout=30_000)  # two browsers share the machine
     return expect(locator)
 
 

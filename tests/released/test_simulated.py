@@ -8,8 +8,10 @@ import pytest
 from cli.simulate import simulate
 from simulation.world import World
 
+NEWER = {"redis-ha", "rabbit-cluster", "cache", "discovery"}
 
-@pytest.mark.parametrize("server", sorted(simulate.commands.keys() - {"redis-ha", "rabbit-cluster"}))
+
+@pytest.mark.parametrize("server", sorted(simulate.commands.keys() - NEWER))
 def test_a_former_module_has_its_command(server):
     assert getattr(import_module(f"testbeds.simulate_{server}"), server) is simulate.commands[server]
 
