@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from ratelimit.matching.who import Network, pack
 
+from .acceptor import Accepted
 from .frontend import Port
 from .leg import EARLY_BYTES_MAX, Leg
 from .wire import client_hello, proxy_protocol
@@ -44,7 +45,7 @@ class ClientLeg(Leg):
     __slots__ = ("_preface", "_step", "endpoints", "port", "server_name", "tls")
 
     def __init__(self, port: Port) -> None:
-        super().__init__(port.frontend.shared.clients, port.frontend.now)
+        Leg.__init__(self, port.frontend.shared.clients, port.frontend.now)  # quicker than `super()`
         self.port, self.server_name = port, ""
         self.tls: Tls | None = None
         self._step: Callable[[bytes], None] | None = None  # takes the bytes of the socket, unless they are plain
@@ -86,6 +87,8 @@ class ClientLeg(Leg):
         self.expire_at(now + frontend.settings.head_timeout)
         if len(self.connections) > frontend.shared.clients_max:
             self.overflowed()
+        elif frontend.settings.mode == "http" and not frontend.settings.tls and not frontend.settings.accept_proxy:
+            self.opened()
         elif not frontend.settings.accept_proxy:
             self._behind_proxy_header(b"")
         elif is_among(peer[0], frontend.settings.accept_proxy):
@@ -188,9 +191,9 @@ class ClientLeg(Leg):
         self.turn_away("PROXY header" if self._step == self._read_proxy_header else "TLS handshake", detail)
 
     def lost(self, why: Exception | str | None) -> None:
-        if self.opening and self.tls is not None and isinstance(why, OSError):
+        if self.tls is not None and self.opening and isinstance(why, OSError):
             self._give_up_opening("reset by the client")
-        super().lost(why)
+        Leg.lost(self, why)
         self.port.frontend.shared.newcomers.legs.pop(self, None)
         self._step = None  # it refers to this leg, which would then wait for the garbage collector
 
@@ -205,6 +208,12 @@ class ClientLeg(Leg):
         else:
             self.write_pieces(self.tls.encrypt_in_pieces(data))
 
+    def write_last(self, data: bytes) -> None:
+        """Write the last bytes of a connection without TLS.  Call `close` or `write_eof` next."""
+        if type(self.transport) is Accepted:
+            self.transport.expect_end()
+        self.write(data)
+
     def sender(self) -> Callable[[bytes], None]:
         return self.write if self.tls is None else self.post
 
@@ -213,8 +222,9 @@ class ClientLeg(Leg):
         super().write_eof()
 
     def close(self, why: str = "", seconds: float | None = None) -> None:
-        self._notify_close()
-        super().close(why, seconds)
+        if self.tls is not None:
+            self._notify_close()
+        Leg.close(self, why, seconds)
 
     def _notify_close(self) -> None:
         if self.tls is not None and self.tls.established and not self.eof_written and not self.closing:

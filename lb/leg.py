@@ -73,9 +73,9 @@ class Leg(Connection):
     _relay: Callable[[bytes], None]  # sends to the partner
 
     def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
-        super().__init__(connections)
+        Connection.__init__(self, connections)
         self.now = now
-        self.partner, self.peer_ended = None, False
+        self.partner, self.peer_ended, self.eof_written = None, False, False
         self.early = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
         self.giving_way = False  # whether the rest of the input waits for the next turn of the loop

@@ -6,6 +6,7 @@ import logging
 
 from serving.listener import Listener, ListenError, Tcp, Unix, listen_error
 
+from .acceptor import Acceptor, take_over
 from .client_leg import ClientLeg
 from .config.configuration import ListenerConfig
 from .config.listeners import ListenerSettings
@@ -19,7 +20,6 @@ from .l7.client_connection import ClientConnection
 logger = logging.getLogger("lb")
 
 BACKLOG = 4096
-ACCEPTS_PER_TURN = 8
 
 
 class Listening:
@@ -30,6 +30,7 @@ class Listening:
         self.address = frontend.settings.listen
         self._tcp = Listener(self._accept, backlog=BACKLOG)
         self._tcp6 = Listener(self._accept, backlog=BACKLOG)
+        self._acceptors: list[Acceptor] = []
         self.udp: UdpListener | None = None
 
     def _accept(self) -> ClientLeg:
@@ -53,7 +54,7 @@ class Listening:
             await self._tcp.start([Unix(host, None if mode is None else int(mode, 8))])
         else:
             await self._tcp.start([Tcp(host, port)])
-            await self._tcp.accept_in_batches(ACCEPTS_PER_TURN)
+            self._acceptors += take_over(self._tcp)
             port = self._tcp.port
         self.address = self.address._replace(port=port)
 
@@ -63,7 +64,7 @@ class Listening:
         if isinstance(settings.listen, EveryAddress) and settings.mode != "udp":
             try:
                 await self._tcp6.start([Tcp("-::*", self.address.port)])
-                await self._tcp6.accept_in_batches(ACCEPTS_PER_TURN)
+                self._acceptors += take_over(self._tcp6)
             except ListenError as error:
                 logger.info("%s takes only IPv4: %s", self.address, error)
 
@@ -83,6 +84,8 @@ class Listening:
         """Accept nobody new.  Requests and tunnels that have begun go on."""
         self._tcp.stop_accepting()
         self._tcp6.stop_accepting()
+        while self._acceptors:
+            self._acceptors.pop().close()
         if self.udp is not None:
             self.udp.transport.close()
         self._drain()

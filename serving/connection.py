@@ -34,7 +34,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any
 
 from serving.fairness import SLICE_BYTES, SLICE_BYTES_MAX, TURN_SECONDS, BrokenTransport
 from serving.kernel_buffers import input_left_in, output_left_in
@@ -78,17 +78,21 @@ class Limits:
 
     def high_water(self) -> int:
         """Return the transport's high-water mark, which is just below the lowest limit on unread output."""
-        return _below_all(self.output_hard_bytes, self.output_soft_bytes, self.slow_reader_bytes, self.crowded_bytes)
+        return self.marks()[0]
 
     def low_water(self) -> int:
         """Return the unread output at which the transport calls `resume_writing`."""
-        mark = self.high_water()
-        return min(mark, self.crowded_bytes // 2) if self.crowded_bytes else mark
+        return self.marks()[1]
+
+    def marks(self) -> tuple[int, int]:
+        """Return `high_water` and `low_water`."""
+        return _marks(self.output_hard_bytes, self.output_soft_bytes, self.slow_reader_bytes, self.crowded_bytes)
 
 
 @lru_cache(16)  # each new connection asks
-def _below_all(*limits: int) -> int:
-    return min((each - 1 for each in limits if 0 < each <= MARK_MAX), default=MARK_MAX)
+def _marks(hard: int, soft: int, slow_reader: int, crowded: int) -> tuple[int, int]:
+    high = min((each - 1 for each in (hard, soft, slow_reader, crowded) if 0 < each <= MARK_MAX), default=MARK_MAX)
+    return high, min(high, crowded // 2) if crowded else high
 
 
 RELAY_LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024)
@@ -170,8 +174,8 @@ class Link(asyncio.BaseProtocol):
 
     # -- the life of a connection ------------------------------------------------------------------
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = transport = cast(asyncio.Transport, transport)
+    def connection_made(self, transport: Any) -> None:
+        self.transport = transport
         if self._open:  # it was accepted while the loop was blocked, and now the loop takes over: see rescue.py
             self.use_limits(self.limits)
             return
@@ -202,9 +206,10 @@ class Link(asyncio.BaseProtocol):
     def _end(self, error: Exception | None) -> None:
         self._open = False
         self._begin_end()
-        for timer in (self._soft_timer, self._close_timer):
-            if timer is not None:
-                timer.cancel()
+        if self._soft_timer is not None:
+            self._soft_timer.cancel()
+        if self._close_timer is not None:
+            self._close_timer.cancel()
         self.connections.forget(self)
         self.lost(self._why if self._why is not None else error)
 
@@ -236,9 +241,10 @@ class Link(asyncio.BaseProtocol):
         """
         if self.closing:
             return
-        self.flush()
-        if self.closing:  # the flushed output exceeded a limit
-            return
+        if self._queued:
+            self.flush()
+            if self.closing:  # the flushed output exceeded a limit
+                return
         self._begin_end()
         self._why = why
         if self.transport.get_write_buffer_size():
@@ -473,8 +479,8 @@ class Link(asyncio.BaseProtocol):
     def use_limits(self, limits: Limits) -> None:
         """Apply `limits`, after they have changed or the client has changed its class (to subscriber or replica)."""
         self.limits = limits
-        mark = limits.high_water()
-        self.transport.set_write_buffer_limits(high=mark, low=limits.low_water())
+        high, low = limits.marks()
+        self.transport.set_write_buffer_limits(high, low)
         self._judge_writes()
         if self._congested:
             self._check_output()

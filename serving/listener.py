@@ -131,19 +131,6 @@ class Listener:
         plain = [binding for binding in self._bindings if getattr(binding.endpoint, "tls", None) is None]
         return [sock for binding in plain for sock in binding.sockets]
 
-    async def accept_in_batches(self, size: int) -> None:
-        """Accept up to `size` clients in each turn of the loop, on each socket without TLS.  Call this once, after `start`.
-
-        uvloop accepts one client in each turn from each file descriptor, so a busy server would let the others wait.
-        Therefore the loop is given copies of the descriptor.  Each copy costs a lone client one useless system call.
-        """
-        for listening in [sock for sock in self.sockets if sock.fileno() >= 0]:  # a simulated socket has no descriptor
-            with contextlib.suppress(OSError):  # too many open files
-                for _ in range(size - 1):
-                    copy = socket.socket(fileno=os.dup(listening.fileno()))
-                    server = await self._loop.create_server(self.make_connection, sock=copy, backlog=self.backlog)
-                    self._bindings.append(Place(Bound(copy), servers=[server]))
-
     def stop_accepting(self) -> None:
         """Accept no new connections.  The open ones stay open."""
         for binding in self._bindings:

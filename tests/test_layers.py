@@ -65,7 +65,7 @@ SERVING_SEEN_BY = {
     "sites.py",
 }
 """Files of a server that may use all of `serving`; the others only its clock and its settings, which are handed down."""
-SERVING_SEEN_IN_LB = {"lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
+SERVING_SEEN_IN_LB = {"lb/acceptor.py", "lb/leg.py", "lb/frontend.py", "lb/admin/site.py"}
 """The balancer's connections, and what they are handed."""
 CONNECTIONS = {
     "minirabbit/client_socket.py",
@@ -81,6 +81,7 @@ HANDED_DOWN |= {"serving.patterns", "serving.position_sets"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
+    "lb/acceptor.py",  # real sockets only; a simulated one stays with the loop
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
     "minikafka/compaction/child.py",  # the process that compacts large logs
     "minikafka/security/tls.py",  # key stores, and the pipe through which `ssl` reads a key

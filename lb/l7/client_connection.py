@@ -53,7 +53,7 @@ class ClientConnection(ClientLeg):
     exchange_type = Exchange
 
     def __init__(self, port: Port) -> None:
-        super().__init__(port)
+        ClientLeg.__init__(self, port)
         self._reader = request_reader()
         self._exchange: Exchange | Shortcut | None = None
         self._head = UNREADABLE  # of the current request
@@ -67,7 +67,7 @@ class ClientConnection(ClientLeg):
         self._working = False
 
     def opened(self) -> None:
-        self._caller = Caller(self.endpoints, secure=self.tls is not None)
+        self._caller = Caller(self.endpoints, self.tls is not None)
 
     def overflowed(self) -> None:
         if self.port.frontend.settings.tls:  # a TLS handshake is too expensive during an overload
@@ -242,7 +242,10 @@ class ClientConnection(ClientLeg):
             fields += (CHUNKED,) * self._chunked
         if self._last or self._unframed or not request.keep_alive or self._reader.trailers is None:
             self._last = True
-            fields += (CLOSE,)
+            if fields:
+                fields += (CLOSE,)
+            else:
+                block += b"Connection: close\r\n"
         elif request.version == b"1.0":
             fields += (KEEP_ALIVE,)
         if body is None:
@@ -252,10 +255,12 @@ class ClientConnection(ClientLeg):
         data = self._encode(head, fields, block) if self._sent_early else encode_answer(head, fields, block)
         if self.tls is not None:
             self.post(data + body)
-        elif type(body) is bytes:
-            (Leg.write if self._last else Leg.post)(self, data + body)  # the close would write it at once anyway
-        else:
+        elif type(body) is not bytes:
             self.write_pieces([data, body])
+        elif self._last:
+            self.write_last(data + body)
+        else:
+            Leg.post(self, data + body)
         self._response_sent()
 
     def send_data(self, data: bytes) -> None:
@@ -329,7 +334,7 @@ class ClientConnection(ClientLeg):
             self._close_in_order()
 
     def lost(self, why: Exception | str | None) -> None:
-        super().lost(why)
+        ClientLeg.lost(self, why)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:
             _whole(exchange).request_abort()

@@ -54,9 +54,10 @@ class Caller:
         """Return the lines that describe this peer, for a request that does not claim who the client is."""
         if frontend is not self._frontend or head.authority != self._authority:
             self._frontend, self._authority = frontend, head.authority
-            self._trusted = is_among(self.endpoints[0][0], frontend.settings.trusted_proxies)
+            if (proxies := frontend.settings.trusted_proxies) or self._trusted:
+                self._trusted = is_among(self.endpoints[0][0], proxies)
             scheme, host = b"https" if self.secure else b"http", head.authority or self.own_authority
-            node = b'"[%b]"' % self.address if b":" in self.address else self.address
+            node = self.address if ":" not in self.endpoints[0][0] else b'"[%b]"' % self.address
             self._block, self._fields = LINES % (self.address, scheme, host, node, scheme, host, head.version), ()
         return self._block
 

@@ -4,10 +4,8 @@ import socket
 import ssl
 import stat
 import subprocess
-from contextlib import ExitStack
 
 import pytest
-import uvloop
 
 from lab.processes.child import free_port
 from serving.listener import AddressInUse, Bound, Listener, ListenError, Tcp, Unix, tls_context
@@ -223,31 +221,3 @@ def test_tls_speaks_only_the_versions_it_is_told(certificate):
         tls_context(certificate=cert, key=key, protocols="TLSv1")
     with pytest.raises(ListenError, match="there is no certificate"):
         tls_context(certificate="", key="")
-
-
-def test_waiting_clients_are_accepted_in_batches_and_the_copies_end_with_the_listener():
-    async def accepted_in_one_turn():
-        loop, accepted = asyncio.get_running_loop(), []
-        first_turn = loop.create_future()
-
-        def accept():
-            if not accepted:
-                loop.call_soon(lambda: first_turn.set_result(len(accepted)))
-            accepted.append(Lines(connections))
-            return accepted[-1]
-
-        connections, listener = OpenConnections(), Listener(accept)
-        await listener.start([Tcp("127.0.0.1", 0)])
-        await listener.accept_in_batches(4)
-        address = "127.0.0.1", listener.port
-        with ExitStack() as clients:
-            for _ in range(4):
-                clients.enter_context(socket.create_connection(address))
-            count = await within(first_turn)
-            listener.stop_accepting()
-            await connections.stop(0)
-        with pytest.raises(ConnectionRefusedError):
-            await asyncio.open_connection(*address)
-        return count
-
-    assert uvloop.run(accepted_in_one_turn()) == 4

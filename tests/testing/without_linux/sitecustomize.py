@@ -4,6 +4,7 @@ import errno
 import fcntl
 import os
 import resource
+import select
 import socket
 import sys
 import sysconfig
@@ -24,7 +25,8 @@ for module, names in {
         "posix_fadvise",
         "pipe2",
     ),
-    socket: ("TCP_KEEPIDLE", "TCP_CORK", "TCP_QUICKACK", "TCP_USER_TIMEOUT", "SO_PEERCRED"),
+    socket: ("TCP_KEEPIDLE", "TCP_CORK", "TCP_QUICKACK", "TCP_USER_TIMEOUT", "SO_PEERCRED", "MSG_MORE"),
+    select: ("epoll",),
     resource: ("RUSAGE_THREAD", "prlimit"),
 }.items():
     for name in names:

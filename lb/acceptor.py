@@ -1,0 +1,281 @@
+"""A fast path for new connections, on Linux.  A reader may skip this file, since the loop's own transports behave alike.
+
+For each client, uvloop needs a turn of the loop, three system calls that tell nothing new, and several objects.  An Acceptor
+takes all waiting clients at once, and gives each a small transport.  It watches their sockets with an epoll of its own, and
+the loop watches that epoll.  Other systems and the simulator have no Acceptor.
+
+A system call empties the processor's caches.  So each step makes the calls for all its sockets together, and the work of
+their protocols together.
+
+Sources: accept(2), epoll(7), and MSG_MORE in send(2).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import select
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Any
+
+from serving.kernel_buffers import READ_BYTES
+from serving.listener import EVERYWHERE, Listener
+
+SOCKETS_PER_TURN = 64
+PIECES_MAX = 1024
+"""Linux takes at most this many pieces in one write."""
+READABLE, WRITABLE = select.POLLIN, select.POLLOUT  # epoll uses the same numbers
+KIND, NO_WAIT = int(socket.SOCK_STREAM), int(socket.MSG_DONTWAIT)
+"""An accepted socket stays a blocking one, which saves a system call.  So every read and write must say NO_WAIT."""
+LAST = NO_WAIT | int(vars(socket).get("MSG_MORE", 0))
+
+
+def take_over(listener: Listener) -> list[Acceptor]:
+    """Accept on the TCP sockets of `listener` in its place, if that is possible here.  Returns the Acceptors."""
+    if not hasattr(select, "epoll") or any(sock.fileno() < 0 for sock in listener.sockets):
+        return []
+    acceptors: list[Acceptor] = []
+    try:
+        for sock in listener.sockets:
+            acceptors.append(Acceptor(socket.socket(fileno=os.dup(sock.fileno())), listener.make_connection))
+    except OSError:  # too many open files: the loop goes on accepting
+        return acceptors
+    listener.stop_accepting()
+    return acceptors
+
+
+class Acceptor:
+    """One listening socket, and the connections that it has accepted."""
+
+    def __init__(self, listening: socket.socket, make_connection: Callable[[], Any]) -> None:
+        self.loop, self.epoll = asyncio.get_running_loop(), select.epoll()
+        self.ended: list[tuple[Accepted, Exception | None]] = []  # their sockets are closed at the end of the turn
+        self._listening: Any = listening
+        self._make_connection, self._family = make_connection, int(listening.family)
+        self._address = None if listening.getsockname()[0] in EVERYWHERE.values() else listening.getsockname()
+        self._transports: dict[int, Accepted] = {}
+        self._buffer = memoryview(bytearray(READ_BYTES))
+        self._spare_file = socket.socket(self._family)
+        listening.setblocking(False)
+        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # the accepted sockets inherit it
+        self.loop.add_reader(listening.fileno(), self._accept)
+        self.loop.add_reader(self.epoll.fileno(), self._serve)
+
+    def close(self) -> None:
+        """Accept nobody new.  The open connections go on."""
+        self.loop.remove_reader(self._listening.fileno())
+        self._listening.close()
+        self._spare_file.close()
+        self._listening = None
+        self.loop.call_soon(self.close_ended)
+
+    def _accept(self) -> None:
+        new = []
+        for _ in range(SOCKETS_PER_TURN):
+            try:
+                fd, peer = self._listening._accept()  # `accept` and the class `socket` would double the cost
+                sock = socket.SocketType(self._family, KIND, 0, fd)
+                self.epoll.register(fd, READABLE)
+                new.append((fd, {"socket": sock, "peername": peer, "sockname": self._address or sock.getsockname()}))
+            except OSError as error:
+                if error.errno in (errno.EMFILE, errno.ENFILE):
+                    self._turn_one_away()
+                break
+        for fd, extra in new:
+            self._transports[fd] = transport = Accepted(self, extra, self._make_connection())
+            try:
+                transport.protocol.connection_made(transport)
+            except Exception as error:
+                transport.fail(error)
+        self._serve()  # most clients have sent their request already
+
+    def _turn_one_away(self) -> None:
+        """Close a waiting connection although no file can be opened.  Otherwise the loop would report it without end."""
+        self._spare_file.close()
+        with suppress(OSError):
+            self._listening.accept()[0].close()
+        with suppress(OSError):
+            self._spare_file = socket.socket(self._family)
+
+    def _serve(self) -> None:
+        """Write and read once on each socket that is ready.  An error or a hang-up counts as ready for both."""
+        transports, buffer, received = self._transports, self._buffer, []
+        for fd, events in self.epoll.poll(0, SOCKETS_PER_TURN):
+            if (transport := transports.get(fd)) is None:  # a child process may keep a closed socket for a moment
+                continue
+            try:
+                if transport.unsent and events != READABLE:
+                    transport.write_unsent()
+                if transport.reading and events != WRITABLE:
+                    received.append((transport, buffer[: transport.sock.recv_into(buffer, 0, NO_WAIT)].tobytes()))
+            except BlockingIOError:
+                pass
+            except Exception as error:
+                transport.fail(error)
+        for transport, data in received:
+            try:
+                if not data:
+                    transport.input_ended()
+                elif not transport.closing:
+                    transport.protocol.data_received(data)
+            except Exception as error:
+                transport.fail(error)
+
+    def close_ended(self) -> None:
+        """Close the sockets of the connections that have ended, and the epoll once it is of no more use."""
+        ended, self.ended = self.ended, []
+        for transport, error in ended:
+            try:
+                transport.protocol.connection_lost(error)
+            except Exception as bug:
+                transport.fail(bug)
+            del self._transports[transport.sock.fileno()], transport.protocol
+        for transport, _ in ended:
+            if transport.flags == LAST:  # if input is unread, a close drops the bytes that are held back
+                transport.shut_down()
+            transport.sock.close()
+        if self._listening is None and not self._transports and not self.epoll.closed:
+            self.loop.remove_reader(self.epoll.fileno())
+            self.epoll.close()
+
+
+class Accepted(asyncio.Transport):
+    """The transport of one accepted socket.  asyncio.Transport describes its methods."""
+
+    _events = READABLE  # what the epoll reports
+    _high = _low = 0
+    _eof_wanted = _input_ended = _protocol_paused = False
+
+    def __init__(self, acceptor: Acceptor, extra: dict[str, Any], protocol: asyncio.Protocol) -> None:
+        self._acceptor, self._extra, self.protocol = acceptor, extra, protocol
+        self.sock: socket.SocketType = extra["socket"]
+        self.unsent = bytearray()  # what the kernel has not taken yet
+        self.reading, self.flags = True, NO_WAIT
+        self.closing = self._ended = False
+
+    def _watch(self) -> None:
+        """Tell the epoll what to report.  A socket that waits for nothing leaves it, since a hang-up is always reported."""
+        epoll, events = self._acceptor.epoll, READABLE * self.reading | WRITABLE * bool(self.unsent)
+        if events != self._events and not self._ended:
+            if not events:
+                epoll.unregister(self.sock)
+            else:
+                (epoll.modify if self._events else epoll.register)(self.sock, events)
+            self._events = events
+
+    # Reading
+
+    def pause_reading(self) -> None:
+        self.reading = False
+        self._watch()
+
+    def resume_reading(self) -> None:
+        self.reading = not self.closing and not self._input_ended
+        self._watch()
+
+    def input_ended(self) -> None:
+        """Tell the protocol that the peer has ended its direction."""
+        self._input_ended = True
+        if self.protocol.eof_received():
+            self.pause_reading()
+        else:
+            self.close()
+
+    # Writing
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        try:
+            sent = 0 if self.unsent or self.closing else self.sock.send(data, self.flags)
+        except OSError:  # the kernel is full, or the connection is broken: `write_unsent` will find out
+            sent = 0
+        if sent < len(data):
+            self._keep(memoryview(data)[sent:])
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        pieces, sent = list(list_of_data), 0
+        if not self.unsent and not self.closing:
+            with suppress(OSError):
+                sent = self.sock.sendmsg(pieces[:PIECES_MAX], (), NO_WAIT)
+        for piece in pieces:
+            if sent < len(piece):
+                self._keep(memoryview(piece)[max(sent, 0) :])
+            sent -= len(piece)
+
+    def _keep(self, data: memoryview) -> None:
+        if not self.closing:
+            self.unsent += data
+            self._watch()
+            if len(self.unsent) > self._high and not self._protocol_paused:
+                self._protocol_paused = True
+                self.protocol.pause_writing()
+
+    def write_unsent(self) -> None:
+        """Go on writing, now that the kernel has room.  Raises OSError."""
+        del self.unsent[: self.sock.send(self.unsent, NO_WAIT)]
+        if not self.unsent:
+            self._watch()
+            if self.closing:
+                self._end(None)
+            elif self._eof_wanted:
+                self.shut_down()
+        if self._protocol_paused and len(self.unsent) <= self._low:
+            self._protocol_paused = False
+            self.protocol.resume_writing()
+
+    def get_write_buffer_size(self) -> int:
+        return len(self.unsent)
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._high, self._low = high or 0, low or 0
+
+    # The end
+
+    def expect_end(self) -> None:
+        """Let the next bytes wait for the FIN, and share its packet.  `close` or `write_eof` must follow."""
+        self.flags = LAST
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        self._eof_wanted = True
+        if not self.unsent:
+            self.shut_down()
+
+    def shut_down(self) -> None:
+        """Send the FIN."""
+        try:
+            self.sock.shutdown(socket.SHUT_WR)
+        except OSError as error:
+            self._end(error)
+
+    def is_closing(self) -> bool:
+        return self.closing
+
+    def close(self) -> None:
+        if self.unsent:
+            self.closing = True
+            self.pause_reading()
+        else:
+            self._end(None)
+
+    def abort(self) -> None:
+        self._end(None)
+
+    def fail(self, error: Exception) -> None:
+        """End the connection because of `error`, and report it unless it is one of the socket."""
+        if not isinstance(error, OSError):
+            self._acceptor.loop.call_exception_handler({"message": "A connection has failed", "exception": error})
+        self._end(error)
+
+    def _end(self, error: Exception | None) -> None:
+        if not self._ended:
+            self._ended = self.closing = True
+            self.reading, acceptor = False, self._acceptor
+            self.unsent.clear()
+            if not acceptor.ended:
+                acceptor.loop.call_soon(acceptor.close_ended)
+            acceptor.ended.append((self, error))
