@@ -38,12 +38,11 @@ class Exchange:
     asked     the head as the client has sent it; `head` is the one that the backend gets
     client    the client's address, as reported by trusted proxies if there are any
     block     the field lines that the backend gets, if the head is usual and no step has used `fields`; otherwise empty
-    added     fields that the response gets, besides the id of the request
     waiting   a task, while the request waits for a rate limit
     """
 
     __slots__ = (
-        "_began", "_downstream", "_fields", "_forward", "_id", "_id_line", "_next", "_room", "_sent", "_status", "added",
+        "_added", "_began", "_downstream", "_fields", "_forward", "_id", "_id_line", "_next", "_room", "_sent", "_status",
         "asked", "block", "body", "caller", "client", "frontend", "handling", "head", "waiting",
     )  # fmt: skip
 
@@ -76,7 +75,16 @@ class Exchange:
             self._id, self.client = request_id or next(frontend.shared.request_ids), caller.address
             self._id_line = b"X-Request-Id: " + self._id + b"\r\n"
             self.block = head.block + caller.block(head, frontend) + self._id_line
-        self.added: Fields = ()
+        self._added: Fields = ()
+
+    @property
+    def added(self) -> Fields:
+        """The fields that the response gets.  The first one is always the id of the request."""
+        return ((b"X-Request-Id", self._id), *self._added)
+
+    @added.setter
+    def added(self, fields: Fields) -> None:
+        self._added = without(fields, {b"x-request-id"})
 
     @property
     def fields(self) -> Fields:
@@ -267,8 +275,8 @@ class Exchange:
         edits = self.frontend.settings.response_headers or self.handling.response_headers
         if head.block is None or edits or (forward is not None and forward.pool.sessions is not None):
             block, fields = b"", self._fields_of(head)
-        else:  # a usual head has a Date and no id, so nothing but the id and `added` is left of `_fields_of`
-            block, fields = head.block + self._id_line, self.added
+        else:  # a usual head has a Date and no id, so nothing but `added` is left of `_fields_of`
+            block, fields = head.block + self._id_line, self._added
         if body is not None:
             self._sent = len(body)
             self._finish("")
@@ -302,7 +310,7 @@ class Exchange:
     def _fields_of(self, head: AnswerHead) -> Fields:
         """Return the fields that the client gets with a response."""
         listener, forward = self.frontend.settings, self._forward
-        fields = head.fields + ((b"X-Request-Id", self._id),) * (b"x-request-id" not in head.values) + self.added
+        fields = head.fields + (self._added if b"x-request-id" in head.values else self.added)
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_answers.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
