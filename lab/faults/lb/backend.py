@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from lab.faults.lb.wire import BROKEN, content_of, message, read_body, read_head
 
 MISBEHAVIOURS = ("slow", "slow_bytes", "hang_up", "break_off", "leftover", "errors")
+DATE = "Thu, 01 Jan 2026 00:00:00 GMT"
 KEEP_ALIVE_S = 1.5
 """Shorter than the balancer's idle timeout, so that a request can race with the closing of its connection."""
 
@@ -56,7 +57,8 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
     # Write the response.
     first_line = "HTTP/1.1 500 Broken" if trouble == "errors" else "HTTP/1.1 200 OK"
     content, chunked = content_of(number, int(fields["x-wanted"])), number % 2 == 1
-    head, body = message(first_line, {"x-backend": name, "x-number": number}, content, chunked)
+    date = {"date": DATE} if number % 3 else {}  # only a response with a Date takes the balancer's fast path
+    head, body = message(first_line, {"x-backend": name, "x-number": number, **date}, content, chunked)
     data = head if method == "HEAD" else head + body
     if trouble == "break_off":
         writer.write(data[: (len(head) + len(data)) // 2 - 1])
