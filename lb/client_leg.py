@@ -82,16 +82,16 @@ class ClientLeg(Leg):
             self.abort("reset before it was accepted")
             return
         self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]
-        now = self.now()
+        now, settings = self.now(), frontend.settings
         self.spare_timer(frontend.shared.newcomers, now)
-        self.expire_at(now + frontend.settings.head_timeout)
+        self.expire_at(now + settings.head_timeout)
         if len(self.connections) > frontend.shared.clients_max:
             self.overflowed()
-        elif frontend.settings.mode == "http" and not frontend.settings.tls and not frontend.settings.accept_proxy:
+        elif settings.mode == "http" and not settings.tls and not settings.accept_proxy:
             self.opened()
-        elif not frontend.settings.accept_proxy:
+        elif not settings.accept_proxy:
             self._behind_proxy_header(b"")
-        elif is_among(peer[0], frontend.settings.accept_proxy):
+        elif is_among(peer[0], settings.accept_proxy):
             self._step = self._read_proxy_header
         else:
             self.turn_away("PROXY header", "the peer is not in accept_proxy")

@@ -39,6 +39,7 @@ class Listening:
     async def open(self) -> None:
         """Begin to listen, and note the port if the kernel has chosen it.  Raises ListenError."""
         host, port = self.address
+        self.port.frontend.shared.clients.loop = asyncio.get_running_loop()
         if self.port.frontend.settings.mode == "udp":
             try:
                 transport, self.udp = await asyncio.get_running_loop().create_datagram_endpoint(

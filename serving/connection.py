@@ -121,7 +121,7 @@ class Link(asyncio.BaseProtocol):
     def __init__(self, connections: OpenConnections, limits: Limits | None = None) -> None:
         self.connections = connections
         self.limits = limits or connections.limits
-        self.loop = asyncio.get_running_loop()
+        self.loop = connections.loop or asyncio.get_running_loop()
         self.held = False
         """Whether no further request may begin, because of a hold or a close.  Check this between two requests."""
         self.heard = True

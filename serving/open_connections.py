@@ -30,6 +30,8 @@ class OpenConnections:
     dropped_output: int = field(default=0, init=False)
     dropped_query_buffer: int = field(default=0, init=False)
     stopping: bool = field(default=False, init=False)
+    loop: asyncio.AbstractEventLoop | None = field(default=None, init=False, repr=False)
+    """If a server sets this, a new connection need not ask for the loop, which costs a system call."""
     posted: list[Link] = field(default_factory=list, init=False, repr=False)  # see `Link.post`
     _open: dict[Link, None] = field(default_factory=dict, init=False, repr=False)
     _look: asyncio.TimerHandle | None = field(default=None, init=False, repr=False)

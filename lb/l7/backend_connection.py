@@ -16,7 +16,8 @@ from ..frontend import Shared
 from ..leg import EARLY_BYTES_MAX, NOT_YET, Leg
 from ..wire.heads import AnswerHead, BadMessage, Body, Fields, RequestHead
 from ..wire.http1 import encode_chunk, encode_last_chunk, encode_request
-from ..wire.reader import answer_reader
+from ..wire.reader import VIEW_BYTES, answer_reader
+from ..wire.usual_heads import usual_answer
 from .sides import Failure
 
 if TYPE_CHECKING:
@@ -135,6 +136,17 @@ class BackendConnection(Leg):
                 self.plain_received(data)
             return
         self._may_be_stale = False
+
+        # Mostly `data` is exactly one small, usual response, which needs no reader.
+        is_first = not reader.buffer and reader.trailers is not None and not self.giving_way
+        head = usual_answer(data) if is_first and len(data) < VIEW_BYTES else None
+        if head is not None and head.length == len(data) - head.size and self._head.method != b"HEAD":
+            self.reusable &= head.keep_alive and head.status < 500
+            self._response_read(forward, now)
+            forward.answer_head(head, data[head.size :], now)
+            return
+
+        # Otherwise the reader finds the heads and the pieces of the body.
         reader.buffer += data
         try:
             while reader.buffer and self._forward is forward and not self.giving_way:
