@@ -67,6 +67,7 @@ class History:
         self.producers: list[Sent] = []
         self.read: dict[int, dict[int, bytes]] = {}  # partition -> offset -> value
         self.ends: dict[int, tuple[int, int]] = {}  # partition -> (leader epoch, the end reported in it)
+        self.read_in: Counter[int] = Counter()  # partition -> the newest leader epoch in which it was read
         self.deleted: Counter[int] = Counter()  # partition -> the offset below which records may be deleted
 
     def producer(self, name: str, partition: int, idempotent: bool) -> Sent:

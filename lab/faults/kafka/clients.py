@@ -312,10 +312,15 @@ class Reading(Client):
         if fetched.error == OUT_OF_RANGE and offset < self.history.deleted[partition]:
             self.positions[partition] = self.history.deleted[partition]
             return True
+        if fetched.error == OUT_OF_RANGE and led.epoch < self.history.read_in[partition]:
+            return (
+                False  # a former leader that is cut off; a real client sees that by the epoch of its offset (KIP-320)
+            )
         if fetched.error:
             if fetched.error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}")
             return False
+        self.history.read_in[partition] = max(self.history.read_in[partition], led.epoch)
         if before[0] == led.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
             self.history.was_told_end(partition, led.epoch, fetched.high_watermark, led.leader, before)
         for record in wire.records_of(fetched.records):

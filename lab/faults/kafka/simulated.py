@@ -36,6 +36,7 @@ AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
 LONGEST_S = 12.0  # with short timeouts, no fault begins after this
 STALL_S = 0.05, 0.3  # how long an fsync sometimes stalls; a slow disk multiplies this
 THINK_S = (0.005, 0.05), *[(0.03, 0.3)] * 5  # busy clients cost much real time, so few seeds have them
+LOSSY = 0.02
 SESSION_S = 10.0  # of a group's members, if the brokers keep their default minimum of six seconds
 WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
@@ -129,7 +130,10 @@ def draw_shape(world: World) -> Layout:
 async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     """Run producers and consumers on a cluster with `layout`.  Raises Violated, InvariantViolated."""
     plan, shape = plan_for(world, layout), Shape(world.random("shape"), layout.flushed)
-    if plan.pace.acks != wire.ALL:  # these producers do not wait, so followers with tiny fetches would never catch up
+    # A follower with tiny fetches never catches up with producers that do not wait.  With the commits of two groups to copy
+    # as well, busy producers or a network that loses packets are too much for it.
+    is_strained = layout.moves and (plan.pace.think_s == THINK_S[0] or world.network.options.loss >= LOSSY)
+    if plan.pace.acks != wire.ALL or is_strained:
         del shape.settings["replica.fetch.max.bytes"]
     layout.apply_to(shape)
     return await kafka_run(world, plan, shape)
