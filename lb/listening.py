@@ -55,7 +55,7 @@ class Listening:
             await self._tcp.start([Unix(host, None if mode is None else int(mode, 8))])
         else:
             await self._tcp.start([Tcp(host, port)])
-            self._acceptors += take_over(self._tcp)
+            self._accept_quickly(self._tcp)
             port = self._tcp.port
         self.address = self.address._replace(port=port)
 
@@ -65,9 +65,13 @@ class Listening:
         if isinstance(settings.listen, EveryAddress) and settings.mode != "udp":
             try:
                 await self._tcp6.start([Tcp("-::*", self.address.port)])
-                self._acceptors += take_over(self._tcp6)
+                self._accept_quickly(self._tcp6)
             except ListenError as error:
                 logger.info("%s takes only IPv4: %s", self.address, error)
+
+    def _accept_quickly(self, listener: Listener) -> None:
+        if self.port.frontend.settings.mode == "http":  # a tunnel does so little that uvloop's transport is quicker
+            self._acceptors += take_over(listener)
 
     def switch(self, frontend: Frontend) -> None:
         """Serve with `frontend` from now on.
