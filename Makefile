@@ -101,7 +101,7 @@ test-newest-python: setup  ## every server and fixture on the newest Python that
 	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python
 	$(NEWEST)/bin/python --version
 	CFLAGS=-O0 LUPA_NO_LUAJIT=true $(BIN)/uv pip install --quiet --native-tls --python $(NEWEST)/bin/python --editable . \
-	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib
+	    pytest pytest-asyncio pytest-xdist hypothesis redis pika confluent-kafka grpclib cryptography
 	$(NEWEST)/bin/python -m pytest -q -n 2 --dist loadfile $(ON_NEWEST)
 
 tests/java/%/jars: tests/java/%/pom.xml
