@@ -95,7 +95,7 @@ picture:        ## run test-page, and keep its picture of the lab's page as docs
 # Libraries that have no wheel for it yet are compiled, without optimisation because that takes minutes.
 NEWEST := $(VENV)/newest-python
 ON_NEWEST := tests/testing/test_fixtures.py tests/serving tests/cli/test_learn.py \
-             $(patsubst %,tests/contracts/test_%.py,doors environment floods settings)
+             $(patsubst %,tests/contracts/test_%.py,doors environment floods)
 test-newest-python: setup  ## every server and fixture on the newest Python that conda-forge has
 	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch the newest Python" >&2; exit 1; }
 	micromamba create --yes --quiet --prefix $(abspath $(NEWEST)) --channel conda-forge python

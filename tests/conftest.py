@@ -34,15 +34,18 @@ def pytest_collection():
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    """Shuffle the files of a parallel run, always in the same way, so that both cores stay busy until the end.
+    """Leave out what only a thorough run tries, and shuffle the files of a parallel run, always in the same way.
 
-    Files that compute then run beside files that wait for processes.  No long file is among the last ones.
+    Files that compute then run beside files that wait for processes.  No long file is among the last ones, so both cores
+    stay busy until the end.
     """
 
     def place(item):
         file = item.nodeid.partition("::")[0]
         return crc32(file.encode()) * (0.6 if LONG_FILE.match(file) else 1)
 
+    if not THOROUGH:
+        items[:] = [item for item in items if item.get_closest_marker("thorough") is None]
     if hasattr(config, "workerinput"):
         items.sort(key=place)
 

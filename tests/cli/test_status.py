@@ -143,6 +143,7 @@ def test_a_frozen_controller_is_replaced_and_the_story_is_told_once(mini, lab):
 
 def test_a_producer_says_why_it_waits(mini, lab):
     mini("kafka topics create waiting --replica-assignment 1:2:3")
+    until(lambda: "waiting" in mini(f"kafka topics list --address {row_of(lab, 'kafka-1')['address']}").output)
     told = story(lab)
     for name in ("kafka-2", "kafka-3"):
         control.ask(lab, "pause", name)

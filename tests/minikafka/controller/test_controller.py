@@ -27,6 +27,7 @@ def test_the_first_entry_names_the_cluster_and_its_levels():
             "metadata.version": 27,
             "eligible.leader.replicas.version": 1,
             "transaction.version": 2,
+            "group.version": 1,
             "minikafka.version": 1,
         },
         configs={(4, ""): {"min.insync.replicas": "2"}},

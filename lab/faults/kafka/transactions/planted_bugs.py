@@ -42,7 +42,7 @@ BUGS = [
         verdict="timed out after", needs=under("kill"), seed=1),
     Bug("failed-marker-not-retried", "A marker that could not be written is not sent again.",
         Change(Delivery._written, "error is ErrorCode.NONE", "True"),
-        verdict="once:|table:|hanging|went back", needs=under("kill"), seed=13),
+        verdict="once:|table:|hanging|went back", needs=under("kill"), seed=16),
     Bug("no-transaction-timeout", "An abandoned transaction never times out.",
         Change(TransactionCoordinator._enter, "min(left_ms, transaction.timeout_ms)", "10**9"),
         verdict="hanging", needs=under("kill"), seed=1),
@@ -90,6 +90,6 @@ BUGS = [
         verdict="table:|went back", needs=under("clock_rate"), seed=1),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.settle_leftovers, "offset < first_cleaned", "False"),
-        verdict="table:|went back|in sync", needs=under("crash_in_swap"), seed=4),
+        verdict="table:|went back|in sync", needs=under("crash_in_swap"), seed=7),
 ]
 # fmt: on

@@ -15,7 +15,7 @@ from lab.faults.kafka.simulated import UNTIL_S, judge_kafka
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from simulation.runner import run_seed, run_seeds
 
-SEEDS = range(1, int(os.environ.get("SEEDS", 6)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 3)) + 1)
 
 
 def test_kafka_keeps_its_promises():

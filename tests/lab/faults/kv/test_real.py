@@ -44,6 +44,7 @@ async def test_a_node_that_has_left_joins_the_next_mini_up_as_a_new_one(tmp_path
     assert (tmp_path / "kv-1.left-1" / "node.state").exists()
 
 
+@pytest.mark.thorough
 def test_the_benchmark_prints_all_its_rows(monkeypatch):
     monkeypatch.setattr("lab.bench.kv.load.KEYS", 1000)
     result = CliRunner().invoke(
@@ -52,7 +53,10 @@ def test_the_benchmark_prints_all_its_rows(monkeypatch):
     assert [result.stdout.count(words) for words in ("miniredis", "floor", "p99.9", "starts in")] == [3, 4, 1, 1]
 
 
-@pytest.mark.parametrize(("lesson", "tour"), [("hashing", "hashring"), ("quorums", "kvstore"), ("siblings", "kvstore")])
+@pytest.mark.parametrize(
+    ("lesson", "tour"),
+    [("hashing", "hashring"), pytest.param("quorums", "kvstore", marks=pytest.mark.thorough), ("siblings", "kvstore")],
+)
 def test_the_tours_show_what_the_lessons_print(lesson, tour):
     printed = CliRunner().invoke(main, ["learn", lesson], catch_exceptions=False).stdout
     assert f"mini learn {lesson}\n{printed}```" in (ROOT / tour / "README.md").read_text()

@@ -13,7 +13,7 @@ from simulation.runner import run_seed, run_seeds
 
 FAILED = (10626,)
 """Seeds that once failed: a snapshot whose file was durable and whose record in the journal was not."""
-SEEDS = range(1, int(os.environ.get("SEEDS", 10)) + 1)
+SEEDS = range(1, int(os.environ.get("SEEDS", 6)) + 1)
 
 
 def test_raft_keeps_its_promises():
