@@ -57,8 +57,8 @@ bytecode: setup
 test: bytecode peers $(VENV)/riak  ## all tests, the comparison with the real servers included
 	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder
 
-test-thorough:  ## the same with more random input, and with the slowest planted bugs
-	THOROUGH=1 $(MAKE) test
+test-thorough:  ## the same with more random input, and with the slowest tests and pages
+	THOROUGH=1 $(MAKE) test test-page
 
 UNITS := $(addprefix tests/,durable hashring kvstore lb minikafka minirabbit miniredis raft ratelimit serving simulation)
 SLOW := hypothesis|lab\.faults|subprocess|lab\.processes|mini_infra\.testing|live_broker|real_redis

@@ -7,6 +7,7 @@ from tests.page.example_lab import example_page
 pytestmark = pytest.mark.page
 
 
+@pytest.mark.thorough
 def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
     from playwright.sync_api import expect
 

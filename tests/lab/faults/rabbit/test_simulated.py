@@ -5,6 +5,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from lab.faults.rabbit.simulated import UNTIL_S, judge_rabbit
 from simulation.runner import run_seed, run_seeds
 
@@ -28,6 +30,7 @@ def test_the_same_seed_takes_the_same_course():
     assert run_seed(judge_rabbit, 7, until=UNTIL_S, twice=True).failure is None
 
 
+@pytest.mark.thorough
 def test_the_course_does_not_hang_on_the_order_of_hashes():
     last_lines = set()
     for hash_seed in ("1", "2"):
