@@ -66,10 +66,11 @@ def reconciled(
     if may_still_read(current.revoking):
         return current
 
-    # 2. Take away what is not in its target.  The epoch stays, so that the member can commit its last offsets.
+    # 2. Take away what is not in its target.  The epoch stays, so that the member can commit its last offsets.  But if it
+    #    has just given up other partitions, the epoch rises by one, so that a late commit for those is refused.
     kept, revoking = current.assigned & target, current.assigned - target
     if may_still_read(revoking):
-        return Current(current.epoch, current.epoch, UNREVOKED, kept, revoking)
+        return Current(current.epoch + bool(current.revoking), current.epoch, UNREVOKED, kept, revoking)
 
     # 3. Move the member to the new epoch, and give it those partitions of its target that have no other owner.
     assigned = kept.union(filter(is_free, target - kept))
