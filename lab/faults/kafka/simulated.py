@@ -36,7 +36,7 @@ AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
 LONGEST_S = 12.0  # with short timeouts, no fault begins after this
 STALL_S = 0.05, 0.3  # how long an fsync sometimes stalls; a slow disk multiplies this
 THINK_S = (0.005, 0.05), *[(0.03, 0.3)] * 5  # busy clients cost much real time, so few seeds have them
-LOSSY = 0.02
+BAD_LOSS, BAD_LATENCY_S = 0.02, 0.03
 SESSION_S = 10.0  # of a group's members, if the brokers keep their default minimum of six seconds
 WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
@@ -131,8 +131,9 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     """Run producers and consumers on a cluster with `layout`.  Raises Violated, InvariantViolated."""
     plan, shape = plan_for(world, layout), Shape(world.random("shape"), layout.flushed)
     # A follower with tiny fetches never catches up with producers that do not wait.  With the commits of two groups to copy
-    # as well, busy producers or a network that loses packets are too much for it.
-    is_strained = layout.moves and (plan.pace.think_s == THINK_S[0] or world.network.options.loss >= LOSSY)
+    # as well, busy producers or a bad network are too much for it.
+    is_bad = world.network.options.loss >= BAD_LOSS or world.network.options.latency_mean_s >= BAD_LATENCY_S
+    is_strained = layout.moves and (plan.pace.think_s == THINK_S[0] or is_bad)
     if plan.pace.acks != wire.ALL or is_strained:
         del shape.settings["replica.fetch.max.bytes"]
     layout.apply_to(shape)
