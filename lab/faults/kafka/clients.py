@@ -415,7 +415,13 @@ class Consumer(Reading):
         self.check(error, "asks what it has committed")
         if error:
             return False
-        self.commits[partition].verify(f"group {self.name} of partition {partition}", offset)
+        try:
+            self.commits[partition].verify(f"group {self.name} of partition {partition}", offset)
+        except Violated:
+            # As in Kafka, a former coordinator that is cut off answers from its memory.  But it can commit nothing.
+            if await self._commit(partition, coordinator):
+                raise
+            return False
         self.positions[partition] = max(0, offset)
         self.resumed += 1
         return True
