@@ -11,6 +11,7 @@ Sources: RFC 9113 §4 (frames), §10.5 (denial of service); RFC 7541 (HPACK).
 """
 
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any
 
 from h2.config import H2Configuration
@@ -23,6 +24,7 @@ from hpack import Decoder, Encoder, HeaderTuple, HPACKError, OversizedHeaderList
 from hpack.hpack import encode_integer
 from hyperframe.frame import ContinuationFrame, GoAwayFrame, HeadersFrame, SettingsFrame
 
+from ..fast.header_blocks import decode_block
 from ..wire.heads import Fields
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -64,9 +66,10 @@ class Codec(H2Connection):
     MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
     decoder: "_Decoder"
 
-    def __init__(self, block_bytes_max: int) -> None:
+    def __init__(self, block_bytes_max: int, fast_paths: bool = True) -> None:
         super().__init__(UNCHECKED)
         self.encoder, self.decoder = _Encoder(), _Decoder(block_bytes_max)
+        self.decoder.fast_paths = fast_paths
         self.buffer, self.block_bytes = bytearray(), 0
         self._has_preface, self._settings = False, 0
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: block_bytes_max}
@@ -132,10 +135,11 @@ class _Decoder(Decoder):
 
     fields: Fields = ()
     decoded = 0  # bytes of all blocks so far
+    fast_paths = True
 
     def decode(self, data: bytes, raw: bool = True) -> Iterable[HeaderTuple]:
         try:
-            self.fields = tuple(super().decode(data, raw=True))
+            self.fields = tuple(decode_block(self, data) if self.fast_paths else super().decode(data, raw=True))
         except OversizedHeaderListError:
             raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long") from None
         except HPACKError:
@@ -149,7 +153,12 @@ class _Encoder(Encoder):
 
     def encode(self, headers: Any, huffman: bool = False) -> bytes:
         # The first byte sets the size of the dynamic table to 0, which fits whatever the client has allowed.
-        block: list[bytes | bytearray] = [b"\x20"]
+        block = [b"\x20"]
         for name, value in headers:
-            block += b"\0", encode_integer(len(name), 7), name, encode_integer(len(value), 7), value
+            block += b"\0", _encode_length(len(name)), name, _encode_length(len(value)), value
         return b"".join(block)
+
+
+@lru_cache(maxsize=1024)
+def _encode_length(length: int) -> bytes:
+    return bytes(encode_integer(length, 7))

@@ -53,10 +53,13 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast
         raise StreamError("a pseudo-header field holds CR or LF")
 
     # Write the request as HTTP/1.1.  A Host that differs from :authority stays as a second Host, which the parser refuses.
-    lines = [(name, value) for name, value in fields if name != b"cookie"]
-    if authority is not None:
-        lines = [(b"host", authority), *(each for each in lines if not _repeats(each, authority))]
-    if cookies := [value for name, value in fields if name == b"cookie"]:  # they were split for better compression
+    lines, cookies = [] if authority is None else [(b"host", authority)], []
+    for name, value in fields:
+        if name == b"cookie":
+            cookies.append(value)
+        elif name != b"host" or authority is None or value.lower() != authority.lower():
+            lines.append((name, value))
+    if cookies:  # they were split for better compression
         lines.append((b"cookie", b"; ".join(cookies)))
     if has_body and all(name != b"content-length" for name, _ in fields):
         lines.append(CHUNKED)
@@ -100,12 +103,10 @@ def response_fields(fields: Fields) -> list[Field]:
 
 def _check_lines(fields: Fields) -> None:
     """Raise StreamError unless each field makes one line of HTTP/1 that says nothing about the connection."""
-    for name, value in fields:
-        if not NAME.fullmatch(name) or LINE_END.search(value):
-            raise StreamError("a field is malformed or out of place")
-        if name in HOP_BY_HOP and (name, value.lower()) != (b"te", b"trailers"):
-            raise StreamError("HTTP/2 has no fields about the connection")
-
-
-def _repeats(field: Field, authority: bytes) -> bool:
-    return field[0] == b"host" and field[1].lower() == authority.lower()
+    if not fields:
+        return
+    names, values = zip(*fields, strict=True)
+    if not all(names) or not NAME.fullmatch(b"".join(names)) or LINE_END.search(b"".join(values)):
+        raise StreamError("a field is malformed or out of place")
+    if any((name, value.lower()) != (b"te", b"trailers") for name, value in fields if name in HOP_BY_HOP):
+        raise StreamError("HTTP/2 has no fields about the connection")

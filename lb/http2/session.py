@@ -58,7 +58,8 @@ class Session:
     def __init__(self, leg: EitherConnection) -> None:
         self.leg, self.caller = leg, Caller(leg.endpoints, secure=leg.tls is not None)
         self._shared = leg.port.frontend.shared
-        self.codec = Codec(block_bytes_max=2 * leg.port.frontend.settings.max_head)  # up to here, a long head gets 431
+        block_bytes_max = 2 * leg.port.frontend.settings.max_head  # up to here, a long head gets 431
+        self.codec = Codec(block_bytes_max, self._shared.fast_paths)
         self.streams: dict[int, Stream] = {}
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
         self._credit, self._credit_at = float(CREDIT_MAX), leg.now()
