@@ -93,7 +93,9 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option("--rows", default="", help=ONLY + "full,100,10,1,small,consume,latency,move,throttle,3-full ...")
+@click.option(
+    "--rows", default="", help=ONLY + "librdkafka,full,100,10,1,small,consume,latency,move,throttle,3-full ..."
+)
 @click.option("--servers", default="", help=ONLY + "kafka,mini,floor.")
 @json_option
 def kafka(**options: Any) -> None:
@@ -117,7 +119,7 @@ def kafka_transactions(rounds: int, seconds: float) -> None:
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each broker is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option("--rows", default="", help=ONLY + "transient,kept-100,drain,fanout,topic,restart ...")
+@click.option("--rows", default="", help=ONLY + "pika,transient,kept-100,drain,fanout,topic,restart ...")
 @click.option("--servers", default="", help=ONLY + "RabbitMQ,mini,floor.")
 @json_option
 def rabbit(**options: Any) -> None:
@@ -206,7 +208,7 @@ def up(rounds: int, seconds: float) -> None:
 @bench.command()
 @rounds_option(9)
 @click.option("--seconds", default=1, show_default=True, type=COUNT, help="The length of one measurement.")
-@click.option("--rows", default="", help=ONLY + "small,varied,browsers,connections,tls,http2,large,tcp,slow,crowd.")
+@click.option("--rows", default="", help=ONLY + "small,browsers,post,tls,http2,browsers-http2,large,tcp,cache,slow ...")
 def lb(rounds: int, seconds: int, rows: str) -> None:
     """Measure the load balancer, haproxy, nginx and a floor, also with a slow backend and with many connections."""
     from lab.bench.lb import rows as benchmark

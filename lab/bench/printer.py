@@ -5,7 +5,6 @@ A line of a table is a dict from the title of a column to a cell.  So the parts 
     table("Requests a second.", {"GET": compared(measured, "rates", "redis-server") | judged(measured, aim)})
 """
 
-import re
 import textwrap
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -19,7 +18,6 @@ from lab.bench.runner import Samples
 
 MINI = "mini"
 BY_ROUND = "Each round has its own ratio, and their median is shown."
-AIM_BEHIND_A_RATIO = re.compile(r"; >=\S+ (ok|SHORT)$")
 WORDS = {"rates": "rate", "cpu": "CPU", "us": "µs", "mb": "MB"}
 """How a report spells the words in the name of a figure, such as `cpu_us`."""
 
@@ -151,15 +149,13 @@ def aligned(head: list[str], *body: list[str]) -> list[str]:
 
 
 def without_aims(report: Iterable[str]) -> list[str]:
-    """Return a report as it is published: without the column of our aims, and without the aims behind ratios."""
+    """Return a report as it is published: without the column of our aims."""
     out: list[str] = []
     for is_table, lines in groupby(report, lambda line: line.startswith("| ")):
         if not is_table:
             out += lines
             continue
-        head, _, *body = (
-            [AIM_BEHIND_A_RATIO.sub("", text.strip()) for text in line[2:-2].split(" | ")] for line in lines
-        )
+        head, _, *body = ([text.strip() for text in line[2:-2].split(" | ")] for line in lines)
         out += aligned(
             *([text for title, text in zip(head, row, strict=True) if title != "aim"] for row in (head, *body))
         )

@@ -1,5 +1,6 @@
 """`mini bench kafka`: ours beside Apache Kafka and the floor.  servers.py starts them.
 
+    a real client     librdkafka with its defaults produces records of 1 KB, and then consumes them
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
     two brokers       a topic moves from one to the other, as fast as it can and under a throttle
     three brokers     producers with replication factor 3, acks=all
@@ -10,14 +11,14 @@ Two things keep the first or last server from having an advantage.  A topic's fi
 measured.  And memory for the page cache is touched beforehand: on a virtual machine the host allocates a page at its first
 touch, which can cost more than the broker's work.
 
-The load comes from driver.c, which builds a request once and sends it often.  Every response is checked.  An error,
+The other loads come from driver.c, which builds a request once and sends it often.  Every response is checked.  An error,
 or a wrong number of offsets, is reported as a fault instead of a figure.
 """
 
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -28,8 +29,10 @@ from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, reside
 from lab.bench.machine import facts, with_cpu
 from lab.bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
 from lab.bench.runner import Note, Samples, may_be_absent, turns
+from lab.faults.kafka.real_clients import confluent
 from lab.processes.child import ChildError
 from lab.processes.kafka import Kafka
+from lab.processes.peer import PeerMissing
 from mini_former import former
 
 MB = 1_000_000
@@ -40,6 +43,7 @@ THROTTLE = 10 * MB  # a second
 THROTTLED_S = 10  # Kafka averages a rate over about this time
 BROKERS = {1: "one broker", 2: "two brokers", 3: "three brokers"}
 GONE_DEADLINE_S = 10.0
+CLIENT_BYTES, CLIENT_DEADLINE_S = 50 * MB, 60.0  # within librdkafka's buffers, at whose limits it pauses
 REST_S = 1.0  # after a start, before memory is read
 
 
@@ -49,7 +53,7 @@ class Row:
 
     key: str  # for --rows
     text: str
-    kind: str  # produce, latency, consume, crowd, start, move, throttle
+    kind: str  # client, produce, latency, consume, crowd, start, move, throttle
     brokers: int = 1
     records: int = 1  # in each batch; a request has one batch
     size: int = 1024  # of a value, in bytes
@@ -72,6 +76,7 @@ class Row:
 
 
 ROWS = (
+    Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
     Row("full", "1 KB, batches of 250 KB", "produce", records=250),
     Row("100", "1 KB, 100 a batch", "produce", records=100),
     Row("10", "1 KB, 10 a batch", "produce", records=10, in_flight=32),
@@ -162,10 +167,12 @@ def measure_loads(
         for rows in stages:
             titles = {f"{brokers_text(brokers)}, {row.text}": row for row in rows}
             for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
+                if row.kind == "client" and name == FLOOR.name:
+                    continue  # it understands only the driver
                 figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
                 try:
                     MEASURE[row.kind](kafka, row, f"{row.key}-{number}", size.seconds, figures)
-                except (ChildError, Fault) as error:
+                except (ChildError, Fault, PeerMissing) as error:
                     results.faults.append(f"{name}, {brokers_text(brokers)}, {row.text}: {error}")
 
 
@@ -192,6 +199,33 @@ def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
         if measured.errors:
             raise Fault(f"errors by code: {measured.errors}")
     figures.add(rates=measured.rate, cpu_ms=1000 * cpu_s / (measured.bytes / MB))
+
+
+def through_a_client(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
+    """Let librdkafka produce some records, and then consume them.  The time counts once both clients are connected."""
+    library, count, value = confluent(), CLIENT_BYTES // row.size, bytes(row.size)
+
+    def both_ways() -> float:
+        began = time.perf_counter()
+        for number in range(count):
+            producer.produce(topic, value, b"%d" % number)
+        producer.flush(CLIENT_DEADLINE_S)
+        consumer.assign([library.TopicPartition(topic, partition, 0) for partition in range(row.partitions)])
+        for left in range(count, 0, -500):
+            records = consumer.consume(min(left, 500), CLIENT_DEADLINE_S)
+            if sum(not record.error() for record in records) != min(left, 500):
+                raise Fault(f"librdkafka has not consumed all of {count} records")
+        return time.perf_counter() - began
+
+    with a_topic(kafka, topic, row):
+        settings = {"bootstrap.servers": kafka.bootstrap, "log_level": 0}
+        producer = library.Producer(settings)
+        with closing(library.Consumer(settings | {"group.id": topic, "enable.auto.commit": False})) as consumer:
+            for client in (producer, consumer):
+                client.list_topics(topic, CLIENT_DEADLINE_S)
+            touch_memory(CLIENT_BYTES)
+            took_s, cpu_s = with_cpu([node.child for node in kafka.nodes], both_ways)
+    figures.add(rates=count / took_s, cpu_ms=1000 * cpu_s / (CLIENT_BYTES / MB))
 
 
 def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
@@ -259,7 +293,15 @@ def topic_is_new(kafka: Kafka, topic: str, row: Row) -> bool:
     return True
 
 
-MEASURE = {"produce": produce, "latency": produce, "consume": consume, "crowd": crowd, "move": move, "throttle": move}
+MEASURE = {
+    "client": through_a_client,
+    "produce": produce,
+    "latency": produce,
+    "consume": consume,
+    "crowd": crowd,
+    "move": move,
+    "throttle": move,
+}
 
 
 def load(kafka: Kafka, what: str, topic: str, *arguments: str) -> tuple[Measured, float]:
@@ -306,6 +348,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
     faster, cheaper = Aim("rates", 1.5 if one else 1.3, True, REAL.name), Aim("cpu_ms", 0.5, False, REAL.name)
     return {
         "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
+        "client": (),
         "consume": (Aim("rates", 0.9, True, REAL.name),),
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
         "move": (Aim("rates", 1, True, REAL.name),),
@@ -323,7 +366,7 @@ def lines(results: Results) -> list[str]:
         rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()
         for row in (row for row in ROWS if row.brokers == brokers):
             measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
-            if row.kind in ("produce", "consume", "move"):
+            if row.kind in ("client", "produce", "consume", "move"):
                 rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
             elif row.kind == "throttle":

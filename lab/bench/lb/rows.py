@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from operator import truediv
 from pathlib import Path
+from random import Random
 from statistics import median
 
 import uvloop
@@ -45,17 +46,40 @@ class Row:
     path: str = "/small"
     mode: str = "http"
     tls: bool = False
-    options: tuple[str, ...] = ()  # for wrk
+    options: tuple[str, ...] = ()  # for wrk or h2load; "{folder}" stands for the folder of FILES
     http2: bool = False
 
 
 BROWSERS = ("-s", str(Path(__file__).with_name("browsers.lua")))
+BROWSER_FIELDS = (
+    'sec-ch-ua-platform: "Linux"',
+    "user-agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36",
+    'sec-ch-ua: "Chromium";v="140", "Not_A Brand";v="24"',
+    "sec-ch-ua-mobile: ?0",
+    "accept: image/avif,image/webp,image/apng,image/svg+xml,image/*,*/*;q=0.8",
+    "sec-fetch-site: same-origin",
+    "sec-fetch-mode: no-cors",
+    "sec-fetch-dest: image",
+    "referer: https://shop.example/products/1234",
+    "accept-encoding: gzip, deflate, br, zstd",
+    "accept-language: en-US,en;q=0.9",
+    "cookie: session=5f0c2e9a41d7b3860e1fa94c7d25b8e3; theme=dark",
+)
+BROWSERS_HTTP2 = ("--input-file={folder}/targets", *(f"--header={field}" for field in BROWSER_FIELDS))
+"""h2load can vary only the target.  So that has about as many new bytes as a whole head of browsers.lua."""
+VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
+"""With this script for wrk, no request and no response has the head of an earlier one."""
+POST = 'wrk.method = "POST"; wrk.body = string.rep("x", %d); wrk.headers["Content-Type"] = "application/json"'
+FILES = {"large": "x" * 100_000, "varied.lua": VARYING, "post.lua": POST % 200, "large-post.lua": POST % 10_000}
 ROWS = {
     "small": Row("small responses"),
-    "varied": Row("small, no two heads alike", "/varied"),
+    "varied": Row("small, no two heads alike", "/varied", options=("-s", "{folder}/varied.lua")),
     "browsers": Row("browsers, no two heads alike", "/pages", options=BROWSERS),
+    "post": Row("a POST of 200 bytes", options=("-s", "{folder}/post.lua")),
+    "large-post": Row("a POST of 10 KB", options=("-s", "{folder}/large-post.lua")),
     "tls": Row("small responses over TLS", tls=True),
     "http2": Row("small responses over HTTP/2", http2=True),
+    "browsers-http2": Row("browsers over HTTP/2", "/pages", options=BROWSERS_HTTP2, http2=True),
     "large": Row("responses of 100 KB", "/large"),
     "tcp": Row("L4, small responses", mode="tcp"),
     # This row comes last, since it leaves tens of thousands of ports in TIME_WAIT for a minute.
@@ -70,8 +94,6 @@ ORIGIN = """server {{ {listen} root .; sendfile on;
     location /cached {{ add_header ETag '"$request_id"'; add_header Cache-Control max-age=3600;
         add_header Vary Accept-Encoding; return 200 "hello $uri\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
-VARYING = 'n = 0; request = function() n = n + 1; return wrk.format(nil, "/varied/" .. n) end'
-"""With this script for wrk, no request and no response has the head of an earlier one."""
 
 
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
@@ -135,9 +157,9 @@ def wrk(url: str, seconds: int, *options: str) -> int:
     return int(count[1])
 
 
-def h2load(url: str, seconds: int) -> int:
+def h2load(url: str, seconds: int, *options: str) -> int:
     """Run h2load with 8 connections of 8 streams, and return the number of requests.  Raises ChildError if any has failed."""
-    command = [program("h2load"), "-c8", "-m8", f"-D{seconds}", url]
+    command = [program("h2load"), "-c8", "-m8", f"-D{seconds}", f"--base-uri={url}", *options, url]
     output = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
     if (count := re.search(r"(\d+) succeeded, 0 failed, 0 errored", output)) is None:
         raise ChildError(f"h2load has met errors:\n{output}")
@@ -170,8 +192,7 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
     """Measure the `wanted` rows, and yield the lines of the report.  Raises ChildError and PeerMissing."""
     with tempfile.TemporaryDirectory(prefix="mini-lb-") as name:
         folder, backends = Path(name), distinct_ports(4)
-        (folder / "large").write_bytes(bytes(100_000))
-        (folder / "varying.lua").write_text(VARYING)
+        _write_files(folder)
         self_signed(folder, "localhost")
         origin = ORIGIN.format(listen=" ".join(f"listen 127.0.0.1:{port};" for port in backends))
         with running("origin", nginx_command(folder, "origin", origin), folder, backends[-1]):
@@ -197,13 +218,21 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
             yield from paragraph(str(crowd.run(folder, idle=5000, upload_mb=1024)))
 
 
+def _write_files(folder: Path) -> None:
+    """Write what the backends serve and what the loads read."""
+    noise = Random(1).randbytes
+    targets = "".join(f"/pages/image/{number}?v={noise(20 + number % 80).hex()}\n" for number in range(20_000))
+    for name, text in (FILES | {"targets": targets}).items():
+        (folder / name).write_text(text)
+
+
 def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> Line:
     """Start the proxies for one row, measure them, and return the line of the table."""
-    options = ("-s", str(folder / "varying.lua")) if row.path == "/varied" else row.options
+    load, options = h2load if row.http2 else wrk, [each.replace("{folder}", str(folder)) for each in row.options]
 
     def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
         url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
-        count, cpu_s = with_cpu([proxy[0]], lambda: h2load(url, seconds) if row.http2 else wrk(url, seconds, *options))
+        count, cpu_s = with_cpu([proxy[0]], lambda: load(url, seconds, *options))
         return {"rates": count / max(cpu_s, 0.01)}
 
     with ExitStack() as stack:

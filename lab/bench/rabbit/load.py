@@ -14,12 +14,15 @@ import json
 import socket
 import time
 from dataclasses import dataclass
+from importlib import import_module
+from itertools import islice
 from pathlib import Path
 from typing import Any, Self
 
 from lab.bench.compiler import compiled, output_of
 from lab.faults.rabbit.wire import METHODS, NAMES, Octets, content, frame, method
 from lab.processes.child import ChildError
+from lab.processes.peer import PeerMissing
 
 SOURCE = Path(__file__).parent / "driver.c"
 DEADLINE_S = 700
@@ -49,6 +52,27 @@ def binary() -> Path:
 def drive(port: int, *arguments: str, what: str = "flow") -> Measured:
     """Run the driver to its end.  Raises ChildError if the broker refused something or messages were lost."""
     return Measured(**json.loads(output_of([binary(), what, f"--port={port}", *arguments], DEADLINE_S)))
+
+
+def through_pika(port: int, queue: str, seconds: float) -> Measured:
+    """Use `queue` as a work queue: publish for `seconds`, and consume it all.  Raises PeerMissing and ChildError."""
+    try:
+        pika = import_module("pika")
+    except ImportError:
+        raise PeerMissing("this row needs the Python package pika") from None
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port)) as connection:
+        channel, persistent = connection.channel(), pika.BasicProperties(delivery_mode=2)
+        channel.confirm_delivery()
+        channel.basic_qos(prefetch_count=100)
+        began, cpu_s, count = time.perf_counter(), time.process_time(), 0
+        while not count or time.perf_counter() - began < seconds:
+            channel.basic_publish("", queue, bytes(1000), persistent)
+            count += 1
+        for delivery, _, _ in islice(channel.consume(queue, inactivity_timeout=60), count):
+            if delivery is None:
+                raise ChildError(f"pika has not got all of {count} messages")
+            channel.basic_ack(delivery.delivery_tag)
+        return Measured(count, count, 0, count, time.perf_counter() - began, 0, 0, time.process_time() - cpu_s)
 
 
 class Preparing:

@@ -1,11 +1,12 @@
 """`mini bench rabbit`: ours beside RabbitMQ and the floor.
 
+    client       pika publishes persistent messages, waits for each confirm, and then consumes and acknowledges them
     through      a message goes from a publisher to a waiting consumer: transient, persistent, to ten queues, by topic
     kept         persistent messages with 100 confirms outstanding, and no consumer
     drained      a consumer finds a long queue
     others       latency at 2,000 messages a second, connections a second, start, idle memory, restart after a kill
 
-The load comes from driver.c, which builds a message once and sends it often.  It counts every delivery and every
+The other loads come from driver.c, which builds a message once and sends it often.  It counts every delivery and every
 confirm, and a missing one is a fault in the report.
 """
 
@@ -15,15 +16,16 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 from lab.bench.machine import facts, resident_mb, with_cpu
 from lab.bench.printer import MINI, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
-from lab.bench.rabbit.load import Measured, Preparing, binary, drive
+from lab.bench.rabbit.load import Measured, Preparing, binary, drive, through_pika
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
-from lab.processes.peer import Peer, running
+from lab.processes.peer import Peer, PeerMissing, running
 from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
 from mini_former import former
 
@@ -74,7 +76,7 @@ class Row:
 
     key: str  # for --rows
     text: str
-    kind: str = "through"  # through, kept, drained, latency, connect, start, restart
+    kind: str = "through"  # client, through, kept, drained, latency, connect, start, restart
     load: tuple[str, ...] = ()  # arguments of the driver
     queues: int = 1
     exchange: str = ""  # its type; without one, the default exchange
@@ -85,6 +87,7 @@ class Row:
 ONE_TO_ONE = ("--publishers=1", "--consumers=1")
 KEPT = ("--publishers=1", "--persistent", "--window=100")
 ROWS = (
+    Row("pika", "a work queue with pika, 1 KB", "client", durable=True, aim=1.0),
     Row("transient", "transient, to a waiting auto-ack consumer", load=ONE_TO_ONE, aim=1.0),
     Row(
         "kept-100", "persistent, 100 confirms outstanding, 100 B", "kept", (*KEPT, "--size=100"), durable=True, aim=2.5
@@ -181,10 +184,12 @@ def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contesta
                 fleet.append((contestant.name, stack.enter_context(contestant.start())))
         titles = {row.text: row for row in rows}
         for number, row, (name, broker) in turns(results.size.rounds, titles, fleet, note, warm_up=True):
+            if row.kind == "client" and name == FLOOR.name:
+                continue  # it understands only the driver
             figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
             try:
                 measure(broker, row, results.size, figures)
-            except (ChildError, OSError) as error:
+            except (ChildError, OSError, PeerMissing) as error:
                 results.faults.append(f"{name}, {row.text}: {error}")
 
 
@@ -196,7 +201,10 @@ def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
             fill(broker.port, size.drained, "--publishers=1", "--window=5000")
             arguments = ("--consumers=1", *row.load, f"--count={size.drained}", "--seconds=60")
         what = "connect" if row.kind == "connect" else "flow"
-        measured, spent_s = with_cpu([broker.child], lambda: drive(broker.port, *arguments, what=what))
+        load = partial(drive, broker.port, *arguments, what=what)
+        if row.kind == "client":
+            load = partial(through_pika, broker.port, "q0", size.seconds)
+        measured, spent_s = with_cpu([broker.child], load)
     if measured.refused:
         raise ChildError(f"{measured.refused} messages were refused")
     done = counted(row, measured)

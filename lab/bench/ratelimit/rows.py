@@ -6,7 +6,7 @@ that none inherits another's memory or garbage.
 
     one key        the state is in the CPU's cache: what the code itself costs
     many keys      a million keys in random order: what the memory costs too, and bytes a key
-    over Redis     one at a time, 64 callers at once, and batches of 64; on redis-server and on ours
+    over Redis     a blocking caller; with asyncio one at a time, 64 at once, and batches of 64; on redis-server and on ours
     attack         ten million keys that are all new, in a table that may hold a hundred thousand
     middleware     microseconds that our ASGI middleware adds to an empty application
     idempotency    the same for the idempotency middleware, with a store in the process
@@ -142,20 +142,26 @@ hit = throttled.Throttled(using={using!r}, quota=throttled.rate_limiter.per_sec(
 """
 THROTTLED_ASYNC = THROTTLED_SYNC.replace("import throttled\n", "import throttled.asyncio as throttled\n")
 
-OVER_REDIS_SYNC = (
-    Contestant("mini, redis-py", "gcra", OUR_SYNC.format(algorithm="gcra"), "redis"),
-    Contestant("mini, redis-py", "fixed_window", OUR_SYNC.format(algorithm="fixed_window"), "redis"),
-    Contestant("limits", "fixed_window", LIMITS_SYNC.format(strategy="FixedWindowRateLimiter"), "limits"),
-    Contestant("limits", "sliding_window_log", LIMITS_SYNC.format(strategy="MovingWindowRateLimiter"), "limits"),
-    Contestant("throttled-py", "gcra", THROTTLED_SYNC.format(using="gcra"), "throttled"),
-    Contestant("throttled-py", "fixed_window", THROTTLED_SYNC.format(using="fixed_window"), "throttled"),
-)
-OVER_REDIS_ASYNC = (
-    *(Contestant(MINI, name, OUR_LINK.format(algorithm=name)) for name in IN_REDIS),
-    Contestant("limits", "fixed_window", LIMITS_ASYNC.format(strategy="FixedWindowRateLimiter"), "limits"),
-    Contestant("limits", "sliding_window_log", LIMITS_ASYNC.format(strategy="MovingWindowRateLimiter"), "limits"),
-    Contestant("throttled-py", "gcra", THROTTLED_ASYNC.format(using="gcra"), "throttled"),
-)
+STRATEGIES = {
+    "fixed_window": "FixedWindowRateLimiter",
+    "sliding_window_counter": "SlidingWindowCounterRateLimiter",
+    "sliding_window_log": "MovingWindowRateLimiter",
+}
+USING = {"gcra": "gcra", "fixed_window": "fixed_window", "sliding_window_counter": "sliding_window"}
+"""What `limits` and `throttled-py` call the algorithms that they have in Redis."""
+
+
+def _in_redis(mini: str, limits: str, throttled: str) -> tuple[Contestant, ...]:
+    """Return each algorithm of each library, given their setups for one kind of caller."""
+    return (
+        *(Contestant(MINI, name, mini.format(algorithm=name), "redis") for name in IN_REDIS),
+        *(Contestant("limits", name, limits.format(strategy=word), "limits") for name, word in STRATEGIES.items()),
+        *(Contestant("throttled-py", name, throttled.format(using=word), "throttled") for name, word in USING.items()),
+    )
+
+
+OVER_REDIS_SYNC = _in_redis(OUR_SYNC, LIMITS_SYNC, THROTTLED_SYNC)
+OVER_REDIS_ASYNC = _in_redis(OUR_LINK, LIMITS_ASYNC, THROTTLED_ASYNC)
 IN_BATCHES = tuple(Contestant(MINI, name, OUR_BATCHES.format(algorithm=name)) for name in IN_REDIS)
 
 ATTACKED = """
@@ -285,7 +291,7 @@ def jobs(size: Size, servers: dict[str, str | None]) -> Iterator[tuple[str, Cont
             continue
         told = {"redis": address, "hits": size.redis_hits}
         for contestant in (each for each in OVER_REDIS_SYNC if each.there):
-            yield f"{name}, one at a time", contestant, {"job": "in_turn", **told}
+            yield f"{name}, blocking", contestant, {"job": "in_turn", **told}
         for contestant in (each for each in OVER_REDIS_ASYNC if each.there):
             yield f"{name}, one at a time", contestant, {"job": "callers", "callers": 1, **told}
             yield f"{name}, 64 callers", contestant, {"job": "callers", "callers": 64, **told}
@@ -323,32 +329,33 @@ def in_process(results: Results, section: str, aim: float) -> list[str]:
     """Return the table of one section.  `aim` is a multiple of the fastest other library that has the algorithm."""
     found, many = {}, section == "many keys"
     for algorithm in ALGORITHMS:
-        measured = {name: Samples(rates=results.rates.get((section, name, algorithm), [])) for name in (MINI, *OTHERS)}
-        fastest = max((measured[name] for name in OTHERS), key=lambda each: each.median("rates") or 0)
+        measured = _with_fastest(results, section, algorithm)
         most = BYTES_MAX.get(algorithm, BYTES_MAX_ELSE)
         aims = [Aim("rates", aim, True, "fastest"), *([Aim("memory_bytes", most)] if most else [])]
         for name, samples in measured.items():
             if many and (counts := results.bytes_a_key.get((name, algorithm))):
                 samples.add(memory_bytes=min(counts))
-        both = measured | {"fastest": fastest}
-        found[algorithm] = compared(both, "rates", "fastest") | {"fastest": None}
-        found[algorithm] |= medians(measured, "memory_bytes", "bytes") | judged(both, *aims)
+        found[algorithm] = compared(measured, "rates", "fastest") | {"fastest": None}
+        found[algorithm] |= medians(measured, "memory_bytes", "bytes") | judged(measured, *aims)
     keys = f"{results.size.keys:,} keys; and the least bytes a key of any round" if many else "one key"
     return table(f"Decisions a second in one process, with {keys}.", found)
 
 
 def over_redis(results: Results, server: str) -> list[str]:
-    """Return the table of one server: one hit at a time, 64 callers at once, and batches of 64."""
-    aims = {"one at a time": 1, "64 callers": 6, "batches of 64": 6}
-    rows = dict.fromkeys(key[1:] for key in results.rates if key[0].startswith(server))
-    alone = [results.rate(f"{server}, one at a time", *row) or 0 for row in rows if row[0] in OTHERS]
-    found, fastest = {" ".join(row): Line() for row in rows}, max(alone, default=0)
-    for row, (kind, aim) in product(rows, aims.items()):
-        rate = results.rate(f"{server}, {kind}", *row)
-        ratio = rate / fastest if rate and fastest and row[0] == MINI else None
-        verdict = ratio and f"{ratio:.2f}; >={aim} {'ok' if ratio >= aim else 'SHORT'}"
-        found[" ".join(row)] |= {kind: rate, f"{kind}, ratio": verdict}
-    return table(f"Decisions a second over {server}. Each ratio is to the fastest other library one at a time.", found)
+    """Return the table of one server.  A line compares one algorithm, with one kind of caller, in all libraries."""
+    aims, found = {"blocking": 1, "one at a time": 1, "64 callers": 6, "batches of 64": None}, {}
+    for (kind, aim), algorithm in product(aims.items(), IN_REDIS):
+        measured = _with_fastest(results, f"{server}, {kind}", algorithm)
+        line = compared(measured, "rates", "fastest") | {"fastest": None}
+        found[f"{kind}: {algorithm}"] = line | (judged(measured, Aim("rates", aim, True, "fastest")) if aim else {})
+    return table(f"Decisions a second over {server}. All callers but the blocking one use asyncio.", found)
+
+
+def _with_fastest(results: Results, section: str, algorithm: str) -> dict[str, Samples]:
+    """Return the rates of each library for one algorithm, and those of the fastest other library again as `fastest`."""
+    measured = {name: Samples(rates=results.rates.get((section, name, algorithm), [])) for name in (MINI, *OTHERS)}
+    fastest = max((measured[name] for name in OTHERS), key=lambda each: each.median("rates") or 0)
+    return measured | {"fastest": Samples(rates=fastest.of("rates"))}
 
 
 def attack(results: Results) -> list[str]:

@@ -1,9 +1,11 @@
-"""`mini bench redis-replication`: what a replica costs its master, and how long a million keys take to arrive."""
+"""`mini bench redis-replication`: what a replica costs its master, and how long a million keys or members take to arrive."""
 
+import socket
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from functools import partial
+from random import Random
 
 from redis import Redis
 
@@ -22,6 +24,13 @@ DIRECTIVES = ("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"
 KEPT_MIN = {1: 0.75, 16: 0.55}  # by the depth of the pipeline
 TIMES_MAX = 6
 TURNS = 10
+TIMES = {
+    "copy_s": "a full copy, seconds",
+    "copy_cpu_s": "a full copy, CPU seconds of both",
+    "start_s": "a start, seconds",
+    "start_cpu_s": "a start, CPU seconds",
+}
+WAITS = {"wait_ms": "longest wait during the copy, ms", "start_wait_ms": "longest wait during the start, ms"}
 
 
 def client_of(peer: Peer) -> Redis:
@@ -63,12 +72,46 @@ def cost_of_a_replica(start: Start, depth: int, requests: int) -> dict[str, floa
     return {"kept": alone_us / feeding_us if feeding_us else 1}
 
 
-def copy_and_start(start: Start, keys: int) -> dict[str, float]:
-    """Time a full copy between two servers of one kind, and then the loading of the same keys at a start."""
+def longest_wait_until_loaded(peer: Peer) -> float:
+    """Ask a server that has just been started until it is ready.  Return the longest wait after its first reply."""
+    peer.child.wait_ready(lambda: _replies(peer), BENCHMARK_DEADLINE_S)
+    with client_of(peer) as client:
+        longest, deadline = 0.0, time.monotonic() + BENCHMARK_DEADLINE_S
+        while (began := time.monotonic()) < deadline:
+            loading = client.info("persistence")["loading"]
+            longest = max(longest, time.monotonic() - began)
+            if not loading:
+                return longest
+            time.sleep(0.01)
+    raise ChildError("the server did not load its snapshot")
+
+
+def _replies(peer: Peer) -> bool:
+    """Return whether a server replies to PING, be it with LOADING."""
+    with suppress(OSError), socket.create_connection(("127.0.0.1", peer.port), BENCHMARK_DEADLINE_S) as connection:
+        connection.sendall(b"PING\r\n")
+        return bool(connection.recv(64))
+    return False
+
+
+def fill_a_sorted_set(client: Redis, members: int) -> None:
+    score = Random(1).random
+    for first in range(0, members, 1000):
+        client.zadd("large", {f"member:{number}": score() for number in range(first, min(first + 1000, members))})
+
+
+def copy_and_start(start: Start, keys: int, as_members: bool = False) -> dict[str, float]:
+    """Time a full copy between two servers of one kind, and then the loading of the same data at a start.
+
+    With `as_members`, the data is one sorted set of `keys` members.
+    """
     with ExitStack() as stack:
         peers = [stack.enter_context(start(*DIRECTIVES, save="3600 1")) for _ in range(2)]
         master, replica = (stack.enter_context(client_of(peer)) for peer in peers)
-        master.execute_command("DEBUG", "POPULATE", keys)
+        if as_members:
+            fill_a_sorted_set(master, keys)
+        else:
+            master.execute_command("DEBUG", "POPULATE", keys)
         began, used = time.monotonic(), cpu_s(master) + cpu_s(replica)
         replica.replicaof("127.0.0.1", peers[0].port)
         figures = {"wait_ms": 1000 * longest_wait_until_copied(master, replica)}
@@ -78,10 +121,10 @@ def copy_and_start(start: Start, keys: int) -> dict[str, float]:
             peer.child.kill()
         began = time.monotonic()
         peers[1].child.start()
-        peers[1].child.wait_ready(lambda: peers[1].answers(peers[1].port), BENCHMARK_DEADLINE_S)
+        figures["start_wait_ms"] = 1000 * longest_wait_until_loaded(peers[1])
         with client_of(peers[1]) as restarted:
             figures |= {"start_s": time.monotonic() - began, "start_cpu_s": cpu_s(restarted)}
-            if (found := restarted.dbsize()) != keys:
+            if (found := restarted.zcard("large") if as_members else restarted.dbsize()) != keys:
                 raise ChildError(f"{found} of {keys} keys have arrived")
     return figures
 
@@ -94,20 +137,14 @@ def run(rounds: int, requests: int, keys: int, note: Note) -> list[str]:
         title: compared(measured, "kept") | judged(measured, Aim("kept", KEPT_MIN[depths[title]], at_least=True))
         for title, measured in costs.items()
     }
-    measured = collect(rounds, {"copy": keys}, SERVERS, copy_and_start, note)["copy"]
-    titles = {
-        "copy_s": "a full copy, seconds",
-        "copy_cpu_s": "a full copy, CPU seconds of both",
-        "start_s": "a start, seconds",
-        "start_cpu_s": "a start, CPU seconds",
-    }
-    times = {
-        title: compared(measured, figure, REAL) | judged(measured, Aim(figure, TIMES_MAX, against=REAL))
-        for figure, title in titles.items()
-    }
-    times["longest wait for a reply during the copy, ms"] = compared(measured, "wait_ms", REAL)
-    return [
-        *heading(f"Medians of {rounds} interleaved rounds."),
-        *table("The share of its SETs for each CPU-second that a master keeps with one replica.", kept),
-        *table(f"{keys:,} short keys.", times),
-    ]
+    kinds = {f"{keys:,} short keys.": False, f"One sorted set of {keys:,} members.": True}
+    copies = collect(rounds, kinds, SERVERS, lambda start, as_members: copy_and_start(start, keys, as_members), note)
+    out = heading(f"Medians of {rounds} interleaved rounds.")
+    out += table("The share of its SETs for each CPU-second that a master keeps with one replica.", kept)
+    for caption, measured in copies.items():
+        times = {
+            title: compared(measured, figure, REAL) | judged(measured, Aim(figure, TIMES_MAX, against=REAL))
+            for figure, title in TIMES.items()
+        }
+        out += table(caption, times | {title: compared(measured, figure, REAL) for figure, title in WAITS.items()})
+    return out

@@ -24,11 +24,19 @@ def test_every_row_of_one_broker_is_measured_on_the_floor(monkeypatch):
     monkeypatch.setattr(kafka, "REST_S", 0)
     results = kafka.run(TINY, [row for row in ROWS if row.brokers == 1], [FLOOR])
     assert (results.faults, results.absent) == ([], {})
-    assert set(results.figures) == {(row.key, "floor") for row in ROWS if row.brokers == 1}
+    assert set(results.figures) == {(key, "floor") for key in [*RATES, "latency", "crowd", "start"]}
     assert all(results.figures[key, "floor"].median("rates") > 0 for key in [*RATES, "latency", "crowd"])
     assert all(len(results.figures[key, "floor"].cpu_ms) == 1 for key in RATES)  # in ticks of 10 ms: may well be 0
     assert 5 < results.figures["start", "floor"].median("memory_mb") < 200
-    assert set(results.warm_up) == {(row.key, "floor") for row in ROWS if row.brokers == 1 and row.kind != "start"}
+    assert set(results.warm_up) == {(key, "floor") for key in [*RATES, "latency", "crowd"]}
+
+
+@pytest.mark.slow
+def test_librdkafka_is_measured_on_ours(monkeypatch):
+    monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB)
+    results = kafka.run(Size(rounds=0), [BY_KEY["librdkafka"]], [OURS])
+    assert (results.faults, results.absent) == ([], {})
+    assert results.warm_up["librdkafka", "mini"].rates[0] > 0
 
 
 @pytest.mark.slow

@@ -72,10 +72,21 @@ def test_a_limiter_is_judged_by_the_fastest_other_library():
     assert cells(ratelimit.lines(results)) == {"gcra": ["500", "100", "250", "2.00", "rate >=2 of fastest ok"]}
 
 
+def test_over_redis_a_limiter_is_compared_with_the_same_algorithm_and_the_same_kind_of_caller():
+    rates = {
+        ("redis-server, one at a time", "mini", "sliding_window_log"): [300.0],
+        ("redis-server, one at a time", "limits", "sliding_window_log"): [200.0],
+        ("redis-server, one at a time", "limits", "fixed_window"): [900.0],
+        ("redis-server, blocking", "limits", "sliding_window_log"): [800.0],
+    }
+    found = cells(without_aims(ratelimit.lines(ratelimit.Results(ratelimit.QUICK, rates))))
+    assert found["one at a time: sliding_window_log"] == ["300", "200", "1.50"]
+
+
 def test_a_report_without_aims_is_the_one_that_never_had_any():
     judged = {
-        "GET": {"mini": 3.0, "aim": "rate >=5 SHORT", "ratio": "0.71; >=1 SHORT"},
-        "SET": {"ratio": "7.30; >=6 ok"},
+        "GET": {"mini": 3.0, "aim": "rate >=5 SHORT", "ratio": "0.71"},
+        "SET": {"ratio": "7.30"},
     }
     plain = {"GET": {"mini": 3.0, "ratio": "0.71"}, "SET": {"ratio": "7.30"}}
     assert without_aims([*table("Rates.", judged), "", "The end."]) == [*table("Rates.", plain), "", "The end."]

@@ -20,12 +20,19 @@ BY_KEY = {row.key: row for row in ROWS}
 @pytest.mark.slow
 def test_every_row_is_measured_on_the_floor(monkeypatch):
     monkeypatch.setattr(rabbit, "REST_S", 0)
-    rows = [row for row in ROWS if row.kind != "restart"]
+    rows = [row for row in ROWS if row.kind not in ("restart", "client")]
     results = rabbit.run(TINY, rows, [FLOOR])
     assert (results.faults, results.absent) == ([], {})
     assert set(results.figures) == {(row.key, "floor") for row in rows}
     assert all(len(results.figures[row.key, "floor"].rates) == 1 for row in rows if row.kind != "start")
     assert results.figures["transient", "floor"].median("rates") > 0
+
+
+@pytest.mark.slow
+def test_pika_is_measured_on_ours_and_not_on_the_floor():
+    results = rabbit.run(TINY, [BY_KEY["pika"]], [OURS, FLOOR])
+    assert (results.faults, set(results.figures)) == ([], {("pika", "mini")})
+    assert results.figures["pika", "mini"].median("rates") > 0
 
 
 @pytest.mark.slow
