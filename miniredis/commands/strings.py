@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any
 from mini_former import former
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
-from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault
+from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_integer
 from miniredis.values.lcs import lcs_lengths, lcs_walk
 from miniredis.values.long_double import add_floats
+from miniredis.values.strings import STRING
 from miniredis.wire.replies import OK, Status
 
 if TYPE_CHECKING:
@@ -267,7 +268,9 @@ def substr(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
 
 def _increment(db: Database, key: bytes, amount: int) -> int:
     """Add `amount` to the number at `key`, and return the sum.  A missing key counts as 0."""
-    value = db.string_to_write(key)
+    value = db.find_to_write(key)
+    if not (value is None or isinstance(value, STRING)):
+        raise WrongType
     number = 0 if value is None else parse_integer(value)
     if number is None:
         raise NotAnInteger
