@@ -76,7 +76,6 @@ class Row:
 
 
 ROWS = (
-    Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
     Row("full", "1 KB, batches of 250 KB", "produce", records=250),
     Row("100", "1 KB, 100 a batch", "produce", records=100),
     Row("10", "1 KB, 10 a batch", "produce", records=10, in_flight=32),
@@ -95,6 +94,7 @@ ROWS = (
     Row("3-small", "100 bytes, batches of 250 KB", "produce", 3, records=2350, size=100, connections=2),
     Row("3-latency", "200 bytes, one in flight", "latency", 3, size=200, connections=1, in_flight=1, partitions=1),
     Row("3-start", "start to metadata, idle memory", "start", 3),
+    Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
 )
 
 
@@ -172,7 +172,9 @@ def measure_loads(
                 figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
                 try:
                     MEASURE[row.kind](kafka, row, f"{row.key}-{number}", size.seconds, figures)
-                except (ChildError, Fault, PeerMissing) as error:
+                except PeerMissing as error:
+                    results.absent[row.key] = str(error)
+                except (ChildError, Fault) as error:
                     results.faults.append(f"{name}, {brokers_text(brokers)}, {row.text}: {error}")
 
 

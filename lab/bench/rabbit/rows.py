@@ -87,7 +87,6 @@ class Row:
 ONE_TO_ONE = ("--publishers=1", "--consumers=1")
 KEPT = ("--publishers=1", "--persistent", "--window=100")
 ROWS = (
-    Row("pika", "a work queue with pika, 1 KB", "client", durable=True, aim=1.0),
     Row("transient", "transient, to a waiting auto-ack consumer", load=ONE_TO_ONE, aim=1.0),
     Row(
         "kept-100", "persistent, 100 confirms outstanding, 100 B", "kept", (*KEPT, "--size=100"), durable=True, aim=2.5
@@ -120,6 +119,7 @@ ROWS = (
     Row("connect", "connections a second", "connect", ("--publishers=8",), aim=2.0),
     Row("start", "start, idle memory", "start"),
     Row("restart", "restart after a kill", "restart", (*KEPT[:2], "--window=5000"), durable=True),
+    Row("pika", "a work queue with pika, 1 KB", "client", durable=True, aim=1.0),
 )
 
 
@@ -189,7 +189,9 @@ def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contesta
             figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
             try:
                 measure(broker, row, results.size, figures)
-            except (ChildError, OSError, PeerMissing) as error:
+            except PeerMissing as error:
+                results.absent[row.key] = str(error)
+            except (ChildError, OSError) as error:
                 results.faults.append(f"{name}, {row.text}: {error}")
 
 
