@@ -37,7 +37,7 @@ from lab.up.traffic import Traffic
 from mini_former import former
 from serving.open_files import allow_many_files
 
-WATCH_S = 0.1
+WATCH_S = 0.5
 SUSPENDED = "Suspended.  The links between the nodes stand still too, until you type `fg` or `bg`."
 
 
@@ -137,7 +137,7 @@ class Supervisor:
             for member in self.members.values():
                 if member.expected and not member.child.running:
                     self._report_end(member)
-            if next(turns) % 10 == 0:
+            if next(turns) % 2 == 0:
                 log_files.limit_sizes(map(lab.log_of, [SUPERVISOR, "up", *self.members]))
             with suppress(TimeoutError):
                 await asyncio.wait_for(lab.ending.wait(), WATCH_S)
