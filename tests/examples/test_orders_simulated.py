@@ -7,6 +7,8 @@ from contextlib import suppress
 import httpx
 import pytest
 import uvicorn
+from aiokafka import AIOKafkaConsumer
+from aiokafka.consumer.fetcher import Fetcher
 
 from examples.orders import orders, payments, stock, view
 from mini_infra.testing import simulated
@@ -56,9 +58,8 @@ async def check_the_books(sim, client):
     assert (ada["paid_cents"], pens["reserved"]) == (15 * 150, 15)
 
 
-@simulated(seeds=100 if THOROUGH else [78, 92])
+@simulated(seeds=100 if THOROUGH else 2)
 async def test_each_saga_ends_and_counts_once_under_faults(sim, tmp_path):
-    """Under the seeds 78 and 92, the consumer of aiokafka breaks.  `next_batches` and `keep_running` must notice that."""
     await open_shop(sim, tmp_path)
     async with httpx.AsyncClient() as client:
         async with sim.faults():
@@ -74,6 +75,33 @@ async def test_the_shop_goes_on_after_a_broker_has_frozen_while_the_topic_was_cr
     sim.pause("kafka-3")
     await asyncio.sleep(3)
     sim.resume("kafka-3")
+    async with httpx.AsyncClient() as client:
+        await buy(client, pause_s=0)
+        await check_the_books(sim, client)
+
+
+@simulated(seeds=1)
+async def test_the_shop_goes_on_after_its_consumers_have_broken(sim, tmp_path, monkeypatch):
+    """Under rare faults, aiokafka's task that fetches dies, and `stop` raises the CancelledError of an inner task.
+
+    `next_batches` and `keep_running` must notice that.
+    """
+    real_stop = AIOKafkaConsumer.stop
+
+    async def die(*_):
+        raise KeyError
+
+    async def stop(consumer):
+        with suppress(Exception):
+            await real_stop(consumer)
+        raise asyncio.CancelledError
+
+    await open_shop(sim, tmp_path)
+    await asyncio.sleep(5)
+    with monkeypatch.context() as broken:
+        broken.setattr(Fetcher, "_proc_fetch_request", die)
+        broken.setattr(AIOKafkaConsumer, "stop", stop)
+        await asyncio.sleep(5)
     async with httpx.AsyncClient() as client:
         await buy(client, pause_s=0)
         await check_the_books(sim, client)
