@@ -61,7 +61,7 @@ logger = logging.getLogger("minikafka")
 
 WAITING_S = 3.0  # a step of the start that takes longer is named in the log
 CLUSTER_ID_LOOK_S = 0.02
-LAG_LOOK_S = 0.1
+LAG_LOOK_S = 0.5
 LAG_CHECKS = 2
 """How often the in-sync sets are looked at within replica.lag.time.max.ms."""
 
@@ -406,7 +406,7 @@ class Node:
     def _watch_lag(self, expected: float) -> None:
         """Measure how late the event loop runs this timer.  `loop_lag_s` is the recent maximum, and decays slowly."""
         now = self.loop.time()
-        self.loop_lag_s = max(now - expected, self.loop_lag_s * 0.9)
+        self.loop_lag_s = max(now - expected, self.loop_lag_s * 0.6)
         if self.broker is not None:
             self.broker.running.read()  # a long gap between two readings counts as a pause
         if self.ready:

@@ -51,15 +51,19 @@ from raft.host import Host
 from raft.membership import Membership
 from raft.node import Refused
 from raft.ready import Settings as RaftSettings
-from serving.background import Background
+from serving.background import Background, Tick
 
 logger = logging.getLogger("minikafka.controller")
 
-TICK_S = 0.05
+TICK_S = 0.1
+"""How often the active controller looks for silent brokers and for other work that is due."""
 STOOD_STILL_MS = 200
 """A tick this late means that the process was paused or the loop was blocked, so heartbeats may be unread."""
-ELECTION_TICKS = 10
-"""controller.quorum.election.timeout.ms in Raft ticks.  Raft picks a random timeout of one to two times this."""
+ELECTION_TICKS = 5
+"""controller.quorum.election.timeout.ms in Raft ticks.  Raft picks a random timeout of one to two times this.
+
+The leader sends a heartbeat at each tick.  These heartbeats are most of the work of an idle cluster.
+"""
 SNAPSHOT_ENTRIES = 10_000
 METADATA_GROUP = 0
 HAND_OVER_S = 1.0
@@ -124,6 +128,7 @@ class Quorum:
         # What this node needs as the active controller.
         self._overheard: dict[int, Overheard] = {}
         """Each broker's last heartbeat.  Every controller gets heartbeats, because any may become the active one."""
+        self._ticking: Tick | None = None
         self._ticked_ms = 0
         self._responses: dict[int, list[tuple[Decision, Respond]]] = {}  # by the offset that must be committed
         self._last_proposed = -1
@@ -149,8 +154,6 @@ class Quorum:
         self.driver = self.host.join(
             METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)), snapshot_entries=SNAPSHOT_ENTRIES
         )
-        self._ticked_ms = self.now_ms()
-        self.background.every(lambda: TICK_S, self._tick, "controller")
 
     async def stop(self) -> None:
         """Hand leadership to the most advanced voter if this node leads, and then leave the quorum."""
@@ -232,6 +235,7 @@ class Quorum:
         self.elections += 1
         self._last_proposed = self.image.offset
         self.active = Controller(self.image, self.controller_settings, self.random)
+        self._ticking, self._ticked_ms = Tick(lambda: TICK_S, self._tick, "controller"), self.now_ms()
         logger.info("Node %d is the active controller of term %d", self.me, term, extra={"event": "controller elected"})
         for decision in self.active.activate(self.now_ms(), self.settings.cluster_id, self._overheard):
             self._carry_out(decision)
@@ -242,6 +246,8 @@ class Quorum:
         if self.active is not None:
             logger.info("Node %d is no longer the active controller", self.me, extra={"event": "controller resigned"})
         self.active = None
+        if self._ticking is not None:
+            self._ticking.stop()
         self._resigned.set()
         responses, self._responses = self._responses, {}
         for waiting in responses.values():

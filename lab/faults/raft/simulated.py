@@ -36,8 +36,9 @@ PEERS, CLIENTS = 9093, 9092
 UNTIL_S = 600.0
 GROUP = 0
 IDS = range(1, 30)  # all node ids that a cluster may ever use
-TICKS_S = {"defaults": 0.1, "minikafka": 0.05}
-"""The users of Raft keep its default sizes, and differ in the length of a tick."""
+TICKS_S = {"defaults": 0.1, "minikafka": 0.1}
+ELECTION_TICKS = {"defaults": 10, "minikafka": 5}
+"""The users of Raft keep its default sizes, and differ in their timing."""
 FAULTS = [each for each in scenario.FAULTS if each not in scenario.OPERATOR_FAULTS]
 POSSIBLE = {
     "fault": (*FAULTS, scenario.STALE_TAIL, *(f"outage by {way}" for way in scenario.WAYS)),
@@ -147,10 +148,10 @@ class Shape:
             kept_entries=random.choice((0, 3, 50)),
         )
 
-    def use_defaults(self, tick_s: float) -> None:
+    def use_defaults(self, tick_s: float, election_ticks: int = 10) -> None:
         """Replace the drawn sizes with the defaults of raft.host.Host."""
         self.snapshot_entries, self.segment_bytes = 10_000, SEGMENT_BYTES
-        self.tick_s, self.settings = tick_s, Settings()
+        self.tick_s, self.settings = tick_s, Settings(election_ticks=election_ticks)
 
     def host(self, node: int, host: Host, report: Report, on_failed: Callable[[BaseException], None]) -> RaftHost:
         return WatchedHost(
@@ -222,7 +223,7 @@ def draw_shape(world: World) -> tuple[int, Shape]:
     nodes, shape = world.draw("nodes", (1, 2, 3, 3, 3, 4, 5, 5)), Shape(world.random("shape"))
     settings = world.draw("settings", ("defaults",) * 3 + ("minikafka",) + ("small",) * 6)
     if settings in TICKS_S:
-        shape.use_defaults(TICKS_S[settings])
+        shape.use_defaults(TICKS_S[settings], ELECTION_TICKS[settings])
     return nodes, shape
 
 

@@ -105,7 +105,7 @@ class Desk:
         return answers
 
     async def pass_time(self, seconds: float) -> None:
-        """Let time pass with the ticks that `start` would schedule, and commit everything at once."""
+        """Let time pass in ticks, and commit what each of them decides at once."""
         for _ in range(round(seconds / TICK_S)):
             await asyncio.sleep(TICK_S)
             self.quorum._tick()
@@ -804,8 +804,22 @@ def test_a_heartbeat_of_an_earlier_life_is_not_overheard():
 def test_a_controller_that_stood_still_waits_for_what_it_has_not_read_yet():
     async def story(desk: Desk) -> float | None:
         desk.active().register()
-        desk.quorum._tick()
+        desk.quorum._ticking.stop()
         await asyncio.sleep(30)
         return await fenced_after(desk)
 
-    assert at_desk(story) == 1.0
+    assert at_desk(story) == 1.0 - TICK_S  # the first tick of the pause was not late
+
+
+def test_a_controller_ticks_only_while_it_is_active():
+    async def story(desk: Desk) -> list[bool]:
+        ticks, ticked = [], []
+        desk.quorum._tick = lambda: ticks.append(None)
+        for change in (lambda: None, desk.raft.lead, desk.raft.lose, desk.raft.lead):
+            change()
+            ticks.clear()
+            await asyncio.sleep(1)
+            ticked.append(bool(ticks))
+        return ticked
+
+    assert at_desk(story) == [False, True, False, True]

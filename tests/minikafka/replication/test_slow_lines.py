@@ -46,6 +46,7 @@ def test_a_follower_gives_up_a_connection_on_which_nothing_comes_any_more():
         await eventually(lambda: in_sync(nodes, 1) and in_sync(nodes, 2))
         leader = nodes.node[1].broker.image.topic("orders").partitions[0].leader
         link = nodes.node[3 - leader].broker.fetchers.links[leader]
+        await eventually(lambda: link.link is not None)
         first = link.link
         nodes.world.network.cut(f"n{leader}", f"n{3 - leader}")
         await eventually(lambda: link.link is not first, deadline_s=5)

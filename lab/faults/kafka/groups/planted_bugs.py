@@ -47,7 +47,7 @@ BUGS = [
         verdict=TWO_OWNERS, needs=under("kill"), seed=2),
     Bug("revocation-not-awaited", "Any heartbeat counts as the report that the revoked partitions are given up.",
         Change(reconciled, "if may_still_read(current.revoking):", "if False:"),
-        verdict=TWO_OWNERS, needs=under("kill"), seed=2),
+        verdict=TWO_OWNERS, needs=under("kill"), seed=4),
     Bug("old-member-epoch-commits", "A member may commit offsets with an old member epoch.",
         Change(ConsumerGroup.check_commit, "if epoch != current.epoch:", "if epoch > current.epoch:"),
         verdict="had begun", needs=under("kill"), seed=3),

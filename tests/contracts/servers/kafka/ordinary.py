@@ -114,7 +114,7 @@ async def the_leader_stops(subject):
 
 
 async def all_stop_and_the_follower_returns_first(subject):
-    await ahead_of(subject, "n2", batches=500)
+    await ahead_of(subject, "n2", batches=2000)  # more than it can copy while it waits for a controller
     await subject.stop_at_once(lagging="n2")
     assert subject.replica("n2").log.log_end_offset == len(subject.owed)
     await subject.start("n2", "n3")

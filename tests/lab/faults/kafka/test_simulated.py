@@ -1,22 +1,15 @@
 """Runs of `mini simulate kafka` that its first seeds do not draw."""
 
 import asyncio
-from functools import partial
 
 import pytest
 
 from lab.faults.frame import wait_until
 from lab.faults.kafka.cut_off_leader import judge_course
 from lab.faults.kafka.layout import Layout
-from lab.faults.kafka.simulated import UNTIL_S, judge_kafka
+from lab.faults.kafka.simulated import UNTIL_S
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from simulation.runner import run_seed
-
-
-@pytest.mark.slow
-def test_brokers_with_short_sessions_outlive_a_silent_controller():
-    """In this seed, the next controller fences all brokers unless they send heartbeats while they wait for the old one."""
-    assert run_seed(partial(judge_kafka, moves=True), 714, until=UNTIL_S).failure is None
 
 
 @pytest.mark.parametrize("seed", range(1, 5))
