@@ -159,7 +159,7 @@ FAIRNESS = {
     "tiny chunks of a response": Job(Balancer, nothing, sending(get(b"/chunks"))),
     "interim responses": Job(Balancer, nothing, sending(get(b"/interim"))),
     "streams of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(450))),
-    "long heads of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(25, *[("a", "b")] * 200))),
+    "long heads of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(45, *[("a", "b")] * 200))),
     "window updates of HTTP/2": Job(Balancer, nothing, sending_frames(http2.window(0, 1) * 4500)),
     "a stream at L4": Job(Balancer, nothing, sending(STREAM, port=TCP), constant=True),
     "health checks": Job(Balancer, reloading(300, 'check = { interval = "50ms", fall = 3 }'), until_all_are_down),
