@@ -808,7 +808,7 @@ def test_a_controller_that_stood_still_waits_for_what_it_has_not_read_yet():
         await asyncio.sleep(30)
         return await fenced_after(desk)
 
-    assert at_desk(story) == 1.0 - TICK_S  # the first tick of the pause was not late
+    assert at_desk(story) == 1.0 - TICK_S  # the pause counts as one tick of silence
 
 
 def test_a_controller_ticks_only_while_it_is_active():
