@@ -40,7 +40,8 @@ def _ordinary_initial() -> bytes:
     choices = [b"[%b]" % ascii_letters.encode().translate(None, initials + initials.upper())]
     for initial in initials:
         rests = b"|".join(name[1:] for name in SPECIAL if name[0] == initial)
-        choices.append(b"[%c%b](?!(?i:%b):)" % (initial, bytes([initial]).upper(), rests))
+        for letter in bytes([initial]), bytes([initial]).upper():  # `re` skips a wrong letter quicker than a wrong set
+            choices.append(b"%b(?!(?i:%b):)" % (letter, rests))
     return b"(?:%b)" % b"|".join(choices)
 
 
@@ -51,7 +52,7 @@ LINES = rb"(%b(?:(?i:content-length): ([0-9]{1,18}+)\r\n%b|))" % (ORDINARY, ORDI
 KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"
 HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b|)" % (KEEP_ALIVE, KEEP_ALIVE)
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
-FIELDS = rb"%b(?:\r\n|(?=(?i:connection|keep-alive|transfer-encoding):)%b%b\r\n)" % (LINES, HOPS, LINES)
+FIELDS = rb"%b(?:\r\n|(?=(?i:connection|keep-alive|transfer-encoding):)%b(?:\r\n|%b\r\n))" % (LINES, HOPS, LINES)
 
 USUAL_REQUEST = re.compile(
     rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*+) HTTP/1\.1)\r\n'
