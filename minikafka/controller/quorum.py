@@ -169,9 +169,9 @@ class Quorum:
         self.host.close()
 
     def _successor(self) -> int | None:
-        """Return the voter with the most entries.  Among equals, one that answers comes before one that is down."""
-        progress = self.driver.node.progress
-        others = [voter for voter in sorted(progress) if voter != self.me]
+        """Return the connected voter with the most entries, or None.  Among equals, one that answers comes first."""
+        progress, peers = self.driver.node.progress, self.host.transport.peers
+        others = [voter for voter in sorted(progress) if voter in peers and peers[voter].connected]
         return max(others, key=lambda each: (progress[each].match_index, progress[each].recently_active), default=None)
 
     def _failed(self, error: BaseException) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -96,6 +97,9 @@ class Desk:
         )
         self.raft = self.quorum.driver = Raft(self.quorum)  # type: ignore[assignment]
         self.answers: list[Any] = []
+
+    def connect(self, voter: int, connected: bool = True) -> None:
+        self.quorum.host.transport.peers[voter] = Mock(connected=connected)
 
     def ask(self, request: Any) -> None:
         self.quorum.request(request, lambda response: self.answers.append(response))
@@ -614,7 +618,7 @@ def test_entries_follow_a_snapshot_that_was_restored():
 
 def test_an_active_controller_that_stops_hands_over_first():
     async def story(desk: Desk) -> Any:
-        desk.active()
+        desk.active().connect(OTHER)
         desk.raft.on_transfer = lambda: asyncio.get_running_loop().call_later(0.2, desk.raft.lose)  # type: ignore[func-returns-value]
         began = asyncio.get_running_loop().time()
         await desk.quorum.stop()
@@ -623,20 +627,22 @@ def test_an_active_controller_that_stops_hands_over_first():
     assert at_desk(story) == ([OTHER], 0.2)
 
 
-def test_it_does_not_hand_over_to_a_voter_that_is_behind():
+@pytest.mark.parametrize(("connected", "successor"), [(True, OTHER + 1), (False, OTHER)])
+def test_it_hands_over_to_the_most_advanced_voter_that_is_connected(connected, successor):
     async def story(desk: Desk) -> Any:
-        desk.active()
+        desk.active().connect(OTHER)
+        desk.connect(OTHER + 1, connected)
         advanced = desk.raft.node.progress[OTHER + 1] = Progress(2)
         advanced.match_index = 1
         await desk.quorum.stop()
         return desk.raft.transferred
 
-    assert at_desk(story) == [OTHER + 1]
+    assert at_desk(story) == [successor]
 
 
 def test_it_does_not_wait_for_ever_for_somebody_to_take_over():
     async def story(desk: Desk) -> Any:
-        desk.active()
+        desk.active().connect(OTHER)
         desk.fetch(desk.quorum.image.offset, max_wait_ms=60_000)
         began = asyncio.get_running_loop().time()
         await desk.quorum.stop()
@@ -673,6 +679,19 @@ def test_a_new_controller_knows_all_that_the_old_one_had_answered():
         return "orders" in quorum.image.topic_ids, quorum.image.topic("orders") is not None and quorum.term > 1
 
     assert in_world(story, nodes=3) == (True, True)
+
+
+def test_the_last_controller_to_stop_does_not_wait_for_a_successor():
+    async def story(nodes: Nodes) -> float:
+        last = active(nodes)
+        for other in sorted(set(nodes.ids) - {last}):
+            await nodes.stop(other)
+        assert active(nodes) == last
+        began = asyncio.get_running_loop().time()
+        assert await nodes.stop(last) == 0
+        return asyncio.get_running_loop().time() - began
+
+    assert in_world(story, nodes=3) < TICK_S
 
 
 def test_a_controller_that_was_cut_off_decides_nothing_and_ends_with_the_others_image():
