@@ -213,7 +213,10 @@ def ps(data: Path, as_json: bool = False) -> None:
 @data_option
 def port_of(name: str, data: Path) -> None:
     """Print the port of a server in the lab, as in `redis-cli -p $(mini port redis)`.  For a cluster, name a node."""
-    ports = {row["name"]: row["port"] for row in asked(data, "ps")["servers"] if row["port"]}
+    rows = [row for row in asked(data, "ps")["servers"] if row["port"]]
+    ports = {row["name"]: row["port"] for row in rows}
+    if name not in ports and (nodes := [row["name"] for row in rows if row["server"] == name]):
+        raise click.UsageError(f"Each node of {name} has its own port. Name one: {', '.join(nodes)}.")
     require_known([name], list(ports))
     click.echo(ports[name])
 

@@ -78,6 +78,13 @@ def test_port_tells_where_the_labs_redis_is_if_another_has_the_usual_one(mini):
 
 
 @pytest.mark.slow
+def test_port_lists_the_nodes_if_it_is_given_a_cluster(mini):
+    port = mini.rows("up -d demo --port demo=0 --port page=0")["demo-2"]["port"]
+    assert "Name one: demo-1, demo-2, demo-3." in mini.refusal("port demo")
+    assert mini("port demo-2") == f"{port}\n"
+
+
+@pytest.mark.slow
 def test_an_action_that_changes_nothing_says_so_and_is_no_event(mini):
     mini("up -d demo --port demo=0 --port page=0")
     assert mini("resume demo-1") == "demo-1: not paused, so there is nothing to resume\n"
