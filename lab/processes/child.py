@@ -263,13 +263,20 @@ def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
     for _ in range(100):
         first = free_port(preferred, host)
         others = range(first + 1, min(first + count, 65536))
-        if all(free_port(port, host) == port for port in others):
-            for port in () if preferred else others:  # or the kernel might give one of them to a relay
-                with suppress(OSError), socket.create_server((host, port)) as probe:
-                    _hold_back(probe)
+        if all(free_port(port, host) == port and (preferred or _claim(port, host)) for port in others):
             return first
         preferred = first + 1 if preferred else 0
     raise ChildError(f"{host} has no {count} neighbouring ports free")
+
+
+def _claim(port: int, host: str) -> bool:
+    """Hold a port back, and return True.  Return False if any process has held it back or keeps it for a dead server."""
+    with suppress(OSError), socket.socket() as probe:
+        probe.bind((host, port))  # with SO_REUSEADDR set first, this would succeed on such a port too
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        _hold_back(probe)
+        return True
+    return False
 
 
 __getattr__ = former(__name__)

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from cli.kafka import WORDS
 from cli.main import main
-from lab.processes.child import ROOT, free_port, free_ports
+from lab.processes.child import ROOT, free_ports
 from lab.processes.kafka import mini_kafka_cluster
 
 NOBODY = "127.0.0.1:1"
@@ -283,7 +283,7 @@ def test_a_producer_waits_at_the_terminal_and_hears_ctrl_c(mini, kafka):
 
 @pytest.mark.slow
 def test_a_cluster_starts_serves_and_stops_in_order(tmp_path):
-    port = free_ports(free_port(), 6)
+    port = free_ports(0, 6)
     cluster = started("cluster", "--base-port", str(port), "--data", str(tmp_path), "--override", "num.partitions=2")
     assert cluster.stdout is not None
     lines = [cluster.stdout.readline() for _ in range(6)]

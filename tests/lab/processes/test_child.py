@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from lab.processes.child import Child, ChildError, free_port, kept_for_a_server
+from lab.processes.child import Child, ChildError, free_port, free_ports, kept_for_a_server
 from tests.systems import only_linux, runs
 from tests.waiting import until
 
@@ -121,6 +121,20 @@ def test_the_kernel_gives_a_chosen_port_to_no_other_server():
         with socket.create_server(("127.0.0.1", 0)) as other:
             assert other.getsockname()[1] not in chosen
     socket.create_server(("127.0.0.1", chosen.pop())).close()
+
+
+def test_a_cluster_does_not_get_a_port_that_another_has_not_bound_yet(monkeypatch):
+    theirs = free_ports(0, 2) + 1
+    choices = iter([theirs - 1])  # the kernel's first choice is the port just below
+
+    def unlucky_free_port(preferred, host):
+        return free_port(preferred or next(choices, 0), host)
+
+    monkeypatch.setattr("lab.processes.child.free_port", unlucky_free_port)
+    ours = free_ports(0, 2)
+    assert theirs not in (ours, ours + 1)
+    for port in theirs, ours, ours + 1:
+        socket.create_server(("127.0.0.1", port)).close()
 
 
 @only_linux
