@@ -63,9 +63,11 @@ def test_a_follower_takes_over_and_no_confirmed_message_is_lost(mini):
 
     assert cluster()["leader"] not in (leader, None)
     assert "is stopped in the lab" in mini.refusal(f"rabbit queues --address {leader}")
+
+    # A node that is back within a second is never declared down, so its start must wait for that event.
+    until(lambda: {"killed", "elected", "node down"} <= {event["kind"] for event in mini.events("rabbit-cluster")})
     mini(f"start {leader}")
     assert "orders" in mini(f"rabbit queues --address {leader}")
-    assert {"killed", "elected", "node down"} <= {event["kind"] for event in mini.events("rabbit-cluster")}
 
     # A dead cluster can be started one node after the other.
     mini("kill rabbit-cluster")
