@@ -92,7 +92,7 @@ class Live:
     async def dial(self, **how):
         """A client that has not said anything yet."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port, limit=2**26, **how)
-        self._stack.callback(writer.transport.abort)
+        self._stack.callback(lambda: writer.transport.abort())  # keeps the writer: Python closes a dropped one
         return Client(reader, writer)
 
     async def client(self, **login):

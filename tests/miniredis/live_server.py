@@ -80,7 +80,7 @@ class Live:
     async def dial_at(self, opening):
         """Return a client for any other kind of connection.  `opening` is awaited for its streams."""
         reader, writer = await opening
-        self._stack.callback(writer.transport.abort)
+        self._stack.callback(lambda: writer.transport.abort())  # keeps the writer: Python closes a dropped one
         return RawClient(reader, writer)
 
 

@@ -341,7 +341,7 @@ def test_a_snapshot_that_is_being_made_while_another_arrives_is_dropped(monkeypa
 
 @pytest.mark.parametrize(("fsync_s", "keeps_leading"), [(1, True), (5, False)])
 def test_heartbeats_may_pass_a_slow_fsync_but_not_a_disk_that_hangs(fsync_s, keeps_leading, monkeypatch):
-    monkeypatch.setattr(Host, "driver_class", partial(Driver, slow_disk_ticks=100))  # two seconds
+    monkeypatch.setattr(Host, "driver_class", staticmethod(partial(Driver, slow_disk_ticks=100)))  # two seconds
 
     async def scenario(world):
         cluster = Cluster(world)
@@ -358,7 +358,7 @@ def test_heartbeats_may_pass_a_slow_fsync_but_not_a_disk_that_hangs(fsync_s, kee
 
 def test_the_owner_may_say_when_a_snapshot_is_due(monkeypatch):
     due = []
-    monkeypatch.setattr(Host, "driver_class", partial(Driver, snapshot_due=lambda: bool(due)))
+    monkeypatch.setattr(Host, "driver_class", staticmethod(partial(Driver, snapshot_due=lambda: bool(due))))
 
     async def scenario(world):
         cluster = Cluster(world, founders=1, snapshot_entries=1)

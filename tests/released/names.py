@@ -18,6 +18,7 @@ import ast
 import inspect
 import sys
 from collections.abc import Iterator
+from enum import EnumType
 from functools import cache
 from importlib import import_module
 from inspect import Parameter
@@ -140,6 +141,11 @@ def by_keyword(signature: inspect.Signature) -> inspect.Signature:
     return inspect.Signature([each.replace(kind=Parameter.KEYWORD_ONLY) for each in signature.parameters.values()])
 
 
+def has_pythons_signature(thing) -> bool:
+    """Return whether Python decides the signature, which then differs between its versions."""
+    return isinstance(thing, EnumType) or (inspect.isclass(thing) and thing.__module__ in sys.stdlib_module_names)
+
+
 def broken(folder: Path) -> Iterator[str]:
     """Yield a line for each recorded name that is gone, or that no longer takes the calls that it took."""
     exceptions = exceptions_in(folder)
@@ -156,7 +162,7 @@ def broken(folder: Path) -> Iterator[str]:
                 if checked != "nothing":
                     yield f"{module_name}.{name} is gone"
                 continue
-            if bracket and checked in ("all", "keywords"):
+            if bracket and checked in ("all", "keywords") and not has_pythons_signature(thing):
                 then, now = parsed(bracket + rest), signature_of(thing)
                 if now is None or not takes_every_call(by_keyword(then) if checked == "keywords" else then, now):
                     yield f"{module_name}.{line.strip()} has become {now}"

@@ -64,6 +64,7 @@ class Service:
         self.connections = connections
         self.make = make
         self.made = []
+        self._writers = []  # Python closes a writer that a test has dropped
         self.listener = Listener(self._make)
 
     def _make(self):
@@ -78,10 +79,13 @@ class Service:
     async def __aexit__(self, *_):
         self.listener.stop_accepting()
         await self.connections.stop(0)
+        for writer in self._writers:
+            writer.transport.abort()
 
     async def dial(self):
         """Connect a client.  Return its reader and writer, and the server's end of the connection."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.listener.port, limit=2**26)
+        self._writers.append(writer)
         await eventually(lambda: self.made and self.made[-1].ready.done())
         return reader, writer, self.made[-1]
 

@@ -664,7 +664,7 @@ def test_a_connection_reset_during_its_handshake_cannot_be_had():
             await connecting
 
     async def listening(host):
-        await asyncio.start_server(lambda *streams: None, port=80)
+        await asyncio.get_running_loop().create_server(asyncio.Protocol, port=80)
         await asyncio.Event().wait()
 
     world.run(scenario)
