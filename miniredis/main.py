@@ -116,6 +116,18 @@ def follow_settings(process: Process[RedisSettings], server: Server) -> None:
     process.stop_on = stop_on
 
 
+def log_file(settings: RedisSettings) -> str:
+    """Return the path of the log, or "".  A relative path begins in `dir`, as in Redis.
+
+    Settings for 0.3.0 may say `dir data` and `logfile data/x.log`.  So the path begins in the current folder if only that
+    has the log's folder.
+    """
+    folder = os.path.dirname(settings.logfile)
+    if os.path.isdir(folder) and not os.path.isdir(os.path.join(settings.dir, folder)):
+        return settings.logfile
+    return settings.logfile and os.path.join(settings.dir, settings.logfile)
+
+
 def main(arguments: Sequence[str]) -> int:
     """Run a server as `arguments` say, until it ends."""
     gc.set_threshold(*GARBAGE_THRESHOLDS)
@@ -131,7 +143,7 @@ PROGRAM = Program(
     environment="MINI_REDIS_",
     build=build,
     log_level=lambda settings: LEVELS[settings.loglevel],
-    log_file=lambda settings: settings.logfile and os.path.join(settings.dir, settings.logfile),
+    log_file=log_file,
     syslog=lambda settings: (
         Syslog(settings.syslog_ident, settings.syslog_facility) if settings.syslog_enabled else None
     ),

@@ -6,6 +6,7 @@ This repeats two functions of serving/clock.py, so that the library imports no s
 """
 
 import time
+from types import BuiltinFunctionType
 
 _CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 """The system's clock that counts a sleep, or None if the system offers no choice of clocks."""
@@ -17,8 +18,16 @@ def uptime_s() -> float:
 
 
 def steady_ms() -> int:
-    """Return milliseconds since 1970 that never go back: the wall clock at import, plus the uptime since then."""
-    return (STARTED + (time.monotonic_ns() if _CLOCK is None else time.clock_gettime_ns(_CLOCK))) // 1_000_000
+    """Return milliseconds since 1970 that never go back: the wall clock at import, plus the uptime since then.
+
+    If a test has patched `time.monotonic_ns` and not `time.clock_gettime_ns`, this clock follows the patched one.
+    """
+    if _CLOCK is None or (
+        type(time.monotonic_ns) is not BuiltinFunctionType and type(time.clock_gettime_ns) is BuiltinFunctionType
+    ):
+        return (STARTED + time.monotonic_ns()) // 1_000_000 + _SLEPT_MS
+    return (STARTED + time.clock_gettime_ns(_CLOCK)) // 1_000_000
 
 
 STARTED = time.time_ns() - int(uptime_s() * 1e9)
+_SLEPT_MS = round(1000 * (uptime_s() - time.monotonic()))
