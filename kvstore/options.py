@@ -7,7 +7,7 @@ from functools import partial
 from serving.config import Given, Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Kind, Memory, Real, Text, Words
 from serving.logs import LEVELS
-from serving.our_options import OUR_OPTIONS
+from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
 from serving.readers import Include, read_toml
 
 from .cluster.buckets import N_MAX, count_of
@@ -148,6 +148,7 @@ OPTIONS = Table([
     fixed("max-connections", Integer, 10_000, "The most Redis clients at once.", minimum=1),
     fixed("loglevel", Choice, "notice", "What is worth a line in the log.", choices=tuple(LEVELS)),
     *OUR_OPTIONS,
+    READY_FILE_STRICT,
 ], settle=_complete_and_check, view=KvSettings,
    unknown="there is no such option; `mini kv start --help` lists them")
 # fmt: on

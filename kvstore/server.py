@@ -1,19 +1,21 @@
 """A node with its ports: the order in which they open and close.
 
-    lock the folder, load it ── peer port ── greet the cluster ── client ports ── background work, and ask to join
+    lock the folder ── peer port ── load ── greet the cluster ── client ports ── background work, and ask to join
 
+The peer port opens before the data is loaded, so that other nodes can tell a slow start from an absent node.
 A node whose port is taken ends before it has asked to join, so it leaves no dead member in the ring.
 It is ready when it reaches a quorum.  Its ports are open before that, for smaller quorums and for the operator.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from random import Random
 
 from durable.disk import Disk
+from serving.absent_peers import HangUp, NeededPeers
 from serving.clock import Clock
 from serving.listener import Listener, Tcp
 from serving.open_connections import OpenConnections
@@ -52,6 +54,8 @@ class Server:
         self._make_node = partial(Node, settings, disk, clock, random, request_stop)
         self._to_stop = AsyncExitStack()
         self.places: dict[str, Address] = {}
+        self._answers_peers = False
+        self._needed = NeededPeers()
 
     def addresses(self) -> list[Address]:
         return [self.places[name] for name in ("http", "resp", "peer") if name in self.places]
@@ -59,7 +63,10 @@ class Server:
     async def start(self) -> None:
         """Load the folder and open all ports.  Raises StartError or ListenError."""
         try:
+            self._lock()
+            peer_port = await self._listen("peer", self._settings.peer, self._accept_peer)
             self._load()
+            self._to_stop.callback(peer_port.stop_accepting)  # a stop closes this port before the node
             await self._open_ports()
         except BaseException:
             await self.stop()
@@ -74,26 +81,45 @@ class Server:
                 logger.info("Not ready: waiting for %s", logged := awaited)
             await asyncio.sleep(TICK_S)
 
+    def needed_peers(self) -> NeededPeers:
+        """Return the seeds or the members for which `until_serving` waits."""
+        return self._needed
+
     async def _awaited(self) -> str:
-        """Return in words what this node lacks to serve, or ""."""
+        """Return in words what this node lacks to serve, or "".  Keep the addresses of those peers."""
         node, view = self.node, self.node.view
         if not view.ring.version or view.refusal:
+            self._needed = NeededPeers([each for each in self._settings.join if each not in node.peers.seeds_up], 1)
             return "a cluster"
         reached = {view.name, *await node.gossip.spread(view.others, PATIENCE_S)} - node.peers.down
         members, quorum = set(view.ring.before), Keyspace(node).quorum()
         lacking = min(max(quorum.r, quorum.w, quorum.pr, quorum.pw), len(members)) - len(members & reached)
-        return f"{lacking} more of the members {', '.join(sorted(members - reached))}" if lacking > 0 else ""
+        missing = sorted(members - reached)
+        addresses = [node.peers.address_of(name) for name in missing if name in view.membership.table]
+        self._needed = NeededPeers(addresses, lacking)
+        return f"{lacking} more of the members {', '.join(missing)}" if lacking > 0 else ""
 
     async def stop(self) -> None:
         """Let the clients take their replies, and close everything in the reverse order."""
         await self._to_stop.aclose()
 
-    def _load(self) -> None:
-        folder = self._settings.dir
-        try:
+    def _lock(self) -> None:
+        with self._using_folder() as folder:
             self._disk.mkdir(folder)
             self._to_stop.callback(self._disk.lock(f"{folder}/lock").close)
+
+    def _load(self) -> None:
+        with self._using_folder() as folder:
             self.node = self._make_node(self._location_of(folder))
+        self._to_stop.push_async_callback(self.node.stop)
+        logger.info("%s has %d keys in %s", self._settings.name, len(self.node.store), folder)
+
+    @contextmanager
+    def _using_folder(self) -> Iterator[str]:
+        """Yield the path of the data folder, and turn its errors into StartError."""
+        folder = self._settings.dir
+        try:
+            yield folder
         except BlockingIOError:
             advice = "give this one its own --name and --dir"
             raise StartError(f"Another node is using {folder}, perhaps under `mini up`: {advice}") from None
@@ -101,13 +127,14 @@ class Server:
             raise StartError(f"Cannot use {error.filename or folder}: {error.strerror}") from None
         except (UnusableFolder, Conflict) as error:
             raise StartError(str(error)) from None
-        self._to_stop.push_async_callback(self.node.stop)
-        logger.info("%s has %d keys in %s", self._settings.name, len(self.node.store), folder)
+
+    def _accept_peer(self) -> asyncio.Protocol:
+        return Answering(self.node.peers) if self._answers_peers else HangUp()
 
     async def _open_ports(self) -> None:
         settings, node = self._settings, self.node
         await look_for_original(node.peers, settings.advertise or settings.peer)
-        await self._listen("peer", settings.peer, lambda: Answering(node.peers))
+        self._answers_peers = True
         node.view.membership.listen_at(settings.advertise or self.places["peer"])
         await node.find_cluster()
         if node.view.refusal:  # the node is about to stop, and no client may write to it meanwhile
@@ -125,8 +152,9 @@ class Server:
             if settings.admin_port:
                 await self._to_stop.enter_async_context(sites.admin_site(node, clients))
 
-    async def _listen(self, name: str, address: Address, make_connection: Callable[[], asyncio.Protocol]) -> None:
+    async def _listen(self, name: str, address: Address, make_connection: Callable[[], asyncio.Protocol]) -> Listener:
         listener = Listener(make_connection)
         await listener.start([Tcp(*address)])
         self._to_stop.callback(listener.stop_accepting)
         self.places[name] = address[0], listener.port
+        return listener

@@ -47,3 +47,4 @@ class KvSettings(TypedSettings):
     allowed_hosts: str
     ready_file: str
     drain_seconds: int
+    ready_file_strict: bool

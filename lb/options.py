@@ -12,7 +12,7 @@ from ratelimit.stores.redis_address import RedisAddress
 from serving.config import Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Text, Words
 from serving.logs import LEVELS
-from serving.our_options import OUR_OPTIONS
+from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
 
 from .balancing import ALGORITHMS
 from .config.typed_settings import LbSettings
@@ -61,6 +61,7 @@ OF_THE_PROCESS = [
     fixed("fast-paths", Boolean, True, "With false, all requests take the plain path, which is only slower."),
     fixed("loglevel", Choice, "notice", "What is worth a line in the log.", choices=tuple(LEVELS)),
     *(option for option in OUR_OPTIONS if option.name != "admin-port"),
+    READY_FILE_STRICT,
 ]
 
 

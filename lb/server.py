@@ -21,6 +21,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from ratelimit.stores.memory import MemoryStore
+from serving.absent_peers import NeededPeers
 from serving.background import Background
 from serving.connection import RELAY_LIMITS
 from serving.listener import ListenError
@@ -126,6 +127,13 @@ class Server:
             )
         while must_wait():  # noqa: ASYNC110  the registry is polled too
             await asyncio.sleep(POLL_SECONDS)
+
+    def needed_peers(self) -> NeededPeers:
+        """Return the nodes of the registries that are down.  A majority of any one registry may end the wait."""
+        down = [pool.settings.registry for pool in self.pools.values() if pool.name in self.discovery.troubles]
+        registries = [url.nodes for url in down if url]
+        addresses = dict.fromkeys(node.path or (node.host, node.port) for nodes in registries for node in nodes)
+        return NeededPeers(list(addresses), min((len(nodes) // 2 + 1 for nodes in registries), default=0))
 
     async def stop(self) -> None:
         """Accept nobody new, and give what is in flight `drain-seconds` to finish."""

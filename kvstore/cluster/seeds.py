@@ -38,6 +38,7 @@ async def ask_seeds(peers: Peers, settings: KvSettings) -> None:
 
     async def ask(address: Address) -> Greeting | None:
         seed = await _greeting_at(peers, address)
+        (peers.seeds_up.add if seed else peers.seeds_up.discard)(address)
         if seed is None and not view.ring.version:
             peers.warn_once(f"Waiting for a peer port at {address[0]}:{address[1]}")
         if seed and seed.process != peers.process and (ring := Ring(*seed.news[0])).version:

@@ -63,6 +63,7 @@ class Peers:
     down       the nodes that clients' requests are not sent to
     slow       the nodes that have been silent for PATIENCE_S
     seekers    the nodes without a ring that have greeted this one while it had none either
+    seeds_up   the addresses of `--join` that have answered their last greeting
     is_new     returns whether this node's folder is new enough to be taken by a cluster that it has not asked to join
     """
 
@@ -79,6 +80,7 @@ class Peers:
         self.down: set[str] = set()
         self.slow: list[str] = []
         self.seekers: set[str] = set()
+        self.seeds_up: set[Address] = set()
         self.is_new: Callable[[], bool] = lambda: True
         self._dial: dict[str, Address] = dict(settings.dial)
         self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}
@@ -279,12 +281,16 @@ class Peers:
                 channel.abort()
                 self.connections.forget(channel)
 
+    def address_of(self, name: str) -> Address:
+        """Return where to dial the member `name`.  `--dial` wins over gossip."""
+        return self._dial.get(name) or self.view.membership.table[name].address
+
     async def connect(self, name: str) -> Asking:
-        """Return a new connection to the member `name`.  `--dial` wins over gossip.  Raises Unavailable."""
+        """Return a new connection to the member `name`.  Raises Unavailable."""
         if name not in self.view.membership.table:
             raise Unavailable(f"{name} is not a member")
         generation = self.view.generation
-        channel, other = await self.greet(self._dial.get(name) or self.view.membership.table[name].address, name)
+        channel, other = await self.greet(self.address_of(name), name)
         objection = await self.meet(other, is_named=name in self._dial)
         if self.view.generation != generation:  # the other node has refused the greeting, and will accept the next
             channel.abort()

@@ -161,6 +161,7 @@ class Rabbit(ServerWithClock):
             "management-port": self._port("management"),
             "prometheus.tcp.port": self._port("metrics"),
             "dir": self.folder,
+            **({} if self.real else {"ready-file-strict": True}),
         }
 
 
@@ -187,6 +188,7 @@ class KeyValueStore(Server):
             "resp": self._port("resp"),
             "peer": self._port("peer"),
             "dir": self.folder,
+            "ready-file-strict": True,
         }
 
 
@@ -227,4 +229,4 @@ class LoadBalancer(Server):
         return {"listen": f"{self.host}:{port}"}
 
     def _defaults(self) -> Settings:
-        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0}
+        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0, "ready-file-strict": True}

@@ -32,6 +32,7 @@ from minirabbit.settings.listening import cluster_tls, listening_on
 from minirabbit.settings.typed_settings import RabbitSettings
 from raft.resolver import Resolver
 from raft.transport import Frames, frame
+from serving.absent_peers import HangUp
 from serving.listener import Listener, shown
 
 logger = logging.getLogger("minirabbit")
@@ -76,17 +77,23 @@ class Links:
         self.connections: dict[Link, None] = {}  # also those whose handshake is not over
         self.linked: dict[int, Link] = {}
         self._loop = asyncio.get_running_loop()
-        self._listener = Listener(lambda: Link(self))
+        self._listener = Listener(lambda: Link(self) if self._started else HangUp())
         self._resolver = Resolver()
         self._dialling: list[asyncio.Task[None]] = []
         self._refusals: dict[str, float] = {}  # when each one was logged
-        self.closed = False
+        self._started = self.closed = False
+
+    async def listen(self) -> None:
+        """Open the port, unless it is open.  It hangs up on all callers until `start`.  Raises ListenError."""
+        if not self._listener.addresses:
+            accepting, _ = cluster_tls(self.settings)
+            await self._listener.start(listening_on([self.settings.cluster[self.settings.node_name]], accepting))
 
     async def start(self) -> None:
-        """Listen, and begin to dial the members with higher ids.  Raises ListenError."""
-        settings = self.settings
-        accepting, dialling = cluster_tls(settings)
-        await self._listener.start(listening_on([settings.cluster[settings.node_name]], accepting))
+        """Accept links, and begin to dial the members with higher ids.  Raises ListenError."""
+        settings, self._started = self.settings, True
+        await self.listen()
+        _, dialling = cluster_tls(settings)
         higher = [name for name in self.ids if name > settings.node_name]
         self._dialling = [self._loop.create_task(self._keep_dialling(name, dialling)) for name in higher]
         self._dialling += [

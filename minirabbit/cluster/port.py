@@ -23,6 +23,7 @@ class Port:
         self._listener, self._endpoints = listener, list(endpoints)
         self._reserved: list[asyncio.Server] = []
         self.is_open = False
+        self.reserved_addresses: list[tuple[str, int]] = []
 
     async def open(self) -> None:
         """Begin to accept clients.  Raises ListenError."""
@@ -34,6 +35,7 @@ class Port:
     async def reserve(self) -> None:
         """Accept no clients, but keep the addresses.  A port that the kernel chooses stays the same.  Raises ListenError."""
         self.release()
+        self.reserved_addresses = []
         loop, chosen = asyncio.get_running_loop(), 0
         for position, endpoint in enumerate(self._endpoints):
             if not isinstance(endpoint, Tcp):
@@ -55,6 +57,7 @@ class Port:
             if not endpoint.port:
                 chosen = server.sockets[0].getsockname()[1]
                 self._endpoints[position] = replace(endpoint, port=chosen)
+            self.reserved_addresses.append((EVERYWHERE.get(host, host), endpoint.port or chosen))
         if not CAN_RESERVE_PORTS:
             self.release()
 

@@ -22,7 +22,7 @@ from minirabbit.cluster.links import Links
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.port import Port
-from minirabbit.cluster.waiting import waits_for
+from minirabbit.cluster.waiting import needed_peers, waits_for
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.management.reports import Reporter
@@ -31,6 +31,7 @@ from minirabbit.starting import CannotStart, open_folder, start_warnings, unusab
 from minirabbit.store.damage import DamagedLog
 from minirabbit.store.data_folder import DataFolder
 from raft.storage import Unreadable
+from serving.absent_peers import NeededPeers
 from serving.listener import Endpoint, ListenError
 from serving.program import StartError
 
@@ -81,17 +82,19 @@ class ClusterServer(Server):
         self._serving_changed = asyncio.Event()
         self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
+        self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
         await self._port.reserve()
+        await self._links.listen()  # before the logs are read, so that others can tell a slow start from an absent node
 
     async def _restore(self) -> None:
-        """Read the classic queues and the Raft log, listen for the other members, and ask to join."""
+        """Read the classic queues and the Raft log, link with the other members, and ask to join."""
         assert self._folder is not None and self._port is not None
         settings = self.settings
         try:
             member = Member(self.broker, self._folder.definitions)
             clusters = member.home.recover()
             self._folder.pair(self.broker.random)
-            member.network = self._links = Links(settings, self.broker.random, self, lambda: self._file.cluster_id)
+            member.network = self._links
             member.log = self._consensus = Consensus(member, self._file, self.disk, self.begin_turn, self._fail)
             clusters.update(self._consensus.journal_cluster_ids())
             if len({*clusters, self._consensus.saved_cluster_id(), int(self._file.cluster_id or "0", 16)} - {0}) > 1:
@@ -120,6 +123,14 @@ class ClusterServer(Server):
             await self._wait_until(lambda: False)  # nodes that start with the same file need this one to be refused too
             await self.stop()
             raise StartError(f"{self.settings.load_definitions}: {refusal}")
+
+    def needed_peers(self) -> NeededPeers:
+        """Return the members for which `until_serving` waits."""
+        return needed_peers(self.broker.cluster)
+
+    def addresses(self) -> Sequence[tuple[str, int] | str]:
+        """Return where clients connect, or where they will connect once this node serves."""
+        return self.listener.addresses or (self._port.reserved_addresses if self._port else [])
 
     async def _keep_port(self, port: Port, member: Member) -> None:
         """Open the clients' port whenever the node begins to serve, and close it when the node pauses."""
@@ -152,6 +163,8 @@ class ClusterServer(Server):
             member.pause("it stops")
             self._links.close()
             self._consensus.close()
+        elif self._port is not None:  # the start has failed after `_listen`
+            self._links.close()
         await super().stop()
         self._file.lock.close()
 

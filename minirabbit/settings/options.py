@@ -38,7 +38,7 @@ from minirabbit.settings.typed_settings import RabbitSettings
 from serving.config import Family, Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Real, Seconds, Text
 from serving.logs import LEVELS as LOG_LEVELS
-from serving.our_options import OUR_OPTIONS
+from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
 
 AMQP_PORT, MANAGEMENT_PORT, PROMETHEUS_PORT = 5672, 15672, 15692
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical", "alert", "emergency", "none")
@@ -232,6 +232,7 @@ OPTIONS = Table(
         *LOGGING,
         *SECURITY_OPTIONS,
         *(option for option in OUR_OPTIONS if not option.name.startswith("admin")),  # Prometheus has its own port here
+        READY_FILE_STRICT,
         *SILENT_OPTIONS,
     ],
     settle=reconcile,

@@ -49,4 +49,7 @@ CLOCKS = {
     "a late copy": Scene(NoRepair, a_copy_grows_old_during_a_sleep),
 }
 NAMES = {"three nodes": Names(ThreeNodes, ("n1", "n3"), ThreeNodes.is_settled)}
-READY = {"one node": Ready(OneNode, get_all), "three nodes": Ready(ThreeLazy, get_all, "1 more of the members n2, n3")}
+READY = {
+    "one node": Ready(OneNode, get_all),
+    "three nodes": Ready(ThreeLazy, get_all, "1 more of the members n2, n3", may_be_early=True),
+}
