@@ -39,7 +39,8 @@ class Hangup:
 
     def __exit__(self, *_: object) -> None:
         for number in self._handled:
-            signal.signal(number, signal.SIG_DFL)
+            # After the first signal the process exits.  A late second one must not replace its exit code.
+            signal.signal(number, signal.SIG_IGN if self.signal else signal.SIG_DFL)
 
     def _on_signal(self, number: int, _: object) -> None:
         if self.signal is None:

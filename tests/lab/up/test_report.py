@@ -19,6 +19,7 @@ from lab.faults.frame import Drill
 from lab.faults.redis.scenario import Report
 from lab.faults.redis_ha.scenario import Report as SentinelReport
 from lab.processes.child import ChildError, environment, our_program
+from tests.waiting import until
 
 MARKUP = "</script><img src=x onerror=\"document.title='run'\"><!-- {data}"
 
@@ -124,7 +125,8 @@ def test_a_drill_whose_terminal_is_closed_leaves_an_unfinished_report_and_no_fol
         first_line = os.read(terminal, 100)
         drill.send_signal(number)
         os.close(terminal)
-        drill.send_signal(number)  # the shell sends one, and the kernel another
+        # The shell sends one signal and the kernel another, which may come at any moment until the process has exited.
+        until(lambda: drill.send_signal(number) or drill.poll() is not None)
     report = json.loads((tmp_path / "drill.json").read_text())
     assert (first_line[:7], drill.returncode, list(temporary.iterdir())) == (b"round 1", 128 + number, [])
     assert (report["verdict"], number.name in report["violations"][0]) == ("unfinished", True)
