@@ -22,7 +22,6 @@ arguments, so the simulator can run it with other arguments.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import glob
 import json
 import logging
@@ -44,6 +43,7 @@ from serving.encodings import decode_bytes
 from serving.listener import AddressInUse, ListenError, shown
 from serving.logs import LEVELS, Syslog, start_logging
 from serving.readers import Arguments, Include, read_arguments, read_environment
+from serving.signals import Handlers, handling_signals
 
 OK, FAILED, PORT_TAKEN = 0, 1, 2
 
@@ -252,7 +252,12 @@ async def serve(program: Program, settings: Settings, config_file: str = "") -> 
     except StartError as error:
         log.error("%s", error)
         return FAILED
-    _watch_signals(loop, process, server, log)
+    with handling_signals(_signal_handlers(process, server, log)):
+        return await _start_and_run(program, process, server, log)
+
+
+async def _start_and_run(program: Program, process: Process, server: Server, log: logging.Logger) -> int:
+    loop, settings = asyncio.get_running_loop(), process.settings
     may_write_early = isinstance(server, NamesPeers) and settings.ready_file and not settings.ready_file_strict
     on_absent_peers = partial(_tell_waiting, program, process, server, log) if may_write_early else None
     # Starting can take long, so a request to stop cancels it.
@@ -370,7 +375,7 @@ async def _run_until_stopped(
     return process.exit_code or OK
 
 
-def _watch_signals(loop: asyncio.AbstractEventLoop, process: Process, server: Server, log: logging.Logger) -> None:
+def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> Handlers:
     def asked_to_stop(name: str) -> None:
         log.info("Received %s", name)
         if process._stop.is_set():
@@ -378,13 +383,12 @@ def _watch_signals(loop: asyncio.AbstractEventLoop, process: Process, server: Se
         if not process.stop_on(name):
             process.request_stop()
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, asked_to_stop, number.name)
-    if isinstance(server, Reloadable):
-        loop.add_signal_handler(signal.SIGHUP, server.reload)
-    else:
-        with contextlib.suppress(ValueError):
-            loop.add_signal_handler(signal.SIGHUP, log.info, "Received SIGHUP: nothing to reload")
+    nothing_to_reload = partial(log.info, "Received SIGHUP: nothing to reload")
+    return {
+        signal.SIGTERM: partial(asked_to_stop, "SIGTERM"),
+        signal.SIGINT: partial(asked_to_stop, "SIGINT"),
+        signal.SIGHUP: server.reload if isinstance(server, Reloadable) else nothing_to_reload,
+    }
 
 
 def _log_failure(log: logging.Logger, context: dict[str, Any]) -> None:

@@ -12,7 +12,7 @@ from serving.open_files import allow_many_files
 from serving.system import file_limits
 from tests.effort import THOROUGH, grows
 
-pytest_plugins = ["pytester", "tests.tiers"]
+pytest_plugins = ["pytester", "tests.tiers", "tests.leftovers"]
 
 # On a busy machine, Hypothesis must not fail a test for being slow.  Only a thorough run draws new examples each time.
 settings.register_profile(

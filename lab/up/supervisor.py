@@ -36,6 +36,7 @@ from lab.up.starting import Start
 from lab.up.traffic import Traffic
 from mini_former import former
 from serving.open_files import allow_many_files
+from serving.signals import Handlers, handling_signals
 
 WATCH_S = 0.5
 SUSPENDED = "Suspended.  The links between the nodes stand still too, until you type `fg` or `bg`."
@@ -72,13 +73,13 @@ class Supervisor:
     async def run(self) -> int:
         """Start, watch and stop the servers, and return the exit code.  Raises AlreadyRunning, OSError."""
         async with AsyncExitStack() as held:
+            held.enter_context(handling_signals(self._signal_handlers()))
             self._lock = control.hold(self.data)
             held.callback(os.close, self._lock)  # that releases the folder
             held.enter_context(log_files.writing(self.lab.log, self.lab.log_of(SUPERVISOR)))
             self.lab.forker = held.enter_context(forking())
             held.enter_context(self.lab.kept_ports)
             allow_many_files()
-            self._hear_signals()
             listening = await control.serve(self.data, self.act)
             try:
                 async with self.lab.busy:
@@ -111,13 +112,11 @@ class Supervisor:
         """Return what is printed when all servers are ready."""
         return summary(self.lab.rows(), self.data) + (announcement(self.data) if self._has_page else "")
 
-    def _hear_signals(self) -> None:
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self.end)
+    def _signal_handlers(self) -> Handlers:
+        handlers = {signal.SIGINT: self.end, signal.SIGTERM: self.end, signal.SIGTSTP: self._suspend}
         if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # `nohup` ignores it, so that the lab goes on
-            loop.add_signal_handler(signal.SIGHUP, self.lab.ending.set)  # a closed terminal may send it twice
-        loop.add_signal_handler(signal.SIGTSTP, self._suspend)
+            handlers[signal.SIGHUP] = self.lab.ending.set  # a closed terminal may send it twice
+        return handlers
 
     def _suspend(self) -> None:
         """Handle Ctrl-Z.  The relays stop with this process, and commands must not wait for its answer."""

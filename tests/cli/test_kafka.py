@@ -43,11 +43,11 @@ def test_every_word_explains_itself(word):
 @pytest.mark.slow
 def test_help_imports_neither_client_nor_server():
     program = (
-        "import sys; from click.testing import CliRunner; from cli.main import main;"
-        "CliRunner().invoke(main, ['kafka', '--help']);"
+        "import sys; from cli.main import main;"
+        "main(['kafka', '--help'], standalone_mode=False);"
         "print(sorted({name.partition('.')[0] for name in sys.modules} & {'asyncio', 'lab', 'minikafka', 'serving'}))"
     )
-    assert subprocess.check_output([sys.executable, "-c", program], text=True, cwd=ROOT) == "[]\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, cwd=ROOT).endswith("\n[]\n")
 
 
 @pytest.mark.slow

@@ -32,12 +32,12 @@ def test_every_word_has_help_of_its_own(word):
 def test_help_imports_nothing_that_does_the_work():
     """Late imports keep the help quick, however many servers there are."""
     program = (
-        "import sys; from click.testing import CliRunner; from cli.main import main;"
-        "CliRunner().invoke(main, ['--help']);"
+        "import sys; from cli.main import main;"
+        "main(['--help'], standalone_mode=False);"
         "print(sorted({name.partition('.')[0] for name in sys.modules}"
         " & {'asyncio', 'lab', 'miniredis', 'serving', 'simulation', 'uvloop', 'aiohttp', 'lupa'}))"
     )
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).endswith("\n[]\n")
 
 
 def test_an_unknown_word_is_named():

@@ -15,6 +15,7 @@ import uvloop
 from durable.real_disk import RealDisk
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
 from miniredis.persistence.snapshotter import StepSnapshotter
+from serving.signals import handling_signals
 from tests.systems import runs
 from tests.waiting import eventually
 
@@ -181,10 +182,8 @@ def test_the_parents_signal_handlers_do_not_run_in_the_child(run, tmp_path):
         yield b"never"
 
     async def main():
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, handled.touch)
-        return await snapshot("fork", tmp_path / "temp", chunks)
+        with handling_signals({signal.SIGTERM: handled.touch, signal.SIGINT: handled.touch}):
+            return await snapshot("fork", tmp_path / "temp", chunks)
 
     assert run(main())[0] == "the child was killed by signal 15"
     assert not handled.exists()

@@ -1,0 +1,25 @@
+"""Signal handlers that last for one block.
+
+A closed uvloop leaves its handlers installed.  The program that has run it would ignore Ctrl-C and SIGTERM from then on.
+"""
+
+import asyncio
+import signal
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+
+Handlers = Mapping[signal.Signals, Callable[[], object]]
+
+
+@contextmanager
+def handling_signals(handlers: Handlers) -> Iterator[None]:
+    """Let the running loop call `handlers` during the block, and restore the previous handlers afterwards."""
+    loop, previous = asyncio.get_running_loop(), {number: signal.getsignal(number) for number in handlers}
+    for number, handler in handlers.items():
+        loop.add_signal_handler(number, handler)
+    try:
+        yield
+    finally:
+        for number in handlers:
+            loop.remove_signal_handler(number)
+            signal.signal(number, previous[number] or signal.SIG_DFL)

@@ -1,0 +1,122 @@
+"""Fails a test that leaves a signal handler or a process behind, and removes them so that later tests are not affected.
+
+A leaked handler makes pytest ignore Ctrl-C.  A leaked process holds ports and takes CPU time.
+
+A fixture of a module or of the session may keep processes, and a test that uses it may restart them.  Such a process must
+be gone when its fixture has ended.
+"""
+
+import os
+import signal
+import time
+import uuid
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from tests.tiers import marks_of, tier_of
+
+EXIT_TIMEOUT_S = 10
+"""How long a process may take to exit after its test, for example because its parent was just killed."""
+SIGNALS = list(signal.Signals)
+LAZY_FIXTURES = {"_mini_servers", "_mini_servers_session"}  # they start their processes at the first use
+PYTHONS_HELPERS = ("multiprocessing.resource_tracker", "multiprocessing.forkserver")  # they live as long as Python
+
+
+def pytest_configure(config):
+    config.pluginmanager.register(Leftovers())
+
+
+def signal_handlers():
+    return {number: signal.getsignal(number) for number in SIGNALS}
+
+
+def command_of(process):
+    """Return the command line of a process, or "" if it has exited."""
+    with suppress(psutil.Error):
+        if process.is_running() and process.status() != psutil.STATUS_ZOMBIE:
+            return " ".join(process.cmdline()) or process.name()
+    return ""
+
+
+class Leftovers:
+    def __init__(self):
+        self.marker = f"STARTED_BY_PYTEST_{uuid.uuid4().hex}"
+        os.environ[self.marker] = "1"  # a daemon is no longer our child, but it still has this variable
+        self.handlers = {}
+        self.owners = set()  # the names of the active fixtures that keep processes
+        self.kept = {}  # for each kept process: the test that started it, and the fixtures that may own it
+        self.may_start_processes = False
+
+    def processes(self):
+        """Return the children and the daemons of this process, without their own children."""
+        parents = {}
+        for process in psutil.process_iter():
+            with suppress(psutil.Error):
+                if (parent := process.ppid()) == os.getpid() or self.marker in process.environ():
+                    parents[process] = parent
+        pids = {process.pid for process in parents} - {os.getpid()}
+        roots = {each: command_of(each) for each in parents if each.pid in pids and parents[each] not in pids}
+        return {each for each, command in roots.items() if command and not any(map(command.count, PYTHONS_HELPERS))}
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self, item):
+        self.handlers = signal_handlers()
+        marks = marks_of(item)
+        self.may_start_processes = "smoke" in marks or tier_of(marks) != "quick"  # tiers.py enforces this
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_fixture_setup(self, fixturedef):
+        if fixturedef.scope == "function" or not self.may_start_processes:
+            return (yield)
+        name, before = fixturedef.argname, self.processes()
+        value = yield
+        started = self.processes() - before
+        if started or name in LAZY_FIXTURES:
+            self.owners.add(name)
+        for process in started:
+            self.kept.setdefault(process, (f"the fixture {name}", {name}))
+        return value
+
+    def pytest_fixture_post_finalizer(self, fixturedef):
+        if fixturedef.scope != "function":
+            self.owners.discard(fixturedef.argname)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_teardown(self, item):
+        try:
+            return (yield)
+        finally:
+            if leaks := [*self.restore_handlers(), *self.kill_leaked_processes(item)]:
+                pytest.fail("\n".join(leaks), pytrace=False)
+
+    def restore_handlers(self):
+        """Put back each signal handler that the test has changed, and yield a line about it."""
+        for number, handler in signal_handlers().items():
+            if handler != self.handlers[number]:
+                signal.signal(number, self.handlers[number])
+                yield f"A handler of {number.name} was left behind: {handler!r}"
+
+    def kill_leaked_processes(self, item):
+        """Kill each process that no active fixture owns, and yield a line about it."""
+        if self.may_start_processes:
+            for process in self.processes():
+                self.kept.setdefault(process, (item.name, self.owners & set(item.fixturenames)))
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
+        for process, (starter, owners) in list(self.kept.items()):
+            if owners & self.owners:
+                continue
+            del self.kept[process]
+            while (command := command_of(process)) and time.monotonic() < deadline:
+                time.sleep(0.01)
+            if command:
+                kill_with_children(process)
+                yield f"A process of {starter} was left behind: {command}"
+
+
+def kill_with_children(process):
+    with suppress(psutil.NoSuchProcess):
+        for each in [process, *process.children(recursive=True)]:
+            with suppress(psutil.NoSuchProcess):
+                each.kill()
