@@ -23,7 +23,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from serving.system import TCP_KEEPIDLE
+from serving.system import INHERITS_KEEPIDLE, TCP_KEEPIDLE
 from serving.taken_ports import check_port
 
 OPTIONAL_ERRORS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENOPROTOOPT, errno.EPROTONOSUPPORT)
@@ -192,6 +192,12 @@ class Listener:
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, min(max(seconds // 3, 1), KEEPALIVE_MAX))
                     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
 
+    def _accept_tcp(self) -> asyncio.BaseProtocol:
+        connection = self.make_connection()
+        if self.keepalive_seconds and not INHERITS_KEEPIDLE:
+            return _SetsKeepIdle(connection, min(self.keepalive_seconds, KEEPALIVE_MAX))
+        return connection
+
     def _take_bindings(self, bindings: list[Place], new: list[Place]) -> None:
         """Listen on `bindings`, of which `new` are bound and not yet in the loop."""
         self._bindings = bindings
@@ -237,7 +243,7 @@ class Listener:
         while binding.bound:
             sock = binding.bound[0]
             server = await self._loop.create_server(
-                self.make_connection,
+                self._accept_tcp,
                 sock=sock,
                 backlog=self.backlog,
                 **_tls(binding.endpoint.tls, binding.endpoint.handshake_seconds),
@@ -255,7 +261,7 @@ class Listener:
         try:
             check_port(EVERYWHERE.get(host, host), port)
             server = await self._loop.create_server(
-                self.make_connection,
+                self._accept_tcp,
                 EVERYWHERE.get(host, host),
                 port,
                 backlog=self.backlog,
@@ -289,9 +295,7 @@ class Listener:
                     self.make_connection, sock=sock, backlog=self.backlog, **_tls(tls)
                 )
             else:
-                server = await self._loop.create_server(
-                    self.make_connection, sock=sock, backlog=self.backlog, **_tls(tls)
-                )
+                server = await self._loop.create_server(self._accept_tcp, sock=sock, backlog=self.backlog, **_tls(tls))
         except OSError as error:
             raise listen_error(error, str(address)) from None
         self._add(endpoint, server, address)
@@ -303,6 +307,20 @@ class Listener:
     @property
     def _loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
+
+
+class _SetsKeepIdle(asyncio.Protocol):
+    """Sets the idle time of keepalive on an accepted socket, and then hands the socket to `connection`."""
+
+    def __init__(self, connection: asyncio.BaseProtocol, seconds: int) -> None:
+        self._connection, self._seconds = connection, seconds
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        with contextlib.suppress(OSError):  # the client may be gone already
+            if sock := transport.get_extra_info("socket"):
+                sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, self._seconds)
+        transport.set_protocol(self._connection)
+        self._connection.connection_made(transport)
 
 
 def _tls(context: ssl.SSLContext | None, handshake_seconds: float | None = None) -> dict[str, Any]:

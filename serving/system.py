@@ -134,6 +134,8 @@ def highest_descriptor() -> int:
 # Sockets
 
 TCP_KEEPIDLE: int = vars(socket).get("TCP_KEEPIDLE") or vars(socket)["TCP_KEEPALIVE"]  # the second is its name on macOS
+INHERITS_KEEPIDLE = LINUX
+"""Whether an accepted socket has the TCP_KEEPIDLE of its listener.  macOS passes on only the other keepalive options."""
 MSG_MORE = int(vars(socket).get("MSG_MORE", 0))
 SIOCOUTQNSD = 0x894B  # from linux/sockios.h
 SO_NWRITE = 0x1024  # from sys/socket.h of macOS

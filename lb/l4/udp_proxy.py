@@ -37,6 +37,8 @@ EARLY_BYTES_MAX, EARLY_DATAGRAMS_MAX = 64 * 1024, 128
 UNSENT_BYTES_MAX = 256 * 1024
 RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024
 """The kernel's default holds some 256 datagrams, which is less than one burst."""
+SEND_BUFFER_BYTES = 256 * 1024
+"""macOS refuses a datagram that is larger than the send buffer, and its default is 9,216 bytes."""
 
 
 class UdpListener(asyncio.DatagramProtocol):
@@ -50,6 +52,7 @@ class UdpListener(asyncio.DatagramProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.DatagramTransport, transport)
         transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+        _allow_large_datagrams(transport)
 
     def datagram_received(self, data: bytes, source: Any) -> None:
         frontend, session = self.port.frontend, self.sessions.get(source)
@@ -124,6 +127,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
 
     def connected(self, connection: asyncio.DatagramTransport, now: float) -> None:
         self._upstream, self._active_at = connection, now
+        _allow_large_datagrams(connection)
         self._check_idle()
         early, self._early = self._early, []
         for data in early:
@@ -181,6 +185,10 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             tried=self.tried,
             trouble=trouble,
         )
+
+
+def _allow_large_datagrams(transport: asyncio.BaseTransport) -> None:
+    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
 
 
 def _send(transport: Any, data: bytes, address: Any) -> None:

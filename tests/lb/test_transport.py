@@ -231,6 +231,7 @@ class Datagrams(asyncio.DatagramProtocol):
         self.transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
             lambda: self, local_addr=(HOST, 0)
         )
+        self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**18)  # for macOS
         self.port = self.transport.get_extra_info("sockname")[1]
         return self
 

@@ -180,7 +180,7 @@ class Seen(asyncio.Protocol):
 
     def connection_made(self, transport):
         sock = transport.get_extra_info("socket")
-        on = sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        on = bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))  # macOS says 8
         names = (TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
         self.seen.put_nowait((on, *(sock.getsockopt(socket.IPPROTO_TCP, name) if on else None for name in names)))
         transport.close()

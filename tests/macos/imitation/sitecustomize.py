@@ -54,6 +54,8 @@ MISSING = {
 for module in (os, socket, select, resource, fcntl, sys.modules["time"]):
     for name in MISSING[module.__name__].split():
         vars(module).pop(name, None)
+if hasattr(os, "process_cpu_count"):  # that of Linux calls sched_getaffinity
+    os.process_cpu_count = os.cpu_count
 
 
 class Psutil:
@@ -128,13 +130,36 @@ fcntl.fcntl, fcntl.flock, os.path.exists = macos_fcntl, macos_flock, exists_in_a
 # -- sockets ----------------------------------------------------------------------------------------------------------
 
 REUSE = socket.SOL_SOCKET, socket.SO_REUSEADDR
+SEND_BUFFER = socket.SOL_SOCKET, socket.SO_SNDBUF
 Plain, linux_ioctl = socket.SocketType, fcntl.ioctl
 
 
 def getsockopt(self, *option):
     if option == (socket.SOL_SOCKET, 0x1024):
         return struct.unpack("i", linux_ioctl(self.fileno(), termios.TIOCOUTQ, bytes(4)))[0]
+    if option == (socket.SOL_SOCKET, socket.SO_KEEPALIVE):  # a flag that is on reads as its bit
+        return 8 * Plain.getsockopt(self, *option)
     return Plain.getsockopt(self, *option)
+
+
+def setsockopt(self, level, option, *value):
+    """Set an option.  Accepted sockets do not inherit the idle time of keepalive, so a listening socket drops it."""
+    is_idle_time = (level, option) == (socket.IPPROTO_TCP, socket.TCP_KEEPALIVE)
+    if not (is_idle_time and self.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)):
+        Plain.setsockopt(self, level, option, *value)
+
+
+def limited(send):
+    """Return a `send` that refuses a datagram above the default send buffer, unless that was set.  uvloop bypasses it."""
+
+    def checked(self, data, *more):
+        if self.type == socket.SOCK_DGRAM and len(data) > 9216:
+            with socket.socket(type=socket.SOCK_DGRAM) as untouched:
+                if self.getsockopt(*SEND_BUFFER) == untouched.getsockopt(*SEND_BUFFER):
+                    fail(errno.EMSGSIZE)
+        return send(self, data, *more)
+
+    return checked
 
 
 def bind(self, address):
@@ -152,6 +177,11 @@ def listen(self, *backlog):
 
 
 socket.socket.getsockopt, socket.socket.bind, socket.socket.listen = getsockopt, bind, listen
+socket.socket.setsockopt, socket.socket.send, socket.socket.sendto = (
+    setsockopt,
+    limited(Plain.send),
+    limited(Plain.sendto),
+)
 
 # -- what macOS does not have -----------------------------------------------------------------------------------------
 
