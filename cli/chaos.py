@@ -18,7 +18,7 @@ from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
 from lab.terminal import WIDTH, table
 from lab.up.report import outcome_of, run_and_report
-from mini_former import former
+from mini_former import keep_former_names
 
 ALL_DRILLS = real.all_drills()
 ENDINGS = {
@@ -111,4 +111,4 @@ def run(drill: str, seed: int, file: Path | None = None, **options: Any) -> None
     sys.exit(exit_code)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -12,7 +12,7 @@ import click
 
 from cli.words import Group
 from lab.terminal import drawable
-from mini_former import former
+from mini_former import keep_former_names
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.lessons import LESSONS, draw
@@ -121,4 +121,4 @@ for _name, _lesson in LESSONS.items():
         learn.command(_name, help=_lesson.summary)(step_option(svg_option(partial(play, _name))))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -25,7 +25,7 @@ from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
 from lab.faults.redis_ha import simulated as simulated_redis_ha
 from lab.terminal import table
-from mini_former import former
+from mini_former import keep_former_names
 
 F = TypeVar("F", bound=Callable[..., Any])
 Judge = Callable[..., Coroutine[Any, Any, object]]
@@ -182,4 +182,4 @@ idempotency = command(
 # fmt: on
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -19,7 +19,7 @@ from lab.up.data_folder import move_in
 from lab.up.overview import data_flag, doing, mini, table
 from lab.up.page.address import announcement
 from lab.up.servers import ALL_SERVERS, Server, with_dependencies
-from mini_former import former
+from mini_former import keep_former_names
 
 if TYPE_CHECKING:
     from lab.up.supervisor import Supervisor
@@ -341,4 +341,4 @@ cut = action(
 heal = action("heal", "End the cuts and delays of the named nodes, or of all.")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -28,7 +28,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from durable.disk import DiskError, File
-from mini_former import former
+from mini_former import keep_former_names
 
 
 class Appender:
@@ -144,4 +144,4 @@ class Appender:
         self.file.close()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

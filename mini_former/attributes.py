@@ -9,6 +9,11 @@ from mini_former.finder import import_present, table_key
 from mini_former.tables import MOVED, NAMES
 
 
+def keep_former_names(namespace: dict[str, Any]) -> None:
+    """Give the module with these globals a `__getattr__`.  A type checker that saw one would accept any misspelled name."""
+    namespace["__getattr__"] = former(namespace["__name__"])
+
+
 def former(module: str) -> Callable[[str], Any]:
     """Return the `__getattr__` of a module.  Python calls it only for a name that the module does not have."""
 

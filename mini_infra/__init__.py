@@ -14,11 +14,13 @@ keeps working, and `import miniredis` works where nobody else has that name.  ba
 The command `mini` does it the other way round: it puts `parts` first, so that it always runs its own modules.
 
 Whoever needs our `ratelimit` beside another package of that name says `from mini_infra.ratelimit import Limiter`.
+If both names are ours, they give one module: see prefixed_names.py.
 
 The wheel is laid out by wheel_layout.py.
 """
 
 import sys
+from importlib import import_module
 from pathlib import Path
 
 from mini_former import keep_former_modules
@@ -31,6 +33,7 @@ if not PARTS.is_dir():
     PARTS = PARTS.parent.parent
 
 __path__.append(str(PARTS))  # `mini_infra.ratelimit` is the folder `ratelimit` there
+import_module("mini_infra.prefixed_names").PrefixedNames.install()  # only now, because it needs PARTS
 
 REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
 """How the names of a real server's environment variables begin, if ours reads them too.  In a developer's shell they are

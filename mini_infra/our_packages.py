@@ -21,10 +21,16 @@ _hidden: dict[str, ModuleType] = {}
 """Our modules whose names belong to the project outside of `our_packages`."""
 
 
+def is_ours(name: str) -> bool:
+    """Return whether `import name` gives our package."""
+    spec = getattr(sys.modules[name], "__spec__", None) if name in sys.modules else find_spec(name)
+    return getattr(spec, "origin", "") == str(PARTS / name / "__init__.py")
+
+
 @contextmanager
 def our_packages() -> Iterator[None]:
     """Make imports find our packages during a block, even if the project has its own `serving` or `ratelimit`."""
-    taken = {name for name in NAMES if getattr(find_spec(name), "origin", "") != str(PARTS / name / "__init__.py")}
+    taken = {name for name in NAMES if not is_ours(name)}
     if not taken:
         yield
         return

@@ -25,7 +25,7 @@ from durable.disk import Disk
 from durable.journal import CorruptJournal
 from durable.real_disk import make_private
 from durable.reserve import ReservingDisk
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.broker import Broker
 from minikafka.cluster.directory_reports import DirectoryReports
 from minikafka.cluster.handover import hand_over
@@ -443,4 +443,4 @@ class Node:
             await self.admin.stop()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka import fast
 from minikafka.handlers import HANDLERS
 from minikafka.handlers.cluster import versions_response
@@ -124,4 +124,4 @@ class Server(SharedLimits):
         await self.connections.stop(seconds)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.definitions.access import Permission
 from minirabbit.definitions.catalog import Catalog, Login
 from minirabbit.definitions.stored import check_nothing_is_dropped, restore
@@ -219,4 +219,4 @@ class Broker(Catalog):
             self._page_out_soon()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

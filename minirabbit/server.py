@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.broker import Broker
 from minirabbit.client_socket import ALARM, CROWDED_BYTES, SLOW_READER_BYTES, STARTING, Client
 from minirabbit.connections.heartbeats import LOOK_SECONDS, Due, look
@@ -419,4 +419,4 @@ def kept_by(settings: RabbitSettings) -> str:
     return f"Durable queues and their persistent messages are kept in {settings.dir}"
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

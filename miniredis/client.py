@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.errors import RedisError
 from miniredis.session import OUTPUT_LIMIT, Session
 from miniredis.wire.fast import FastReader
@@ -195,4 +195,4 @@ def shown_address(name: Any) -> str:
     return f"{name or ''}:0"
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -20,7 +20,7 @@ from functools import cached_property
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis import REPORTED_VERSIONS
 from miniredis.acl.control import AccessControl
 from miniredis.clients.blocking import Waiting
@@ -400,4 +400,4 @@ class Engine(Modes):
     )  # fmt: skip
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 
 if TYPE_CHECKING:
     from miniredis.wire.requests import Request
@@ -119,4 +119,4 @@ def printed(word: bytes, limit: int = SHOWN_MAX) -> str:
     return word[:limit].partition(b"\0")[0].decode("latin-1")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.client import UNAUTHENTICATED, UNAUTHENTICATED_LIMIT, Client
 from miniredis.engine import Engine
 from miniredis.persistence.files import FilePersistence, LoadFailed
@@ -318,4 +318,4 @@ class Server:
             cls.queue_replies = cls.answer  # type: ignore[method-assign]
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -34,8 +34,12 @@ LATER = {
 }
 
 
-def __getattr__(name: str) -> Any:
+def _import_later(name: str) -> Any:
     """Import and return a name that is listed in LATER."""
     if name not in LATER:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(LATER[name], __name__), name)
+
+
+if not TYPE_CHECKING:  # a type checker would accept any misspelled name
+    __getattr__ = _import_later

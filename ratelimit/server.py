@@ -14,7 +14,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from serving.advancing import CaughtUp
 from serving.background import Background
 from serving.listener import listen_error
@@ -177,4 +177,4 @@ class Server:
         self.decided[key] = self.decided.get(key, 0) + 1
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

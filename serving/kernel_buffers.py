@@ -4,7 +4,7 @@ import asyncio
 import os
 from contextlib import suppress
 
-from mini_former import former
+from mini_former import keep_former_names
 from serving.system import unsent_bytes
 
 READ_BYTES = 256 * 1024
@@ -35,4 +35,4 @@ def output_left_in(transport: asyncio.Transport) -> int:
     return 0
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 
 State = Hashable
 Operation = tuple[Any, ...]
@@ -217,4 +217,4 @@ def register(state: State, operation: Operation) -> tuple[State, Any]:
     raise ValueError(f"a register has no {operation!r}")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -18,6 +18,7 @@ from lab.processes.redis import redis_answers
 from mini_infra.package_page import PackagePage
 from mini_infra.testing.kafka_security import certificates
 from tests.released.test_names import RELEASES
+from tests.test_surface import OFFERED
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -221,10 +222,50 @@ def test_an_example_runs_from_the_wheel_in_a_project_with_the_same_names(environ
         succeed(environment / "bin/mini", "down", cwd=project)
 
 
-def test_a_type_checker_knows_our_bare_names(from_git, tmp_path):
-    (tmp_path / "user.py").write_text("from hashring import position_of\nreveal_type(position_of(b'key'))\n")
-    mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable", from_git / "bin/python", "user.py"]
-    assert re.search(r'Revealed type is "(builtins\.)?int"', succeed(*mypy, cwd=tmp_path))
+def check_types(environment, folder, program):
+    """Run strict mypy on a user's file.  It must report exactly the errors that the file ignores by their codes."""
+    (folder / "user.py").write_text(program)
+    python = environment / "bin/python"
+    succeed(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "user.py", cwd=folder)
+
+
+TYPED_LIMITER = """
+from typing import assert_type
+from mini_infra.ratelimit import Limiter
+from mini_infra.ratelimit import Limitter  # type: ignore[attr-defined]
+from mini_infra.ratelimit.idempotency import Policy
+assert_type(Limiter("1/s").hit("ann").allowed, bool)
+Limiter(1.5)  # type: ignore[arg-type]
+"""
+
+
+def test_a_type_checker_knows_both_names_as_one_type_and_reports_misspelled_imports(from_git, tmp_path):
+    program = """
+from miniredis.engine import Enginee  # type: ignore[attr-defined]
+from durable.appender import Appenderr  # type: ignore[attr-defined]
+from ratelimit import Limmiter  # type: ignore[attr-defined]
+from hashring import position_of
+import ratelimit, raft.node, mini_infra.raft.node
+assert_type(position_of(b"key"), int)
+assert_type(Limiter("1/s").hit("ann"), ratelimit.Decision)
+assert_type(mini_infra.raft.node.Settings(), raft.node.Settings)
+"""
+    for number, (module, names) in enumerate(OFFERED.items()):
+        program += f"def offered_{number}() -> None:\n    from {module} import {', '.join(names)}\n"
+    check_types(from_git, tmp_path, TYPED_LIMITER + program)
+
+
+def test_a_type_checker_knows_our_ratelimit_beside_another_package_of_that_name(environment, project):
+    check_types(environment, project, TYPED_LIMITER)
+
+
+@pytest.mark.parametrize("names", ["ratelimit, mini_infra.ratelimit", "mini_infra.ratelimit, ratelimit"])
+def test_both_names_give_one_module_in_any_order(from_git, tmp_path, names):
+    program = f"""
+import {names}, mini_infra.ratelimit.idempotency as one, ratelimit.idempotency as other
+print(ratelimit is mini_infra.ratelimit, one is other, ratelimit.RateLimited.__module__)
+"""
+    assert succeed(from_git / "bin/python", "-c", program, cwd=tmp_path) == "True True ratelimit.limiter\n"
 
 
 def test_our_ratelimit_works_beside_another_package_of_that_name(environment, project):

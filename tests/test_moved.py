@@ -1,6 +1,7 @@
 """Programs may import a module by the name that it had before it moved.  test_installed.py tries that from the wheel."""
 
 import ast
+import re
 import subprocess
 import sys
 from importlib import import_module
@@ -61,7 +62,7 @@ def test_each_former_name_leads_to_its_present_one_and_is_not_defined_too(name):
     for former, (home, present) in places_of(name).items():
         assert former not in vars(module)
         assert getattr(module, former) is vars(import_module(home))[present]
-    assert Path(module.__file__).read_text().endswith("\n__getattr__ = former(__name__)\n")
+    assert Path(module.__file__).read_text().endswith("\nkeep_former_names(globals())\n")
 
 
 def test_a_moved_module_is_still_an_attribute_of_its_package(monkeypatch):
@@ -84,7 +85,6 @@ def test_a_star_imports_the_present_and_the_former_names():
 
 @pytest.mark.parametrize("package", PACKAGES)
 def test_our_source_imports_only_present_names(package):
-    """mypy cannot check this, because it accepts any name from a module that has `__getattr__`."""
     wrong = []
     for path in sources(package):
         if name_of(path).startswith("mini_infra/former/"):
@@ -142,3 +142,29 @@ def test_what_an_older_checkout_left_behind_does_not_hide_a_former_name(tmp_path
     (tmp_path / "scenarios/__pycache__").mkdir(parents=True)
     (tmp_path / "scenarios/__pycache__/resp.cpython-311.pyc").touch()
     assert python("-c", "import scenarios.resp", cwd=tmp_path) == ""
+
+
+@pytest.mark.parametrize("package", PACKAGES)
+def test_no_module_shows_type_checkers_a_getattr(package):
+    """They would accept any misspelled import from it."""
+    assert [path for path in sources(package) if re.search(r"(?m)^(def )?__getattr__", path.read_text())] == []
+
+
+@pytest.mark.parametrize("name", ["ratelimit", "ratelimit.stores.memory", "ratelimit.redis_store", "raft.node"])
+def test_a_name_below_mini_infra_gives_the_same_module(name):
+    assert import_module(f"mini_infra.{name}") is import_module(name)
+
+
+def test_a_name_below_mini_infra_does_not_replace_a_function_that_is_named_like_its_module():
+    assert import_module("mini_infra.minikafka.handlers.produce").produce is import_module("minikafka.handlers").produce
+
+
+@pytest.mark.slow
+def test_a_name_below_mini_infra_runs_as_a_program(tmp_path):
+    assert python("-m", "mini_infra.cli.main", "--version", cwd=tmp_path).startswith("mini 0.")
+
+
+@pytest.mark.slow
+def test_a_stand_in_for_the_bare_name_does_not_hide_the_name_below_mini_infra(tmp_path):
+    program = "import sys; sys.modules['ratelimit'] = type(sys)('fake'); from mini_infra.ratelimit import Limiter"
+    assert python("-c", program, cwd=tmp_path) == ""

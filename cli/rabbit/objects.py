@@ -23,7 +23,7 @@ from cli.addresses import address_option, json_option
 from cli.status import PATIENCE_S, limit_option, more, report
 from lab.status import rabbit
 from lab.terminal import printable, table
-from mini_former import former
+from mini_former import keep_former_names
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 DEADLINE_S = 30
@@ -234,4 +234,4 @@ def import_definitions(file: Any, api: str, vhost: str | None) -> None:
     ask(api, "definitions", vhost, file.read())
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -20,7 +20,7 @@ from zlib import crc32
 import msgpack
 from xxhash import xxh3_64_intdigest
 
-from mini_former import former
+from mini_former import keep_former_names
 
 MAGIC = b"k1"
 FIELDS = Struct(">2sBHIQ")
@@ -132,4 +132,4 @@ def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[
     return (keys, entries) if size == data_size else None
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

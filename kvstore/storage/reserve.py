@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from durable.disk import Disk, DiskError
 from durable.reserve import FULL, ReserveFile
-from mini_former import former
+from mini_former import keep_former_names
 
 
 class Reserve:
@@ -48,4 +48,4 @@ class Reserve:
         return False
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from mini_former import former
+from mini_former import keep_former_names
 
 PROTOCOL = 1
 PROTOCOL_WITH_FOLDERS = 2
@@ -122,4 +122,4 @@ class FrameReader:
         return frames
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -10,7 +10,7 @@ import sysconfig
 from collections.abc import Callable, Collection
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from mini_former import former
+from mini_former import keep_former_names
 from serving.system import cpu_model, memory_bytes
 
 Result = TypeVar("Result")
@@ -83,4 +83,4 @@ def resident_mb(child: Process) -> float:
     return memory_mb(child, "Rss")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -9,7 +9,7 @@ from random import Random
 
 from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
-from mini_former import former
+from mini_former import keep_former_names
 from raft.membership import Membership
 from raft.messages import SavedState
 from raft.node import Node, Role, Settings
@@ -49,4 +49,4 @@ def run(rounds: int, note: Note) -> list[str]:
     return heading(f"Medians of {rounds} interleaved rounds.") + table("CPU time for one proposal, in µs.", lines)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

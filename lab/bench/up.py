@@ -21,7 +21,7 @@ from lab.bench.machine import family_of, memory_mb, with_cpu
 from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
 from lab.processes.child import Child, environment, our_program
-from mini_former import former
+from mini_former import keep_former_names
 from mini_infra.servers import TABLE
 
 WAYS = {"with relays": (), "--no-relays": ("--no-relays",)}
@@ -98,4 +98,4 @@ def run(rounds: int, seconds: float, note: Note = lambda _: None) -> Iterator[st
     yield from table("A bare `mini up`.", {figure: medians(measured, figure) for figure in figures})
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

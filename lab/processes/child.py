@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from lab.processes.lifeline import Lifeline
-from mini_former import former
+from mini_former import keep_former_names
 from mini_infra import REAL_SERVERS_VARIABLES
 from serving.system import CAN_RESERVE_PORTS
 from serving.taken_ports import is_answered
@@ -279,4 +279,4 @@ def _claim(port: int, host: str) -> bool:
     return False
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

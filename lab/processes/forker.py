@@ -29,7 +29,7 @@ from typing import IO
 
 from lab.processes.child import Child, Process, environment, our_program
 from lab.processes.lifeline import Lifeline
-from mini_former import former
+from mini_former import keep_former_names
 from serving.system import FORKS_ARE_SAFE, name_process
 
 PYTHON = our_program("")[:-1]
@@ -200,4 +200,4 @@ if __name__ == "__main__":
     main()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

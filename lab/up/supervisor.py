@@ -34,7 +34,7 @@ from lab.up.requests import carry_out
 from lab.up.servers import SERVERS, Server
 from lab.up.starting import Start
 from lab.up.traffic import Traffic
-from mini_former import former
+from mini_former import keep_former_names
 from serving.open_files import allow_many_files
 from serving.signals import Handlers, handling_signals
 
@@ -206,4 +206,4 @@ class Supervisor:
         return {"ok": ok, "text": text, "servers": self.lab.rows(), "started": self._started, "pid": os.getpid()}
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -1,5 +1,5 @@
 """A shared HTTP cache in memory (RFC 9111).  README.md is its tour."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -16,7 +16,7 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..wire.http1 import encode_fields
 from .syntax import members
@@ -92,4 +92,4 @@ def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
     return found
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -3,7 +3,7 @@
 import ssl
 from dataclasses import dataclass
 
-from mini_former import former
+from mini_former import keep_former_names
 from ratelimit.config.toml_reading import choice, number, text, truth
 
 from .declaring import HTTP, REQUIRED, STREAMS, TCP, key
@@ -173,4 +173,4 @@ class PoolSettings:
     sticky: Sticky | None = key(Sticky, None, "Sticky sessions; none without this table.")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

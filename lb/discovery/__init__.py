@@ -1,5 +1,5 @@
 """Service discovery: the backends of a pool come from a watched file, or register themselves.  README.md has the tour."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -19,7 +19,7 @@ from functools import cached_property
 from string import ascii_letters
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..wire.heads import HOP_BY_HOP, Fields, RequestHead, ResponseHead, fields_in
 
@@ -131,4 +131,4 @@ def usual_response(data: bytes) -> ResponseHead | None:
     return head
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

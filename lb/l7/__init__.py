@@ -1,5 +1,5 @@
 """Balancing at the application layer: a backend is chosen for each HTTP request.  sides.py draws the path."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..backend import Backend, reason_of
 from ..frontend import Shared
@@ -294,4 +294,4 @@ class BackendConnection(Leg):
             self.retire()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..config.pools import FixedResponse
 from ..frontend import Frontend
@@ -73,4 +73,4 @@ def in_place_of_a_backend(exchange: Exchange) -> Response:
     return error(frontend, Failure(501, "the balancer does not answer TRACE itself"))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -17,7 +17,7 @@ the message is streamed: data follows any number of times, and then either the e
 
 from typing import NamedTuple, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..config.pools import Timeouts
 from ..legs.leg import Leg
@@ -95,4 +95,4 @@ class Face(Protocol):
     def is_delivering(self) -> bool: ...
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

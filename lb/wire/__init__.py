@@ -1,5 +1,5 @@
 """Bytes to messages and back.  Nothing here knows a socket, a clock or a backend."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -12,7 +12,7 @@ Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 import re
 from dataclasses import dataclass, field
 
-from mini_former import former
+from mini_former import keep_former_names
 
 Field = tuple[bytes, bytes]
 Fields = tuple[Field, ...]
@@ -87,4 +87,4 @@ def without(fields: Fields, names: frozenset[bytes] | set[bytes]) -> Fields:
     return tuple([field for field in fields if field[0].lower() not in names])
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

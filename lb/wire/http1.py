@@ -11,7 +11,7 @@ import re
 
 import httptools
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from .heads import HOP_BY_HOP, BadMessage, Field, Fields, RequestHead, ResponseHead, without
 
@@ -199,4 +199,4 @@ def encode_last_chunk(trailers: Fields) -> bytes:
     return b"0\r\n%b\r\n" % encode_fields(trailers)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

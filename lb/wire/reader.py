@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 
 import httptools
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from .heads import RESERVED, BadMessage, Body, Field, Fields, RequestHead, ResponseHead, without
 from .http1 import parse_request, parse_response
@@ -183,4 +183,4 @@ def _possible_ends(data: bytes) -> Iterator[int]:
     yield len(data)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -7,7 +7,7 @@ from importlib import import_module
 from random import Random
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from mini_infra.our_packages import our_packages
 from mini_infra.testing.server import ServerError
 
@@ -69,4 +69,4 @@ def _redis(process: Any) -> Any:
     )
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -22,7 +22,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from mini_former import former
+from mini_former import keep_former_names
 from mini_infra.our_packages import our_packages
 from mini_infra.testing.clock import clocks_in
 from mini_infra.testing.remote import answer_requests
@@ -209,4 +209,4 @@ if __name__ == "__main__":
     main(*sys.argv[1:])
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -15,6 +15,7 @@ from unittest import SkipTest
 import pytest
 
 from mini_infra.our_packages import our_module
+from mini_infra.prefixed_names import PrefixedNames
 from mini_infra.servers import FIXTURES
 from mini_infra.testing.clock import Advancing
 from mini_infra.testing.cluster import Cluster
@@ -23,6 +24,8 @@ from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 from mini_infra.testing.simulating.runs import Run, seeds_in
+
+PrefixedNames.install()  # again, in case pytest has since put its own finder first
 
 STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
 _MADE = pytest.StashKey[dict[str, tuple[object, dict[str, object]]]]()

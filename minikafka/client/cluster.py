@@ -25,7 +25,7 @@ from random import Random
 from types import TracebackType
 from typing import Any, TypeVar
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.client.connection import ClientConnection, connect
 from minikafka.network.peer_link import PeerLink
 from minikafka.security.sockets import Dialler
@@ -368,4 +368,4 @@ def _forget(link: PeerLink) -> None:
     """Ignore the loss of a bootstrap connection, which is used only once."""
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

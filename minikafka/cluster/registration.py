@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.controller.features import FEATURES
 from minikafka.settings.security_options import PROTOCOLS
 from minikafka.wire.messages.controller import BrokerRegistrationRequest
@@ -44,4 +44,4 @@ def registration_request(node: Node) -> BrokerRegistrationRequest:
     )
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -23,7 +23,7 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.records.metadata import (
     BrokerRegistrationChangeRecord,
     ClearElrRecord,
@@ -500,4 +500,4 @@ APPLY: dict[type[MetadataRecord], Callable[[MetadataImage, Any, int, Delta], Non
 }
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
 from minikafka.groups.membership import answer_for
@@ -278,4 +278,4 @@ class CommitAnswers:
         return OffsetCommitResponse(topics=list(self._topics.values()))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.coordinator_log import CoordinatorLog, CoordinatorLogs, logger
 from minikafka.groups.consumer_protocol.assignors import ASSIGNORS
 from minikafka.groups.coordinator import GroupCoordinator
@@ -97,4 +97,4 @@ def known_assignors(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(known or ASSIGNORS)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

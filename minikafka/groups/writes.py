@@ -24,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
 
@@ -192,4 +192,4 @@ class Writes:
             write.end(error)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.handlers.admin import forward
 from minikafka.handlers.cluster import api_versions, controller_api_versions, describe_cluster
 from minikafka.handlers.config_resources import list_config_resources
@@ -132,4 +132,4 @@ CONTROLLER: dict[int, Handler] = {
 
 HANDLERS = {"broker": BROKER, "controller": CONTROLLER}
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

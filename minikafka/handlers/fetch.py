@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.records.batch import BadBatch
 from minikafka.replication.consumer_session import Asked, ConsumerSession, asked_by_key
 from minikafka.replication.consumer_session import Key as SessionKey
@@ -324,4 +324,4 @@ class FollowerFetch:
         return True
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from minikafka.wire.messages.security import (
@@ -72,4 +72,4 @@ def describe_client_quotas(
     reply(DescribeClientQuotasResponse(error_message=None, entries=[]))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.controller.features import has_transactions
 from minikafka.handlers.internal_topics import ADMIN_CLIENT, INTERNAL
 from minikafka.handlers.produce_request import ACKS, ACKS_NONE, Asked, find_topic, named_once
@@ -180,4 +180,4 @@ def outcome(answer: Answer, error: ErrorCode) -> None:
     answer.error_code = error
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.handlers.transactions import init_transactions
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
@@ -47,4 +47,4 @@ def init_producer_id(
         reply(InitProducerIdResponse(producer_id=producer_id, producer_epoch=0))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ import logging
 from posixpath import basename
 from typing import NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.closed_logs import ClosedLog, DamagedLog, TopicPartition
 from minikafka.log.data_folder import DataFolder
 from minikafka.log.folder_names import STRAY, renamed
@@ -104,4 +104,4 @@ class Damages:
             self.folder_set.take_offline(log_dir, error)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

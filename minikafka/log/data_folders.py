@@ -34,7 +34,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log import data_folder, flushing, full_disk
 from minikafka.log.checkpoints import write_partition_metadata
 from minikafka.log.damaged_logs import Damages
@@ -244,4 +244,4 @@ class DataFolders(FolderSet):
                     self.remover.delete(log)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

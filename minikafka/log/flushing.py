@@ -13,7 +13,7 @@ import logging
 from collections.abc import Iterator
 from posixpath import join
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.checkpoints import mark_clean_shutdown
 from minikafka.log.closed_logs import CLOSED_LOGS, describe, write_closed_logs
 from minikafka.log.data_folder import DataFolder
@@ -69,4 +69,4 @@ async def _close_all(logs: OpenLogs, log_dir: DataFolder, waiting: Iterator[Part
         await asyncio.sleep(0)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

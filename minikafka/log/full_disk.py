@@ -17,7 +17,7 @@ from contextlib import suppress
 from posixpath import basename, dirname, join
 
 from durable.replace_file import leave_marker
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.data_folder import FULL_MARKER
 from minikafka.log.leftovers import CLEANED
 from minikafka.log.open_logs import OpenLogs
@@ -62,4 +62,4 @@ def any_full(logs: OpenLogs) -> bool:
     return any(log_dir.full_ms is not None for log_dir in logs.folder_set.online())
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -18,7 +18,7 @@ import logging
 from posixpath import join
 
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.segment import DELETED, LOG
 from minikafka.records.batch import HEADER_SIZE, read_header
 
@@ -100,4 +100,4 @@ def end_offset(disk: Disk, path: str, base_offset: int) -> int:
         file.close()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

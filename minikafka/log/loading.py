@@ -17,7 +17,7 @@ from __future__ import annotations
 import logging
 from posixpath import join
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.checkpoints import take_clean_shutdown
 from minikafka.log.closed_logs import ClosedLog, DamagedLog, TopicPartition
 from minikafka.log.damaged_logs import Damages
@@ -165,4 +165,4 @@ class Loader:
         return True
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -28,7 +28,7 @@ from random import Random
 from typing import NamedTuple
 
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log import lookup, recovery, validation
 from minikafka.log.closed_logs import ClosedLog
 from minikafka.log.conversion import as_stored
@@ -505,4 +505,4 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

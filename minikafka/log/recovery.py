@@ -33,7 +33,7 @@ from itertools import chain
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log import producer_snapshot
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
 from minikafka.log.closed_logs import UNKNOWN, ClosedLog, DamagedLog, derived_crc, segments_in
@@ -331,4 +331,4 @@ def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
                 log.disk.unlink(join(log.folder, name))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

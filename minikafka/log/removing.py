@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.folder_names import DELETED, STRAY, renamed
 from minikafka.log.open_logs import OpenLogs
 from minikafka.log.partition_log import PartitionLog
@@ -131,4 +131,4 @@ class Remover:
         await self.sweep_in_slices(needs_room)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

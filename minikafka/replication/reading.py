@@ -12,7 +12,7 @@ Source: Kafka `ReplicaManager.readFromLog`, `Partition.fetchRecords`.
 
 from __future__ import annotations
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import PREFIX, PREFIX_SIZE, Buffer
 from minikafka.replication import rules
@@ -129,4 +129,4 @@ def read(
     )
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

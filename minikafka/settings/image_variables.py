@@ -18,7 +18,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePosixPath
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.settings import bitnami
 from minikafka.settings.addresses import PROTOCOL_MAP
 from minikafka.settings.block import Block
@@ -191,4 +191,4 @@ def without_value(error: SettingError) -> SettingError:
     return SettingError("", "", error.where, error.reason) if VARIABLE.fullmatch(error.where) else error
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

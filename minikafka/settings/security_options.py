@@ -16,7 +16,7 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.security.founding import founding_users
 from minikafka.settings.kinds import (
     Boolean,
@@ -194,4 +194,4 @@ CLIENT_OPTIONS = Table(
 """The properties with which our own client logs in.  They have the names that Java's client uses."""
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.settings.java_values import Type, real_number, real_text, trimmed, whole_number
 from minikafka.wire.errors import ErrorCode, KafkaError
 
@@ -348,4 +348,4 @@ class Source(IntEnum):
     GROUP = 8  # 6 and 7 are for loggers and clients' metrics
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -32,7 +32,7 @@ from collections.abc import Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.definitions.refusals import PSEUDO_QUEUE, without_line_ends
 from minirabbit.errors import AccessRefused, NotAllowed
 from minirabbit.wire.erlang_terms import term
@@ -321,4 +321,4 @@ def is_loopback(host: str) -> bool:
     return host == "::1" or host.startswith(("127.", "::ffff:127."))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

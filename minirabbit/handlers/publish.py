@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.connections.confirms import Confirms, waits_for_fsync
 from minirabbit.connections.direct_replies import PREFIX, with_reply_name
 from minirabbit.connections.publications import Publication, hand_over
@@ -172,4 +172,4 @@ def check_properties(properties: Properties, user: User | None) -> None:
         raise PreconditionFailed(f"user_id property set to '{claimed}' but authenticated user was '{user.name}'")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

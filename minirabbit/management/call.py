@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.cluster.changes import CHANGES, encode_change
 from minirabbit.definitions import document
 from minirabbit.definitions.parameters import COMPONENTS
@@ -325,4 +325,4 @@ def login_of(request: web.Request) -> tuple[str, str] | None:
     return (name, password) if colon else None
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -18,7 +18,7 @@ from typing import Any
 
 from aiohttp import web
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.management.call import Refused, bad_request
 from minirabbit.management.views import View, as_json
 
@@ -153,4 +153,4 @@ def sort_key(value: object) -> tuple[int, Any]:
     return 2, value if isinstance(value, str) else as_json(value)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.cluster.changes import pieces_of
 from minirabbit.definitions.document import items_of
@@ -280,4 +280,4 @@ def nothing_to_do(call: Call) -> int:
     return DONE
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

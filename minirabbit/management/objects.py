@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
 from minirabbit.management.call import Call, Refused, not_found, waits_in_a_cluster
@@ -378,4 +378,4 @@ def delete_vhost(call: Call) -> int:
     return DONE
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

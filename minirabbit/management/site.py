@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from aiohttp import web
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.cluster.waiting import waits_for
 from minirabbit.definitions.access import BadUser, User, is_loopback
 from minirabbit.definitions.deprecated import Deprecated
@@ -299,4 +299,4 @@ def make_site(server: Server) -> Site:
     return Site(make_application(server), guard, server.settings.drain_seconds)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
@@ -426,4 +426,4 @@ class Queue(DeclaredQueue):
         limits.on_expiry(self)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

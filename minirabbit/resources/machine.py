@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from mini_former import former
+from mini_former import keep_former_names
 from serving.clock import SystemClock, steady_clock, uptime_s
 from serving.system import CONTAINER_LIMITS, file_limits, machine_bytes, resident_bytes
 
@@ -63,4 +63,4 @@ def open_files_max() -> int:
     return file_limits()[0]
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -15,7 +15,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.settings.option_kinds import LOOPBACK, Address, AddressKind, Size
 from minirabbit.settings.security_options import not_encrypted
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -123,4 +123,4 @@ def is_this_machine(host: str) -> bool:
     return host == LOOPBACK
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

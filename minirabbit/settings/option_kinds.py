@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 from serving.config import Option
 from serving.kinds import Choice, Integer, Kind
 
@@ -118,4 +118,4 @@ def regular_expression(what: str) -> Callable[[str], None]:
     return check
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -8,7 +8,7 @@ Source: the schemas of RabbitMQ 3.13 and its plugins (`priv/schema/*.schema`).
 
 from __future__ import annotations
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.definitions.access import HASHINGS
 from minirabbit.settings.option_kinds import INFINITY, IntegerOrInfinity, OneOf
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -151,4 +151,4 @@ SECURITY_OPTIONS = [
 # fmt: on
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -34,7 +34,7 @@ from posixpath import join
 
 from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
 from minirabbit.store.damage import REMEDY, DamagedLog, damaged, missing
@@ -324,4 +324,4 @@ class Recovery:
             self._disk.unlink(marker)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

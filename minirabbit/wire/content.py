@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import struct
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.wire.methods import BasicAck, BasicDeliver, BasicGetOk, BasicNack, BasicReturn
 from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
 
@@ -119,4 +119,4 @@ def nack(channel: int, delivery_tag: int, multiple: bool = False, requeue: bool 
     return ack_or_nack(METHOD, channel, 13, BasicNack.ID, delivery_tag, multiple | requeue << 1, END)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ Source: amqp0-9-1.xml and its extensions, https://www.rabbitmq.com/amqp-0-9-1-re
 
 from __future__ import annotations
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.wire.declaring import (
     EMPTY,
     Bit,
@@ -545,4 +545,4 @@ class TxRollbackOk(Method):
     pass
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

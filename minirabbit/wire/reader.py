@@ -22,7 +22,7 @@ from __future__ import annotations
 import struct
 from typing import TypeAlias
 
-from mini_former import former
+from mini_former import keep_former_names
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
 from minirabbit.wire.declaring import METHODS
 from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelOpen
@@ -267,4 +267,4 @@ def _refusal(kind: int, size: int, frame_max: int) -> str:
     return f"a frame with {size} octets of payload, and frame-max {frame_max} allows {frame_max - OVERHEAD}"
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -1,5 +1,5 @@
 """What a client can wait for: a key, a message, the end of a pause, or an invalidation."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.clients.listing import bytes_of
 from miniredis.command import READONLY, Flag, command
 from miniredis.errors import SyntaxFault
@@ -181,4 +181,4 @@ def memory_stats(session: Session) -> dict[str, Any]:
 add_help("MEMORY", since="4.0.0")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

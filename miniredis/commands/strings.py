@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
 from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType
@@ -363,4 +363,4 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     return {b"matches": shown, b"len": length}
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -17,7 +17,7 @@ from __future__ import annotations
 from bisect import insort
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.command import Flag
 from miniredis.errors import OutOfMemory
 from miniredis.keyspace import rules
@@ -234,4 +234,4 @@ class Eviction:
         self.memory.booked = total
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

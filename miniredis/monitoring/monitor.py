@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.wire.quoting import quoted
 from miniredis.wire.requests import Request
 
@@ -19,4 +19,4 @@ def monitor_line(now_us: int, session: Session, request: Request) -> str:
     return f"{now_us // 1_000_000}.{now_us % 1_000_000:06d} [{session.database.index} {source}] {words}"
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -29,7 +29,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from durable.disk import Disk
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.child import Child, snapshot_bytes
@@ -437,4 +437,4 @@ class FilePersistence:
                 logger.error("the end of the append-only file may be missing: %s", error)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

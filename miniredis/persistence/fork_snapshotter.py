@@ -28,7 +28,7 @@ from typing import NoReturn
 
 from durable.disk import Disk, File
 from durable.real_disk import RealDisk
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.persistence.snapshotter import Chunks, Copying, Done, Progress
 from serving.system import die_with_parent, highest_descriptor
 
@@ -187,4 +187,4 @@ class ForkedCopy:
         self._remove()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -31,7 +31,7 @@ Source: Redis 7.2 `rdb.h` and `rdb.c`; version history in the commits of `rdb.h`
 
 from typing import NamedTuple, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 
 MAGIC = b"REDIS"
 VERSION_OLDEST, VERSION_NEWEST = 1, 12
@@ -144,4 +144,4 @@ class Limits(Protocol):
     list_max_listpack_size: int
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.numbers import INT64_MAX, format_float
 from miniredis.persistence import intset, listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
@@ -263,4 +263,4 @@ def packed_score(score: float) -> bytes:
     return format_float(score)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -12,7 +12,7 @@ import zlib
 from contextlib import suppress
 
 from durable.system import is_byte_locked, share_byte
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.settings.typed_settings import RedisSettings
 
 
@@ -47,4 +47,4 @@ def _byte_of(name: str) -> int:
     return zlib.crc32(os.fsencode(name))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from durable.real_disk import RealDisk
 from durable.system import full_fsync
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.acl.files import PASSWORD_IGNORED, own_lines, users_of_file, with_user_lines
 from miniredis.process.host import ProcessFacts, ProcessUse, ShutdownWish
 from miniredis.settings.typed_settings import RedisSettings
@@ -233,4 +233,4 @@ def wish_of(modes: Collection[str]) -> ShutdownWish | None:
     return ShutdownWish(save=save, now="now" in modes, force="force" in modes)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

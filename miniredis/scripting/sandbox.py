@@ -20,7 +20,7 @@ from typing import Any
 
 import lupa.lua51 as lua
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.errors import RedisError
 from miniredis.numbers import format_float
 from miniredis.scripting.tail_calls import without_tail_calls
@@ -255,4 +255,4 @@ def _deny(obj: object, name: object, setting: bool) -> object:
     raise AttributeError("not for scripts")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -22,7 +22,7 @@ from functools import cache
 from hashlib import sha1
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.absent_commands import absent_error
 from miniredis.clients.blocking import Wait
 from miniredis.command import Command, Flag, find
@@ -410,4 +410,4 @@ def _argument(word: Any) -> bytes:
     raise RedisError("ERR Lua redis lib command arguments must be strings or integers")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

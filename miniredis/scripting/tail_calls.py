@@ -13,7 +13,7 @@ without limit.
 Source: Lua 5.1 `lopcodes.h` (the instructions), `ldump.c` (the layout of a compiled chunk).
 """
 
-from mini_former import former
+from mini_former import keep_former_names
 
 HEADER = 12  # bytes: signature, version, format, byte order, sizes of int, size_t, instruction, number, integral
 OPCODE = 0x3F
@@ -93,4 +93,4 @@ class _Walker:
         return at + 8 + int.from_bytes(self.code[at : at + 8], "little")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.command import commands_of
 from miniredis.keyspace.notifications import parse_classes
 from serving.config import Option
@@ -263,4 +263,4 @@ def possible_renames(renames: tuple[tuple[str, str], ...]) -> tuple[tuple[str, s
     return renames
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

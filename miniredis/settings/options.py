@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from mini_former import former
+from mini_former import keep_former_names
 from miniredis.acl.files import UserLines, check_users
 from miniredis.settings.option_kinds import (
     SHUTDOWN_MODES,
@@ -388,4 +388,4 @@ OPTIONS = Table(
 )
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -16,7 +16,7 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..clock import steady_ms
 from ..matching.rules import RuleSet
@@ -117,4 +117,4 @@ def rules_of(source: Source) -> RulesFile | RuleSet:
     return source
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

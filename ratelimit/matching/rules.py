@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..decision import Ask, Decision
 from ..limit import Limit
@@ -306,4 +306,4 @@ def _with_shadows(verdict: Verdict, asked: Asked, results: Sequence[Sequence[Dec
     return verdict._replace(shadows=pairs)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

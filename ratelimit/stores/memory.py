@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import count
 from operator import attrgetter
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..algorithms import algorithm
 from ..clock import steady_ms
@@ -178,4 +178,4 @@ def _hit_all_or_none(tables: Sequence[Table], shards: list[Shard], asks: Sequenc
     return decisions
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -38,7 +38,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..decision import Ask, Decision
 from ..limit import Limit
@@ -359,4 +359,4 @@ class Unheard:
     def set_exception(self, error: Exception) -> None: ...
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

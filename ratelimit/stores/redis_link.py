@@ -38,7 +38,7 @@ from math import inf
 from random import Random
 from typing import Any, Protocol
 
-from mini_former import former
+from mini_former import keep_former_names
 
 from ..patience import STEPS, Patience
 from .redis_address import RedisAddress
@@ -408,4 +408,4 @@ class RedisLink:
         self._begin_dialling()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

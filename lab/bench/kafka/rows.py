@@ -33,7 +33,7 @@ from lab.faults.kafka.real_clients import confluent
 from lab.processes.child import ChildError
 from lab.processes.kafka import Kafka
 from lab.processes.peer import PeerMissing
-from mini_former import former
+from mini_former import keep_former_names
 
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
@@ -389,4 +389,4 @@ def as_json(results: Results) -> dict[str, Any]:
     return facts() | run | {"rows": listed(results.figures), "warm_up": listed(results.warm_up)}
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -27,7 +27,7 @@ from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
 from lab.processes.peer import Peer, PeerMissing, running
 from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
-from mini_former import former
+from mini_former import keep_former_names
 
 REST_S = 1.0  # after a start, before memory is read
 POLL_S = 0.002
@@ -319,4 +319,4 @@ def as_json(results: Results) -> dict[str, Any]:
     return facts() | run | {"figures": listed(results.figures), "warm-up": listed(results.warm_up)}
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

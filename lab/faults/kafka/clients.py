@@ -25,7 +25,7 @@ from lab.faults.frame import Violated
 from lab.faults.kafka import wire
 from lab.faults.kafka.checker import Commits, History, Sent
 from lab.faults.kafka.wire import LOST, Connection, LeaderAndIsr
-from mini_former import former
+from mini_former import keep_former_names
 
 TOPIC = "chaos"
 TIMESTAMP_MS = 1_700_000_000_000
@@ -431,4 +431,4 @@ class Consumer(Reading):
         return True
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -21,7 +21,7 @@ from typing import Protocol
 
 from lab.faults.frame import Note, quiet
 from lab.faults.nemesis import BaseCluster, BaseNemesis, Schedule
-from mini_former import former
+from mini_former import keep_former_names
 
 FAULTS = (
     "kill", "kill_all", "kill_controller", "restart_storm", "power_loss", "pause", "cut_off", "cut_one_way", "cut_pair",
@@ -200,4 +200,4 @@ class Nemesis(BaseNemesis):
         self.cluster.heal()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -29,7 +29,7 @@ from lab.faults.kafka.wire import Stored, records_of
 from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
 from lab.processes.child import ChildError
-from mini_former import former
+from mini_former import keep_former_names
 
 TOPIC = "chaos"
 PARTITIONS = 3
@@ -279,4 +279,4 @@ DRILLS = by_name(
 )
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from lab.faults.kafka import wire
 from lab.faults.kafka.wire import LOST, Connection, LeaderAndIsr
-from mini_former import former
+from mini_former import keep_former_names
 
 LOOK_S = 0.1
 ANSWER_S = 0.5
@@ -183,4 +183,4 @@ def members(isr: tuple[int, ...]) -> str:
     return " ".join(map(str, sorted(isr))) or "nobody"
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

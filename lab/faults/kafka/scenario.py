@@ -39,7 +39,7 @@ from lab.faults.kafka.groups.consumer_checker import ConsumerGroupHistory
 from lab.faults.kafka.groups.consumer_clients import ConsumerMember
 from lab.faults.kafka.nemesis import Nemesis, NemesisSettings
 from lab.faults.kafka.outage import Demand, outage
-from mini_former import former
+from mini_former import keep_former_names
 
 LOOK_S = 0.05
 TOPIC_EXISTS = 36
@@ -323,4 +323,4 @@ async def run(cluster: Cluster, plan: Plan, random: Random) -> Report:
     return await Run(cluster, plan, random).run()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -31,7 +31,7 @@ from lab.faults.kafka.outage import OUTAGES, WAYS
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from lab.faults.kafka.stops import STOPS
 from lab.faults.kafka.transactions.simulated import judge_transactions
-from mini_former import former
+from mini_former import keep_former_names
 from minikafka.log import segment
 from simulation.world import World
 
@@ -171,4 +171,4 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
 JUDGE = judge_kafka
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

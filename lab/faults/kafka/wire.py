@@ -42,7 +42,7 @@ from typing import Any
 from crc32c import crc32c
 
 from lab.faults.kafka.compression import CODEC_MASK, pack, unpack
-from mini_former import former
+from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
@@ -417,4 +417,4 @@ def offset_fetch(answer: Reader) -> tuple[int, int]:
     return answer.take("h") or error, offset
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

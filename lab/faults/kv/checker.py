@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-from mini_former import former
+from mini_former import keep_former_names
 
 ACKNOWLEDGED, REFUSED, OPEN = "acknowledged", "refused", "open"
 STRICT, SLOPPY, WEAK = "strict", "sloppy", "weak"
@@ -138,4 +138,4 @@ def _not_lost(read: Read, writes: Sequence[Write], by_value: dict[bytes, Write])
     return not_lost
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -25,7 +25,7 @@ from lab.faults.kv.clients import USUAL, Asked, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
 from lab.faults.kv.outage import Outage, OwnersOf
 from lab.faults.losses import Harm, Losses
-from mini_former import former
+from mini_former import keep_former_names
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 N = 3
@@ -248,4 +248,4 @@ class Run:
             history.reads.append(Read(held[0][1] if held else [], STRICT, self._now(), self._now()))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

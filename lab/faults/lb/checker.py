@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from math import inf
 
 from lab.faults.lb.clients import Call
-from mini_former import former
+from mini_former import keep_former_names
 
 PRIMARIES, STANDBY = ("a", "b", "c"), "d"
 
@@ -91,4 +91,4 @@ def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
     return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

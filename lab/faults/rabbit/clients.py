@@ -26,7 +26,7 @@ from lab.faults.frame import Violated
 from lab.faults.rabbit.checker import NO_ACK, Delivery, History, Message, Reader
 from lab.faults.rabbit.queues import MAX_PRIORITY, NEWS, ROUTES, Queue, count_ready
 from lab.faults.rabbit.wire import Client, Received, Refused
-from mini_former import former
+from mini_former import keep_former_names
 
 LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError, Refused)
 RECONNECT_S = 0.1
@@ -347,4 +347,4 @@ def routes_of(random: Random, most: int) -> tuple[str, ...]:
     return (NEWS, *random.sample(others, random.randint(0, min(most, len(others)))))
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -22,7 +22,7 @@ from lab.faults.rabbit.checker import History
 from lab.faults.rabbit.clients import Place, sessions
 from lab.faults.rabbit.queues import count_ready
 from lab.faults.rabbit.wire import Client, Refused
-from mini_former import former
+from mini_former import keep_former_names
 
 NOT_FOUND = 404
 PERSISTENT = {"delivery-mode": 2}
@@ -206,4 +206,4 @@ async def read_all(client: Client, name: str) -> list[bytes] | None:
     return found
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

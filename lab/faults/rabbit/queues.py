@@ -22,7 +22,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from lab.faults.rabbit.wire import Client
-from mini_former import former
+from mini_former import keep_former_names
 
 GRAVES, NEWS = "graves", "news"
 MAX_PRIORITY = 5
@@ -180,4 +180,4 @@ async def count_consumers(client: Client, name: str) -> int:
     return int((await client.call("queue.declare", 0, name, True, False, False, False, False, {})).arguments[2])
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -47,7 +47,7 @@ from lab.faults.rabbit.progress import check_blocked, drain_stock, fill_stock
 from lab.faults.rabbit.queues import ROUTES, count_ready, declare
 from lab.faults.rabbit.wire import Client, Fault
 from lab.faults.rabbit.workload import Workload
-from mini_former import former
+from mini_former import keep_former_names
 
 CRASHES = ("kill", "power_failure", "stop")
 ALARMS = ("memory_alarm", "disk_alarm")
@@ -320,4 +320,4 @@ async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) ->
     return await Run(server, plan, random, note).run()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

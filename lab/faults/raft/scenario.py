@@ -35,7 +35,7 @@ import msgpack
 from lab.faults import frame
 from lab.faults.frame import LOST, Violated, cancel, fork, wait_until
 from lab.faults.nemesis import BaseCluster, BaseNemesis, Schedule
-from mini_former import former
+from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 FAULTS = (
@@ -523,4 +523,4 @@ async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -
     return await Run(cluster, plan, history, random).run()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

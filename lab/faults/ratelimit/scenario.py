@@ -50,7 +50,7 @@ from typing import NamedTuple, Protocol
 
 from lab.faults import frame
 from lab.faults.frame import LOST, Note, cancel, fork, next_fault, quiet
-from mini_former import former
+from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LIMITER_FAULTS = ("kill", "pause", "cut")
@@ -452,4 +452,4 @@ async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> R
     return await Run(stage, plan, random, note).run()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

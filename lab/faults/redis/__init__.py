@@ -1,5 +1,5 @@
 """miniredis under faults.  Start with scenario.py."""
 
-from mini_former import former
+from mini_former import keep_former_names
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -52,7 +52,7 @@ from lab.faults.redis.promise import WINDOW_S, Promise
 from lab.faults.redis.shared_operations import SharedOperations
 from lab.faults.redis.streams import StreamWriter
 from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError
-from mini_former import former
+from mini_former import keep_former_names
 
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
@@ -538,4 +538,4 @@ async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) ->
     return await Run(server, plan, random, note).run()
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -21,7 +21,7 @@ from typing import cast
 
 from lab.faults.redis.checker import Claim, History, Lease, Pool
 from lab.faults.redis.wire import Client, Command, as_bytes
-from mini_former import former
+from mini_former import keep_former_names
 
 LEASE_MS = (50, 4000)
 
@@ -134,4 +134,4 @@ class SharedOperations:
         return (*often, *often, self.lease, self.put, self.put, self.draw, self.consume)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -21,7 +21,7 @@ from lab.faults.redis.shapes import Shape, draw_shape
 from lab.faults.redis.shared_operations import LEASES
 from lab.faults.redis.wire import encode
 from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
-from mini_former import former
+from mini_former import keep_former_names
 from simulation.world import Software, World
 
 HOST = "redis"
@@ -163,4 +163,4 @@ async def judge_shape(world: World, shape: Shape) -> object:
 JUDGE = judge_miniredis
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -20,7 +20,7 @@ from lab.faults.rabbit_cluster.scenario import Plan as RabbitPlan
 from lab.faults.redis.wire import ReplyError
 from lab.faults.redis_ha import simulated as redis
 from lab.faults.redis_ha.scenario import Plan as RedisPlan
-from mini_former import former
+from mini_former import keep_former_names
 from simulation.world import World
 
 NAME = "values"  # of the list, the key, the queue and the topic
@@ -169,4 +169,4 @@ def sides_around(leader: int | None) -> Sides:
     return [f"n{leader}"], [f"n{node}" for node in (1, 2, 3) if node != leader]
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -24,7 +24,7 @@ from lab.faults.kafka.clients import MAY_BE_REPEATED, TOPIC, Pace, Place, Readin
 from lab.faults.kafka.groups import wire as group_wire
 from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.wire import Membership
-from mini_former import former
+from mini_former import keep_former_names
 
 ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE = 22, 25, 27
 MEMBER_ID_REQUIRED, FENCED_INSTANCE = 79, 82
@@ -338,4 +338,4 @@ class Crew:
         self._start(member.name if self.ways.static else "")
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())

@@ -32,7 +32,7 @@ from lab.faults.kafka.transactions.wire import (
     plain_commit,
     stable_offset,
 )
-from mini_former import former
+from mini_former import keep_former_names
 
 INPUT, OUTPUT, TABLE = "input", ("output", 0), ("table", 0)
 POISON = b"aborted"
@@ -268,4 +268,4 @@ class CarelessClient(Transactor):
         await self.end(commit=True)
 
 
-__getattr__ = former(__name__)
+keep_former_names(globals())
