@@ -1,10 +1,9 @@
 # The two commands of the README are `make up` and `make test`; `make help` lists the rest.
-PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 SEEDS  ?= 1000
 REAL_KAFKA := .real-kafka
-CREATE_VENV = [ -x $(BIN)/python -a -x $(BIN)/pip ] || $(PYTHON) -m venv $(VENV)
+CREATE_VENV = lab/create-venv $(VENV) "$(PYTHON)"
 INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt
 
 # Python compiles a module at its first import.  With this variable, each of hundreds of processes would compile it again.
@@ -15,10 +14,16 @@ RUNS_THIS_SOURCE = $(BIN)/python -I -c 'import importlib.util, os; \
     assert os.path.samefile(importlib.util.find_spec("mini_infra").origin, "mini_infra/__init__.py")' 2>/dev/null
 MOVED := $(shell [ ! -e $(VENV)/.servers ] || $(RUNS_THIS_SOURCE) || echo moved)
 
+# `make test PYTHON=python3.13` runs that Python, also if .venv has another one so far.
+BUILD_OF = "$$($(1) -c 'import sys; print(sys.version)' 2>/dev/null)"
+ifeq ($(origin PYTHON),command line)
+OTHER_PYTHON := $(shell [ $(call BUILD_OF,$(PYTHON)) = $(call BUILD_OF,$(BIN)/python) ] || echo other-python)
+endif
+
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-all test-slow test-tools test-thorough test-java \
         test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
-        real-redis real-kafka record-kafka bench-kafka real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean moved
+        real-redis real-kafka record-kafka bench-kafka real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list what can be made
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -27,13 +32,13 @@ moved:
 	@echo "$(VENV) does not run the source in this folder, so it is made again."
 	@rm -rf $(VENV)
 
-$(VENV)/.servers: pyproject.toml constraints.txt $(MOVED)
+$(VENV)/.servers: pyproject.toml constraints.txt $(MOVED) $(OTHER_PYTHON)
 	@$(CREATE_VENV)
 	@echo "Installing what the servers need into $(VENV) ..."
 	$(INSTALL) --editable .
 	@touch $@
 
-$(VENV)/.installed: pyproject.toml constraints.txt $(MOVED)
+$(VENV)/.installed: pyproject.toml constraints.txt $(MOVED) $(OTHER_PYTHON)
 	@$(CREATE_VENV)
 	@echo "Installing what the tests need into $(VENV); this takes about a minute ..."
 	$(INSTALL) --editable '.[test]'
@@ -67,8 +72,9 @@ example: $(VENV)/.examples  ## NAME=shortener starts an application on the stack
 	@$(BIN)/mini example $(NAME)
 
 # Riak's Python client depends on an old fork of protobuf, so it gets a folder of its own.
-$(VENV)/riak: $(MOVED) | $(VENV)/.installed
-	$(BIN)/pip install --quiet --disable-pip-version-check --use-pep517 --target $@ riak==2.7.0
+# It also imports distutils and cgi, which newer Pythons lack.
+$(VENV)/riak: $(MOVED) $(OTHER_PYTHON) | $(VENV)/.installed
+	$(BIN)/pip install --quiet --disable-pip-version-check --use-pep517 --target $@ riak==2.7.0 setuptools legacy-cgi
 
 bytecode: setup
 	@$(BIN)/python -m compileall -q -j 2 $(filter-out tests/,$(dir $(wildcard */__init__.py)))

@@ -1,6 +1,7 @@
 """The setup that all tests share."""
 
 import gc
+import os
 import re
 import signal
 from zlib import crc32
@@ -28,11 +29,18 @@ settings.load_profile("untimed")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# The variables of the `make` that runs these tests must not reach a `make` that a test starts.
+os.environ.pop("MAKEFLAGS", None)
+
 if file_limits()[0] < 1024:  # as on macOS; some tests open hundreds of connections
     allow_many_files()
 
 LONG_FILE = re.compile(r"tests/(contracts/|lab/faults/|lab/up/|oracles/|released/|test_installed|test_tours)")
 LONGEST_FILE = "tests/lab/faults/test_planted_bugs.py"
+
+
+def pytest_addoption(parser):
+    parser.addoption("--reverse-files", action="store_true", help="Run the files in the reverse of their usual order.")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -63,6 +71,9 @@ def pytest_collection_modifyitems(config, items):
         items[:] = filter(grows, items)
     if hasattr(config, "workerinput"):
         items.sort(key=place)
+    if config.getoption("reverse_files"):
+        positions = {item.path: position for position, item in enumerate(items)}
+        items.sort(key=lambda item: -positions[item.path])
 
 
 @pytest.fixture(autouse=True, scope="module")

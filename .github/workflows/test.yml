@@ -1,4 +1,4 @@
-# The quick tier on both systems.  .ci/run has the rest, which needs Debian's packages.
+# Lint, and the quick tier on both systems with the oldest and the newest Python.  .ci/run has the rest, which needs Debian's packages.
 name: test
 
 on:
@@ -10,11 +10,21 @@ permissions:
   contents: read
 
 jobs:
+  lint:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make lint
   test:
     strategy:
       fail-fast: false
       matrix:
         system: [ubuntu-latest, macos-latest]
+        python: ["3.11", "3.14"]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 40
     env:
@@ -23,7 +33,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python }}
       - run: make test
       - name: The fixtures and the lab on a real Mac
         if: ${{ !cancelled() && runner.os == 'macOS' }}

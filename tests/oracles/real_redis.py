@@ -9,6 +9,7 @@ from __future__ import annotations
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -18,7 +19,7 @@ from typing import BinaryIO
 
 from lab.processes.child import free_port
 
-REDIS_7_4 = Path(__file__).parents[2] / ".venv" / "redis-7.4" / "bin" / "redis-server"
+REDIS_7_4 = Path(sys.prefix) / "redis-7.4" / "bin" / "redis-server"
 """Where `make real-redis` puts conda-forge's redis-server 7.4."""
 
 

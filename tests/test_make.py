@@ -1,0 +1,93 @@
+"""`make` chooses a Python that fits, and no failed try breaks the next one."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.test_layers import ROOT
+
+PYTHON = """#!{python} -IS
+# Claims to be another version.  Its environments have a pip that does nothing.
+import os, shutil, sys
+sys.version, sys.version_info = "3.{minor}.0 (imitated)", (3, {minor}, 0)
+if sys.argv[1] == "-c":
+    exec(sys.argv[2])
+elif sys.argv[1] == "-m" and not os.path.exists(".venv/bin/python"):
+    os.makedirs(".venv/bin")
+    open(".venv/pyvenv.cfg", "w").close()
+    shutil.copy(__file__, ".venv/bin/python")
+    os.symlink(shutil.which("true"), ".venv/bin/pip")
+"""
+
+
+class Clone:
+    """What `make setup` needs of a clone, on a machine that has only imitated Pythons."""
+
+    def __init__(self, folder, pythons):
+        self.folder, self.path = folder, folder / "bin"
+        self.path.mkdir()
+        for name in "Makefile", "pyproject.toml", "constraints.txt", "lab":
+            (folder / name).symlink_to(ROOT / name)
+        for name in "make", "awk", "seq", "rm", "touch", "true", "echo":
+            (self.path / name).symlink_to(shutil.which(name))
+        for name, minor in pythons.items():
+            (self.path / name).write_text(PYTHON.format(python=os.path.realpath(sys.executable), minor=minor))
+            (self.path / name).chmod(0o755)
+
+    def run(self, command):
+        return subprocess.run(command.split(), cwd=self.folder, env={"PATH": self.path}, capture_output=True, text=True)
+
+    def version_after(self, command):
+        ran = self.run(command)
+        assert ran.returncode == 0, ran.stderr
+        return self.run(".venv/bin/python -c print(sys.version)").stdout.split()[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("default", "chosen"), [(9, "3.13.0"), (11, "3.11.0"), (99, "3.13.0")])
+def test_make_takes_python3_if_it_fits_and_else_the_newest_that_does(tmp_path, default, chosen):
+    clone = Clone(tmp_path, {"python3": default, "python3.12": 12, "python3.13": 13})
+    assert clone.version_after("make setup") == chosen
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("pythons", "said"), [({"python3": 9}, "3.9.0"), ({"python3": 99}, "3.99.0"), ({}, "missing")])
+def test_without_a_fitting_python_make_says_what_it_needs_and_leaves_nothing(tmp_path, pythons, said):
+    ran = Clone(tmp_path, pythons).run("make up")
+    ours, _line_of_make = ran.stderr.splitlines()
+    assert re.match(rf"mini needs Python 3.11 to 3.\d+, and python3 is {said}: ", ours)
+    assert (ran.returncode, (tmp_path / ".venv").exists()) == (2, False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("unfit", [9, 99])
+@pytest.mark.parametrize("command", ["make setup", "make setup PYTHON=python3.12"])
+def test_the_environment_of_a_failed_try_is_replaced(tmp_path, unfit, command):
+    clone = Clone(tmp_path, {"python3": unfit, "python3.12": 12})
+    assert clone.version_after("python3 -m venv .venv") == f"3.{unfit}.0"
+    assert clone.version_after(command) == "3.12.0"
+
+
+@pytest.mark.slow
+def test_a_named_python_replaces_a_working_environment_unless_it_is_too_old(tmp_path):
+    clone = Clone(tmp_path, {"python3": 11, "old": 9, "new": 99})
+    assert clone.version_after("make setup") == "3.11.0"
+    assert clone.version_after("make setup PYTHON=new") == "3.99.0"
+    assert "pip install" not in clone.run("make setup PYTHON=new").stdout
+    assert "and old is 3.9.0" in clone.run("make setup PYTHON=old").stderr
+    assert clone.version_after("make --always-make setup") == "3.99.0"
+
+
+def test_all_places_name_the_same_oldest_and_newest_python():
+    oldest, newest = re.search(r"OLDEST=(\d+) NEWEST=(\d+)", (ROOT / "lab/create-venv").read_text()).groups()
+    places = {
+        "pyproject.toml": f'requires-python = ">=3.{oldest}"',
+        "README.md": f"Python 3.{oldest} to 3.{newest}",
+        ".github/workflows/test.yml": f'python: ["3.{oldest}", "3.{newest}"]',
+        ".ci/run": f"python=3.{newest}",
+    }
+    assert [file for file, words in places.items() if words not in (ROOT / file).read_text()] == []
