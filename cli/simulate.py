@@ -23,6 +23,7 @@ from lab.faults.rabbit_cluster import simulated as simulated_rabbit_cluster
 from lab.faults.raft import simulated as simulated_raft
 from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
+from lab.faults.redis.shapes import STRESSES
 from lab.faults.redis_ha import simulated as simulated_redis_ha
 from lab.terminal import table
 from mini_former import keep_former_names
@@ -132,7 +133,7 @@ REDIS_APPENDFSYNC = click.Option(
 )
 STRESS = click.Option(
     ["--stress"],
-    type=click.Choice(simulated_redis.STRESSES),
+    type=click.Choice(STRESSES),
     help="Use this for every seed.  By default each draws one.",
 )
 TRANSACTIONS = click.Option(

@@ -39,7 +39,9 @@ class Clone:
             (self.path / name).chmod(0o755)
 
     def run(self, command):
-        return subprocess.run(command.split(), cwd=self.folder, env={"PATH": self.path}, capture_output=True, text=True)
+        return subprocess.run(
+            command.split(), cwd=self.folder, env={"PATH": str(self.path)}, capture_output=True, text=True
+        )
 
     def version_after(self, command):
         ran = self.run(command)
