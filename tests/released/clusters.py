@@ -1,4 +1,4 @@
-"""What the archives of clusters in folders_9f6d6358/ hold, and how they were written.
+"""What the archives of clusters in folders_COMMIT/ hold, and how they were written.
 
 They were made by `python -P tests/released/clusters.py FOLDER [SERVER...]`, with an export of that release in PYTHONPATH.
 All nodes were killed in the end.  An archive has the folder `data`, and in that a folder for each node.

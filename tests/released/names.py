@@ -1,4 +1,4 @@
-"""What a release offers to programs: every importable module, its public names, and their signatures.
+"""What a release offers to programs: modules, their names, and the signatures.
 
     python -P tests/released/names.py record FOLDER      write one file for each package
     python -P tests/released/names.py check FOLDER...    print what is recorded there and no longer works
@@ -11,10 +11,10 @@ A file has a line for each module, and below it an indented line for each name:
         Ring(nodes, points=...)
         Ring.walk(self, position)
 
-A name is public if it has no leading underscore, and the module defines it or exports it on purpose.
+A release records the names of docs/surface.md, the fixtures, and the methods of `sim`.  Those up to 0.3.0 recorded every name
+without a leading underscore.
 """
 
-import ast
 import inspect
 import sys
 from collections.abc import Iterator
@@ -25,8 +25,6 @@ from inspect import Parameter
 from operator import attrgetter
 from pathlib import Path
 
-NOT_IN_THE_WHEEL = {"mini_infra.bare_names", "mini_infra.package_page", "mini_infra.wheel_layout"}
-WITHOUT_BARE_NAME = ("examples", "learn")  # an installed mini has them only below `mini_infra`
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
@@ -34,33 +32,12 @@ VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 # Recording
 
 
-def modules() -> list[str]:
-    """Return the names of all modules of this version, former names included."""
-    root = Path(import_module("serving").__file__).parent.parent
-    packages = [init.parent for init in root.glob("*/__init__.py") if init.parent.name != "tests"]
-    paths = [path.relative_to(root).with_suffix("") for package in packages for path in package.rglob("*.py")]
-    present = {".".join(path.parts).removesuffix(".__init__") for path in paths} - NOT_IN_THE_WHEEL
-    present = {f"mini_infra.{name}" if name.partition(".")[0] in WITHOUT_BARE_NAME else name for name in present}
-    return sorted({*present, *import_module("mini_former.tables").MOVED})
-
-
-def names_of(module) -> list[str]:
-    """Return the names that a module defines, lists in `__all__`, or imports as `name as name`.
-
-    Its former names are left out, since the release that had them has recorded them.
-    """
-    found = set(vars(module).get("__all__", ()))
-    statements = ast.parse(Path(module.__file__).read_text()).body
-    for statement in statements:
-        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            found.add(statement.name)
-        elif isinstance(statement, ast.Assign | ast.AnnAssign):
-            found |= {
-                each.id for each in ast.walk(statement) if isinstance(each, ast.Name) and type(each.ctx) is ast.Store
-            }
-        elif isinstance(statement, ast.ImportFrom):
-            found |= {alias.name for alias in statement.names if alias.asname == alias.name}
-    return sorted(name for name in found if not name.startswith("_") and hasattr(module, name))
+def offered() -> dict[str, list[str]]:
+    """Return the names that this version offers, by module."""
+    plugin = import_module("mini_infra.testing.plugin")
+    fixtures = [name for name, each in vars(plugin).items() if type(each) is type(plugin.mini_redis) and name[0] != "_"]
+    listed = import_module("tests.test_surface").OFFERED
+    return {**listed, plugin.__name__: fixtures, "mini_infra.testing.simulating.sim": ["Sim"]}
 
 
 def signature_of(thing) -> inspect.Signature | None:
@@ -78,24 +55,31 @@ def signature_of(thing) -> inspect.Signature | None:
     )
 
 
-def lines_of(name: str, thing, module: str) -> Iterator[str]:
-    """Yield the line of one name, and the lines of its members if it is a class of `module`."""
-    yield name + str(signature_of(thing) or "").replace("Ellipsis", "...")
-    if inspect.isclass(thing) and thing.__module__ == module and thing.__qualname__ == name:
-        for member in sorted(vars(thing)):
+def has_pythons_signature(thing) -> bool:
+    """Return whether Python decides the signature, which then differs between its versions."""
+    return isinstance(thing, EnumType) or (inspect.isclass(thing) and thing.__module__ in sys.stdlib_module_names)
+
+
+def lines_of(name: str, thing) -> Iterator[str]:
+    """Yield the line of one name.  For a class, also yield its public members, and those of our base classes."""
+    signature = None if has_pythons_signature(thing) else signature_of(thing)
+    yield name + str(signature or "").replace("Ellipsis", "...")
+    if inspect.isclass(thing) and "." not in name:
+        ours = [base for base in thing.__mro__ if base.__module__.partition(".")[0] not in sys.stdlib_module_names]
+        for member in sorted({member for base in ours for member in vars(base)}):
             if not member.startswith("_") and hasattr(thing, member):
-                yield from lines_of(f"{name}.{member}", getattr(thing, member), module)
+                yield from lines_of(f"{name}.{member}", getattr(thing, member))
 
 
 def record(folder: Path) -> None:
     folder.mkdir(exist_ok=True)
     files: dict[str, list[str]] = {}
-    for name in modules():
+    for name, names in sorted(offered().items()):
         lines = files.setdefault(name.partition(".")[0], [])
         lines.append(name)
         module = import_module(name)
-        for each in names_of(module):
-            lines += [f"    {line}" for line in lines_of(each, getattr(module, each), name)]
+        for each in sorted(names):
+            lines += [f"    {line}" for line in lines_of(each, getattr(module, each))]
     for package, lines in files.items():
         (folder / f"{package}.txt").write_text("\n".join(lines) + "\n")
 
@@ -139,11 +123,6 @@ def exceptions_in(folder: Path) -> dict[str, str]:
 def by_keyword(signature: inspect.Signature) -> inspect.Signature:
     """Return the signature of those calls that name all their arguments."""
     return inspect.Signature([each.replace(kind=Parameter.KEYWORD_ONLY) for each in signature.parameters.values()])
-
-
-def has_pythons_signature(thing) -> bool:
-    """Return whether Python decides the signature, which then differs between its versions."""
-    return isinstance(thing, EnumType) or (inspect.isclass(thing) and thing.__module__ in sys.stdlib_module_names)
 
 
 def broken(folder: Path) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 The archives were made by `python -P tests/released/stores.py FOLDER`, with an export of that release in PYTHONPATH.  Each
 store is there twice, stopped in order and killed.  up.tar.xz is the folder of a whole `mini up`, without its logs.
+From 134e189d on, redis-fields.tar.xz has hash fields that expire.
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
 """
@@ -64,6 +65,24 @@ IN_REDIS = {
     "pending": ["2-1", "3-1"],
     "others": ("Ada", ["a", "b"], 1.5),
 }
+
+
+def write_expiring_fields(port):
+    """The hash "base" is in the base of the log, and "tail" in its commands.  dump.rdb has both."""
+    with redis.Redis(port=port) as client:
+        for key in "base", "tail":
+            client.hset(key, mapping=dict.fromkeys(FIELD_DEADLINES, "value"))
+            client.hexpireat(key, YEAR_2100, "late", "persisted")
+            client.hpersist(key, "persisted")
+            client.hexpire(key, 5, "expired")  # its deadline passes after the server is killed
+            if key == "base":
+                client.bgrewriteaof()
+                while client.info("persistence")["aof_rewrite_in_progress"]:
+                    pass
+        client.save()
+
+
+FIELD_DEADLINES = {"plain": -1, "late": YEAR_2100, "persisted": -1, "expired": -2}  # as HEXPIRETIME answers
 
 
 # Kafka
@@ -229,10 +248,10 @@ def lab_in(folder):
 
 
 def pack(folder, archive):
-    """Leave out the logs, and Kafka's reserve for a full disk: that is 8 MiB of random bytes, which a start writes again."""
+    """Leave out the logs, and the reserves for a full disk: those are random bytes, which a start writes again."""
 
     def kept(each):
-        return None if each.name == "data/logs" or each.name.endswith("/.reserve") else each
+        return None if each.name == "data/logs" or each.name.endswith(("/.reserve", "/reserve")) else each
 
     with tarfile.open(archive, "w:xz") as tar:
         tar.add(folder, "data", filter=kept)
@@ -246,6 +265,10 @@ def write_archives(into):
                 write(*ports_of(server))
                 getattr(server, end)()
                 pack(server.folder, into / f"{name}-{end}.tar.xz")
+    with Redis() as server:
+        write_expiring_fields(server.port)
+        server.kill()
+        pack(server.folder, into / "redis-fields.tar.xz")
     with tempfile.TemporaryDirectory() as folder:
         with lab_in(folder) as ports:
             for name, (_, write, _, _) in STORES.items():

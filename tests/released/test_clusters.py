@@ -1,5 +1,6 @@
-"""The clusters of Redis and Kafka that 9f6d6358 wrote go on where they were, on other ports.  See clusters.py."""
+"""The clusters of Redis and Kafka that releases wrote go on where they were, on other ports.  See clusters.py."""
 
+import re
 import shutil
 
 import pytest
@@ -23,28 +24,23 @@ from tests.released.stores import IN_REDIS, PATIENCE, read_redis
 from tests.released.test_folders import unpack
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
-
-SENTINEL_IDS = {
-    4: "c95a168238c51cdae8a2dbcba4d41c8752003c28",
-    5: "d55b6b5196bb808249a5d3ca90f8d00e78e8b585",
-    6: "c4421a32480c66821add25c1b3ed74e89e7c171a",
-}
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", ["9f6d6358", "134e189d"])]
 
 
 @pytest.fixture
-def redis_folder(tmp_path):
-    unpack("9f6d6358", "redis-cluster", tmp_path)
+def redis_folder(release, tmp_path):
+    unpack(release, "redis-cluster", tmp_path)
     return tmp_path / "data"
 
 
 def test_redis_and_its_sentinels_remember_the_failover(redis_folder):
+    written = {number: (redis_folder / f"redis-{number}/sentinel.conf").read_text() for number in SENTINELS}
     with redis_nodes_in(redis_folder) as (ports, _):
         for number in SENTINELS:
             master = master_seen_by(ports[number])
             assert (master["port"], master["config-epoch"]) == (ports[3], 1)
             assert (master["num-slaves"], master["num-other-sentinels"]) == (2, 2)
-            assert ask(ports[number], "SENTINEL", "MYID") == SENTINEL_IDS[number]
+            assert ask(ports[number], "SENTINEL", "MYID") == re.search(r"myid (\w{40})", written[number])[1]
 
         until(lambda: follows(ports[1], ports[3]) and follows(ports[2], ports[3]))
         assert read_redis(ports[3]) == IN_REDIS
@@ -72,8 +68,8 @@ def test_each_redis_has_the_data_in_its_own_folder(number, redis_folder, mini_re
         assert client.mget("after", "last") == [b"the failover", b"on all three disks"]
 
 
-def test_kafka_keeps_the_user_the_moved_partition_and_the_group(tmp_path):
-    unpack("9f6d6358", "kafka-cluster", tmp_path)
+def test_kafka_keeps_the_user_the_moved_partition_and_the_group(release, tmp_path):
+    unpack(release, "kafka-cluster", tmp_path)
     with KafkaCluster(settings=WITH_LOGINS) as cluster:
         cluster.kill(*cluster.nodes)
         for node in cluster.nodes:

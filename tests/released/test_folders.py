@@ -8,8 +8,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import redis
 
-from tests.released.stores import STORES, lab_in, ports_of
+from mini_infra.testing import Redis
+from tests.released.stores import FIELD_DEADLINES, STORES, lab_in, ports_of
 
 
 def unpack(release, name, folder):
@@ -20,7 +22,7 @@ def unpack(release, name, folder):
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("name", STORES)
-@pytest.mark.parametrize("release", ["4cbee93", "9f6d6358"])
+@pytest.mark.parametrize("release", ["4cbee93", "9f6d6358", "134e189d"])
 def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
     kind, _, read, content = STORES[name]
     unpack(release, f"{name}-{end}", tmp_path)
@@ -34,8 +36,23 @@ def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
 
 
 @pytest.mark.slow
-def test_the_folder_of_a_lab_opens_whole(tmp_path):
-    unpack("9f6d6358", "up", tmp_path)
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_hash_fields_keep_their_deadlines(appendonly, tmp_path):
+    unpack("134e189d", "redis-fields", tmp_path)
+    for _ in range(2):
+        with (
+            Redis({"dir": tmp_path / "data", "appendonly": appendonly}) as server,
+            redis.Redis(port=server.port) as client,
+        ):
+            for key in "base", "tail":
+                assert client.hexpiretime(key, *FIELD_DEADLINES) == list(FIELD_DEADLINES.values())
+                assert client.hgetall(key) == dict.fromkeys([b"plain", b"late", b"persisted"], b"value")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["9f6d6358", "134e189d"])
+def test_the_folder_of_a_lab_opens_whole(release, tmp_path):
+    unpack(release, "up", tmp_path)
     with lab_in(tmp_path) as ports:
         for name, (_, _, read, content) in STORES.items():
             assert read(*ports[name]) == content

@@ -1,4 +1,4 @@
-"""The folders of a minirabbit cluster in format 1 open whole.  Each has a snapshot, and a log that goes on after it.
+"""The folders of a minirabbit cluster in formats 1 and 2 open whole.  Each has a snapshot, and a log that goes on after it.
 
 clusters.py says how they were written.  minirabbit_cluster_1.tar.xz is from 025d984f, shortly before the release 9f6d6358.
 """
@@ -14,9 +14,14 @@ from tests.released.stores import IN_RABBIT, channel_of, read_rabbit
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("archive", "home"), [("minirabbit_cluster_1.tar.xz", "."), ("folders_9f6d6358/rabbit-cluster.tar.xz", "data")]
+    ("archive", "home"),
+    [
+        ("minirabbit_cluster_1.tar.xz", "."),
+        ("folders_9f6d6358/rabbit-cluster.tar.xz", "data"),
+        ("folders_134e189d/rabbit-cluster.tar.xz", "data"),
+    ],
 )
-def test_the_folders_of_format_1_open_whole(archive, home, tmp_path):
+def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
     subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parent / archive], cwd=tmp_path, check=True)
     assert all(list(folder.glob("raft/snapshots/*")) for folder in (tmp_path / home).iterdir())
     with Cluster(tmp_path / home) as cluster:

@@ -10,4 +10,4 @@ PYPROJECT = Path(__file__).parents[3] / "pyproject.toml"
 
 def test_the_client_announces_the_version_of_the_package():
     version = tomllib.loads(PYPROJECT.read_text())["project"]["version"]
-    assert ("mini-kafka", version.partition(".dev")[0]) == SOFTWARE
+    assert ("mini-kafka", version) == SOFTWARE
