@@ -20,16 +20,12 @@ from tests.tiers import marks_of, tier_of
 EXIT_TIMEOUT_S = 10
 """How long a process may take to exit after its test, for example because its parent was just killed."""
 SIGNALS = list(signal.Signals)
-LAZY_FIXTURES = {"_mini_servers", "_mini_servers_session"}  # they start their processes at the first use
+LAZY_FIXTURES = {"_mini_servers", "_mini_servers_session", "_mini_simulate"}  # they start processes when used
 PYTHONS_HELPERS = ("multiprocessing.resource_tracker", "multiprocessing.forkserver")  # they live as long as Python
 
 
 def pytest_configure(config):
     config.pluginmanager.register(Leftovers())
-
-
-def signal_handlers():
-    return {number: signal.getsignal(number) for number in SIGNALS}
 
 
 def command_of(process):
@@ -45,7 +41,7 @@ class Leftovers:
         self.marker = f"STARTED_BY_PYTEST_{uuid.uuid4().hex}"
         os.environ[self.marker] = "1"  # a daemon is no longer our child, but it still has this variable
         self.handlers = {}
-        self.owners = set()  # the names of the active fixtures that keep processes
+        self.owners = set()  # the active fixtures that keep processes
         self.kept = {}  # for each kept process: the test that started it, and the fixtures that may own it
         self.may_start_processes = False
 
@@ -62,7 +58,7 @@ class Leftovers:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item):
-        self.handlers = signal_handlers()
+        self.handlers = {number: signal.getsignal(number) for number in SIGNALS}
         marks = marks_of(item)
         self.may_start_processes = "smoke" in marks or tier_of(marks) != "quick"  # tiers.py enforces this
 
@@ -74,14 +70,13 @@ class Leftovers:
         value = yield
         started = self.processes() - before
         if started or name in LAZY_FIXTURES:
-            self.owners.add(name)
+            self.owners.add(fixturedef)
         for process in started:
-            self.kept.setdefault(process, (f"the fixture {name}", {name}))
+            self.kept.setdefault(process, (f"the fixture {name}", {fixturedef}))
         return value
 
     def pytest_fixture_post_finalizer(self, fixturedef):
-        if fixturedef.scope != "function":
-            self.owners.discard(fixturedef.argname)
+        self.owners.discard(fixturedef)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_teardown(self, item):
@@ -93,16 +88,17 @@ class Leftovers:
 
     def restore_handlers(self):
         """Put back each signal handler that the test has changed, and yield a line about it."""
-        for number, handler in signal_handlers().items():
-            if handler != self.handlers[number]:
-                signal.signal(number, self.handlers[number])
+        for number, previous in self.handlers.items():
+            if (handler := signal.getsignal(number)) != previous:
+                signal.signal(number, previous)
                 yield f"A handler of {number.name} was left behind: {handler!r}"
 
     def kill_leaked_processes(self, item):
         """Kill each process that no active fixture owns, and yield a line about it."""
         if self.may_start_processes:
+            names = item._request.fixturenames  # `item.fixturenames` lacks those of `getfixturevalue`
             for process in self.processes():
-                self.kept.setdefault(process, (item.name, self.owners & set(item.fixturenames)))
+                self.kept.setdefault(process, (item.name, {each for each in self.owners if each.argname in names}))
         deadline = time.monotonic() + EXIT_TIMEOUT_S
         for process, (starter, owners) in list(self.kept.items()):
             if owners & self.owners:

@@ -5,6 +5,7 @@ The release is taken from the repository's history.  It is the last one that lac
 
 import asyncio
 import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -126,4 +127,8 @@ def test_no_record_is_lost_and_no_producer_sees_an_error(tmp_path_factory):
     released, data = tmp_path_factory.mktemp("released"), tmp_path_factory.mktemp("data")
     archive = subprocess.run(["git", "archive", RELEASED], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     subprocess.run(["tar", "x", "-C", released], input=archive, check=True)
+    if sys.version_info >= (3, 14):  # the release does not know where this Python keeps the annotations of a class
+        types = released / "minikafka/wire/types.py"
+        old, new = 'names.get("__annotations__", {})', 'names.get("__annotate_func__", lambda _: {})(1)'
+        types.write_text(types.read_text().replace(old, new))
     asyncio.run(under_load(data, released))
