@@ -40,6 +40,7 @@ class Leftovers:
     def __init__(self):
         self.marker = f"STARTED_BY_PYTEST_{uuid.uuid4().hex}"
         os.environ[self.marker] = "1"  # a daemon is no longer our child, but it still has this variable
+        self.foreign_pids = set()  # to read these again after each test would be expensive
         self.handlers = {}
         self.owners = set()  # the active fixtures that keep processes
         self.kept = {}  # for each kept process: the test that started it, and the fixtures that may own it
@@ -47,13 +48,15 @@ class Leftovers:
 
     def processes(self):
         """Return the children and the daemons of this process, without their own children."""
-        parents = {}
-        for process in psutil.process_iter():
+        parents, existing = {}, set(psutil.pids()) - {os.getpid()}
+        for pid in existing - self.foreign_pids:
             with suppress(psutil.Error):
+                process = psutil.Process(pid)
                 if (parent := process.ppid()) == os.getpid() or self.marker in process.environ():
                     parents[process] = parent
-        pids = {process.pid for process in parents} - {os.getpid()}
-        roots = {each: command_of(each) for each in parents if each.pid in pids and parents[each] not in pids}
+        pids = {process.pid for process in parents}
+        self.foreign_pids = existing - pids
+        roots = {each: command_of(each) for each, parent in parents.items() if parent not in pids}
         return {each for each, command in roots.items() if command and not any(map(command.count, PYTHONS_HELPERS))}
 
     @pytest.hookimpl(tryfirst=True)
