@@ -81,23 +81,24 @@ bytecode: setup
 
 # tests/tiers.py says which test is in which tier.  Each run keeps the time of every test in build/.
 # PYTEST_OPTIONS has more options.  Unlike PYTEST_ADDOPTS, it does not reach a pytest that a test starts.
+# WORKERS=0 runs all tests in one process.
 PYTEST = $(BIN)/pytest -q --dist loadfile --no-loadscope-reorder --junitxml build/$@.xml $(if $(ONLY),--only=$(ONLY)) $(PYTEST_OPTIONS)
 
 test: setup     ## the quick tier: about five minutes, and nothing but Python is needed
-	$(PYTEST) -n 2 --tier quick
+	$(PYTEST) -n $(or $(WORKERS),2) --tier quick
 	@echo '`make test-all` adds the real servers and clients, drills, planted bugs, examples and pages; it needs apt-get.'
 
 test-quick: test
 
 # Three workers keep two cores busy, because many slow tests wait for real processes.
 test-all: test-tools  ## both tiers, in about half an hour; ONLY=kafka runs one subject
-	$(PYTEST) -n 3 --tier quick --tier slow
+	$(PYTEST) -n $(or $(WORKERS),3) --tier quick --tier slow
 
 test-slow: test-tools  ## what test-all adds to test
-	$(PYTEST) -n 3 --tier slow
+	$(PYTEST) -n $(or $(WORKERS),3) --tier slow
 
 test-thorough: test-tools  ## the tests that draw seeds or random input, with many more of them
-	THOROUGH=1 $(PYTEST) -n 3 --tier quick --tier slow
+	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),3) --tier quick --tier slow
 
 test-tools: bytecode peers $(VENV)/riak $(VENV)/.page
 
@@ -107,7 +108,7 @@ $(VENV)/.page: $(VENV)/.installed
 	@touch $@
 
 test-page: $(VENV)/.page  ## the pages for people, in a headless Chromium
-	$(PYTEST) -n 2 -m page tests/page
+	$(PYTEST) -n $(or $(WORKERS),2) -m page tests/page
 
 # Not a part of `make test-all`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
 FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \

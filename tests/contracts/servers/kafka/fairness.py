@@ -8,7 +8,7 @@ from minikafka.records.record import Record
 from tests.contracts.cases import Job
 from tests.contracts.servers.kafka.subject import PLACE, TOPIC, OneNode, fetch_request, produce_request
 
-PARTITIONS = 200
+PARTITIONS = 240
 
 
 class Unflushed(OneNode):
