@@ -130,7 +130,7 @@ async def change_n_val(subject):
 
 async def differ_in_each_partition(subject):
     await holding(50_000, hosts=("n1", "n2"))(subject)
-    await subject.on("n2", lambda node: [node.replica.drop(key, node.replica.digest(key)) for key in keys()[:100]])
+    await subject.on("n2", lambda node: [node.replica.drop(key, node.replica.digest(key)) for key in keys()[:400]])
 
 
 def repair(name):
