@@ -274,7 +274,7 @@ def test_closing_fails_whatever_waits():
 
 async def test_a_name_that_cannot_be_is_told():
     link = RedisLink(f"redis://{'a' * 64}.example", timeout_ms=200)
-    with pytest.raises(StoreUnavailable, match=r"not connected: .*'idna' codec"):
+    with pytest.raises(StoreUnavailable, match=r"not connected: .*label (empty or )?too long"):
         await link.call("PING")
     await link.close()
 
