@@ -21,7 +21,7 @@ import socket
 import threading
 import weakref
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextvars import Context
 from dataclasses import dataclass
 from itertools import count
@@ -358,6 +358,11 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         if host is None or port is None:
             raise ValueError("host and port was not specified and no sock specified")
         return await self.network.connect(protocol_factory, host, port)
+
+    def _asyncgen_finalizer_hook(self, generator: AsyncGenerator[Any, Any]) -> None:
+        """Close a dropped generator in a later turn.  asyncio calls `aclose` at once, which warns if no turn follows."""
+        if not self._closed:
+            self.call_soon_threadsafe(lambda: self.create_task(generator.aclose()))
 
     def close(self) -> None:
         self._runnable.clear()

@@ -229,3 +229,25 @@ def test_what_has_no_counterpart_is_refused_when_awaited(loop, call):
 def test_what_has_no_counterpart_is_refused_at_once(loop, call):
     with pytest.raises(NotImplementedError):
         call(loop)
+
+
+@pytest.mark.parametrize("goes_on", [True, False])
+def test_a_dropped_generator_is_closed_if_the_loop_goes_on_and_never_causes_a_warning(loop, goes_on, recwarn):
+    held, closed = [], []
+
+    async def numbers():
+        try:
+            yield 1
+        finally:
+            closed.append(True)
+
+    async def begin():
+        held.append(numbers())
+        await anext(held[0])
+
+    loop.run_until_complete(begin())
+    held.clear()
+    if goes_on:
+        loop.run_until_complete(asyncio.sleep(1))
+    loop.close()
+    assert (bool(closed), recwarn.list) == (goes_on, [])
