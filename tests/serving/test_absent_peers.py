@@ -1,6 +1,7 @@
 """When the peers of a node count as absent."""
 
 import asyncio
+import socket
 
 import pytest
 
@@ -55,5 +56,5 @@ def test_peers_are_absent_only_if_too_many_refuse_every_connection(peers, count,
 async def test_a_unix_socket_refuses_until_somebody_listens(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # the path of a socket must be short
     assert await refuses("socket")
-    async with await asyncio.get_running_loop().create_unix_server(HangUp, "socket"):
+    with socket.create_server("socket", family=socket.AF_UNIX):
         assert not await refuses("socket")
