@@ -146,7 +146,7 @@ def test_what_an_older_checkout_left_behind_does_not_hide_a_former_name(tmp_path
 
 @pytest.mark.parametrize("package", PACKAGES)
 def test_no_module_shows_type_checkers_a_getattr(package):
-    """They would accept any misspelled import from it."""
+    """A type checker accepts any misspelled import from a module that has `__getattr__`."""
     assert [path for path in sources(package) if re.search(r"(?m)^(def )?__getattr__", path.read_text())] == []
 
 
