@@ -5,13 +5,9 @@ The table is here and not in the lab, because the fixtures must work in a projec
 
 from dataclasses import dataclass
 
+from mini_infra.cluster_sizes import KAFKA_NODES, KAFKA_NODES_MAX, KV_NODES, KV_NODES_MAX
 from mini_infra.testing.server import Server
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
-
-KAFKA_NODES = 3
-KAFKA_NODES_MAX = 5
-KV_NODES = 5
-KV_NODES_MAX = 9
 
 
 @dataclass(frozen=True)

@@ -37,19 +37,19 @@ PACKAGES = (
     "simulation",
 )
 
-LAYERS_OF_MINI_INFRA = {
+LAYER_BY_PREFIX = {package: package for package in PACKAGES} | {
     "mini_infra": "packaging",
+    "lab.processes": "process control",
+    "lab.status": "process control",
+    "lab.terminal": "process control",
     "mini_infra.servers": "fixtures",
     "mini_infra.testing": "fixtures",
     "mini_infra.testing.simulating.decorator": "fixtures",
-    "mini_infra.testing.launcher": "test runners",
-    "mini_infra.testing.network": "test runners",
     "mini_infra.testing.plugin": "test runners",
-    "mini_infra.testing.real": "test runners",
     "mini_infra.testing.simulating": "test runners",
     "mini_infra.former": "deprecated adapters",
 }
-"""The layer of each module of mini_infra; the longest prefix counts.  Every other package is one layer."""
+"""The layer of each module; the longest prefix counts.  Only mini_infra and the lab hold several layers."""
 
 BELOW_THE_LAB = set(PACKAGES) - {"cli", "examples", "lab", "learn", "mini_infra"}
 MAY_IMPORT = {
@@ -67,23 +67,18 @@ MAY_IMPORT = {
     "lb": {"hashring", "ratelimit", "serving"},
     "examples": {"ratelimit"},
     "packaging": set(),
-    "fixtures": {"durable", "miniredis", "packaging", "serving"},
-    "lab": BELOW_THE_LAB | {"fixtures", "packaging"},
-    "test runners": {"durable", "fixtures", "lab", "packaging", "serving", "simulation"},
-    "learn": BELOW_THE_LAB | {"examples", "lab"},
-    "cli": BELOW_THE_LAB | {"examples", "fixtures", "lab", "learn", "packaging"},
-    "deprecated adapters": BELOW_THE_LAB | {"cli", "lab", "learn"},
+    "process control": BELOW_THE_LAB | {"packaging"},
+    "fixtures": {"durable", "minikafka", "miniredis", "packaging", "process control", "serving"},
+    "lab": BELOW_THE_LAB | {"fixtures", "packaging", "process control"},
+    "test runners": {"durable", "fixtures", "lab", "packaging", "process control", "serving", "simulation"},
+    "learn": BELOW_THE_LAB | {"examples", "lab", "process control"},
+    "cli": BELOW_THE_LAB | {"examples", "fixtures", "lab", "learn", "packaging", "process control"},
+    "deprecated adapters": BELOW_THE_LAB | {"cli", "lab", "learn", "process control"},
 }
 """For each layer, the other layers that it may import.  All may import mini_former."""
 
-LAZY_IMPORTS = {
-    "mini_infra/__init__.py": {"cli"},  # the entry point of the command `mini`
-    "mini_infra/testing/cluster.py": {"lab"},  # a cluster's status
-    "mini_infra/testing/clusters.py": {"lab", "minikafka"},  # the nodes' settings and readiness; a Kafka client's TLS
-    "mini_infra/testing/redis_ha.py": {"lab"},  # the nodes' settings and status
-    "mini_infra/testing/server.py": {"lab", "test runners"},  # a free port; whether a real server is installed
-}
-"""The only exceptions: the further layers that a file loads when one of its functions is called."""
+ENTRY_POINT = "mini_infra/__init__.py"
+"""The installed script `mini` calls `main` in this file, which hands over to cli.  None of our modules calls it."""
 
 SERVING_SEEN_BY = {
     "server.py",
@@ -203,11 +198,10 @@ def name_of(path: Path) -> str:
 
 def layer_of(name: str) -> str:
     """Return the layer of a dotted name.  `mini_infra.learn` is another name of `learn`, and so for all packages."""
-    package = name.removeprefix("mini_infra.").partition(".")[0]
-    if package in MAY_IMPORT:
-        return package
-    prefixes = [prefix for prefix in LAYERS_OF_MINI_INFRA if f"{name}.".startswith(f"{prefix}.")]
-    return LAYERS_OF_MINI_INFRA[max(prefixes, key=len)]
+    if (bare := name.removeprefix("mini_infra.")).partition(".")[0] in PACKAGES:
+        name = bare
+    prefixes = [prefix for prefix in LAYER_BY_PREFIX if f"{name}.".startswith(f"{prefix}.")]
+    return LAYER_BY_PREFIX[max(prefixes, key=len)]
 
 
 def test_the_layers_have_no_cycle():
@@ -221,11 +215,13 @@ def test_a_layer_imports_only_lower_layers(package):
         file = name_of(path)
         layer = layer_of(file.removesuffix(".py").replace("/", "."))
         imported = {layer_of(name) for name in read(path).targets if name.partition(".")[0] in PACKAGES}
-        assert imported - MAY_IMPORT[layer] - {layer, "mini_former"} == LAZY_IMPORTS.get(file, set()), file
+        assert imported - MAY_IMPORT[layer] - {layer, "mini_former"} == ({"cli"} if file == ENTRY_POINT else set()), (
+            file
+        )
 
 
 @pytest.mark.smoke
-def test_importing_the_fixtures_loads_no_higher_layer():
+def test_importing_the_fixtures_loads_no_package_whose_name_a_project_may_have():
     code = "import sys, mini_infra.servers; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split())
     loaded.remove("mini_infra.testing.simulating")  # the decorator's package, which has only a docstring
@@ -236,7 +232,7 @@ def test_importing_the_fixtures_loads_no_higher_layer():
 LAYERS_OF_THE_LAB = {
     "processes": set(),
     "faults": {"processes"},
-    "status": {"faults", "processes"},
+    "status": {"processes"},
     "up": {"faults", "processes", "status"},
     "bench": {"faults", "processes"},
 }

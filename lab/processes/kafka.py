@@ -30,7 +30,7 @@ from lab.processes import kafka_nodes
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 from lab.processes.links import Dial
 from lab.processes.peer import ATTEMPTS, PeerMissing, how_to_get
-from mini_infra.servers import KAFKA_NODES, KAFKA_NODES_MAX
+from mini_infra.cluster_sizes import KAFKA_NODES, KAFKA_NODES_MAX
 
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")

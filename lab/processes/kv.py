@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from lab.processes.child import POLL_S, Child, ChildError, our_program, reserved_port
 from lab.processes.links import Dial
-from mini_infra.servers import KV_NODES, KV_NODES_MAX
+from mini_infra.cluster_sizes import KV_NODES, KV_NODES_MAX
 
 START_S = 60.0
 SMALL_FILES = "--file-size=2mb"  # only full files are merged, so small ones keep a lab's folder small
