@@ -25,12 +25,12 @@ JUDGING_SECONDS = 0.5
 
 
 async def judge(channel: AbstractChannel, node: str, message: AbstractIncomingMessage) -> str:
-    """Send a submission on as a verdict, for a retry, or to the dead queue.  Return a sentence about that."""
+    """Send a submission on as a verdict, for a retry, or to the dead-letter queue.  Return a sentence about that."""
     try:
         submission = Submission.model_validate_json(message.body)
     except ValidationError:
         await message.reject()
-        return "cannot read a message, and puts it into the dead queue"
+        return "cannot read a message, and puts it into the dead-letter queue"
     about = f"{submission.user}'s answer to {submission.puzzle}"
 
     await asyncio.sleep(JUDGING_SECONDS)  # this stands for the real work
@@ -39,7 +39,7 @@ async def judge(channel: AbstractChannel, node: str, message: AbstractIncomingMe
     except Exception:  # whatever has gone wrong, it is not the user's fault
         if submission.attempt >= ATTEMPTS_MAX:
             await message.reject()
-            return f"gives up on {about}, and puts it into the dead queue"
+            return f"gives up on {about}, and puts it into the dead-letter queue"
         # A requeued message would come back at once.  In the queue `retries`, it first waits until its TTL ends.
         await publish(channel, "work", "retry", submission.model_copy(update={"attempt": submission.attempt + 1}))
         said = f"has failed on {about} in attempt {submission.attempt}"

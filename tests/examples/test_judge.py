@@ -42,7 +42,7 @@ def test_submissions_wait_for_a_worker_and_only_right_answers_score(browser, rab
         assert browser.get("/state").json()["totals"] == {"submitted": 3, "judged": 3}
 
 
-def test_a_check_that_keeps_failing_and_garbage_end_in_the_dead_queue(browser, rabbit_url):
+def test_a_check_that_keeps_failing_and_garbage_end_in_the_dead_letter_queue(browser, rabbit_url):
     submit(browser, "broken", "2")
     with pika.BlockingConnection(pika.URLParameters(rabbit_url)) as connection:
         connection.channel().basic_publish("work", "new", b"\xff")

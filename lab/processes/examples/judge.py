@@ -4,7 +4,7 @@ from lab.processes.examples import Example, Service
 
 EXAMPLE = Example(
     "judge",
-    "a queue of submissions: workers, retries, a dead queue",
+    "a queue of submissions: workers, retries, a dead-letter queue",
     port=8540,
     needs=("rabbit-cluster",),
     libraries=("fastapi", "uvicorn", "aio_pika"),

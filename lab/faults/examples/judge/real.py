@@ -1,6 +1,6 @@
 """The judge's chaos test: users submit answers, while workers, web servers and nodes of the broker die.
 
-Every submission that was confirmed must end with exactly one verdict, or in the dead queue.
+Every submission that was confirmed must end with exactly one verdict, or in the dead-letter queue.
 """
 
 import asyncio
@@ -104,7 +104,7 @@ async def one_fault(stage: Stage, fault: str, random: Random) -> None:
 
 
 async def until_all_have_ended(stage: Stage, report: Report) -> None:
-    """Read the verdicts and the dead queue, until they have every confirmed submission or the time is over."""
+    """Read the verdicts and the dead-letter queue, until they have every confirmed submission or the time is over."""
     now, aio_pika = asyncio.get_running_loop().time, import_module("aio_pika")
     deadline = now() + PATIENCE_S / 2
     async with await aio_pika.connect(stage.addresses["rabbit-cluster"].split(",")[0]) as connection:
@@ -116,7 +116,7 @@ async def until_all_have_ended(stage: Stage, report: Report) -> None:
             report.verdicts = verdicts_in(stage)
     report.lost = open_ids
     recording.lost(open_ids)
-    report.violations += [f"{id} has no verdict, and is not in the dead queue" for id in open_ids]
+    report.violations += [f"{id} has no verdict, and is not in the dead-letter queue" for id in open_ids]
     report.violations += [f"{id} has {count} verdicts" for id, count in report.verdicts.items() if count > 1]
 
 
@@ -147,7 +147,7 @@ DRILLS = by_name(
     Drill(
         "example-judge",
         "its workers, web servers and nodes of the broker die: every confirmed submission gets one verdict, or is in the "
-        "dead queue",
+        "dead-letter queue",
         play,
         2 * len(FAULTS),
     )

@@ -52,7 +52,7 @@ LOOPS = (
         legend="Red orders end up lost: one side has them, and the other side's cart wins.  A node holds only some carts.",
         lesson="If the last write wins, the cart of one side replaces that of the other, and no error reports the loss.  "
         "With siblings, the store keeps both carts, and the next client merges them.",
-        chapter="learn/4-dynamo.md#the-network-splits",
+        chapter="learn/4-dynamo.md#concurrent-writes",
         seconds=12,
         nodes_min={"kv": 2 * W},
     ),
