@@ -10,6 +10,7 @@ processes, so it must live at the top of a module (or be a functools.partial of 
 import multiprocessing
 import os
 import sys
+import threading
 import time
 import traceback
 from collections import Counter
@@ -175,7 +176,7 @@ def run_seeds(
     workers = workers or os.cpu_count() or 1
     # Spawned workers inherit no state from this process.
     context = multiprocessing.get_context("spawn")
-    with ProcessPoolExecutor(workers, mp_context=context) as pool:
+    with ProcessPoolExecutor(workers, mp_context=context, initializer=_exit_with_parent) as pool:
         remaining = iter(seeds)
         running: dict[Future[SeedResult], int] = {}
 
@@ -201,6 +202,17 @@ def run_seeds(
     summary.wall_s = time.monotonic() - began
     progress.end(summary)
     return summary
+
+
+def _exit_with_parent() -> None:
+    """Let this worker exit when its parent is killed.  It would otherwise wait for more seeds forever."""
+
+    def watch() -> None:
+        if parent := multiprocessing.parent_process():
+            parent.join()
+            os._exit(1)
+
+    threading.Thread(target=watch, daemon=True).start()
 
 
 def _finished(running: dict[Future[SeedResult], int]) -> Iterator[SeedResult]:

@@ -2,6 +2,8 @@
 
 import asyncio
 import io
+import subprocess
+import sys
 
 import pytest
 
@@ -30,6 +32,19 @@ def test_seeds_run_in_parallel_and_failures_come_with_their_replay():
     assert "AssertionError: an odd seed" in text
     assert "0.0 1 something happened" in text
     assert text.splitlines()[-1].startswith("6 seeds, 3 failed, ")
+
+
+@pytest.mark.slow
+def test_no_worker_outlives_a_killed_run(pytestconfig):
+    program = (
+        "import os; from simulation.runner import run_seeds; from tests.simulation.programs import fails_for_odd_seeds\n"
+        "run_seeds(fails_for_odd_seeds, [0], replay_command=str, workers=1, on_result=lambda _: os.kill(os.getpid(), 9))"
+    )
+    # The worker inherits the pipes, so `run` returns only when it has exited too.
+    ran = subprocess.run(
+        [sys.executable, "-c", program], cwd=pytestconfig.rootpath, capture_output=True, timeout=60, check=False
+    )
+    assert ran.returncode == -9
 
 
 @pytest.mark.slow
