@@ -41,6 +41,7 @@ Scenario = Callable[["World"], Coroutine[Any, Any, T]]
 Met = dict[str, dict[str, bool]]
 """For each part of a shape, and each kind of fault: its possible values, and whether one run has met them."""
 CLOSE_ATTEMPTS = 10
+UNRETRIEVED = "Task exception was never retrieved"
 
 
 class HostFailure(Exception):
@@ -103,6 +104,8 @@ class World:
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
         self.met: Met = {}
+        # A kill may come just before a task's error is awaited, so it discards such errors, except for these.
+        self.is_failed_check: Callable[[BaseException], object] = _has_assertion
         self._disk_options = disk
         self._expected: list[tuple[type[BaseException], str | None]] = []
         self._over = False
@@ -303,6 +306,7 @@ class World:
         host.main = None
         if process.alive:
             process.alive = False
+            self._keep_failed_checks(process)
             self.loop.forget(process)
             if power_failed:
                 self.network.power(host.name, on=False)
@@ -312,6 +316,11 @@ class World:
             self.network.power(host.name, on=False)
         if power_failed:
             host.disk.power_loss()
+
+    def _keep_failed_checks(self, process: Process) -> None:
+        for task in sorted((task for task in self.loop.tasks if task.process is process), key=hash):
+            if (error := _unretrieved(task)) and self.is_failed_check(error):
+                self.loop.errors.append(HostError(process.host, self.loop.now, UNRETRIEVED, error))
 
     # Running
 
@@ -360,13 +369,20 @@ class World:
 
     def _report_unretrieved(self, task: SimulatedTask[Any]) -> None:
         """Report a task's exception if nobody retrieved it.  A task that is still referenced would not report it."""
-        if task.done() and getattr(task, "_log_traceback", False) and (task.process is None or task.process.alive):
-            error = task.exception()
-            context = {"message": "Task exception was never retrieved", "exception": error, "task": task}
-            self.loop.call_exception_handler(context)
+        if (task.process is None or task.process.alive) and (error := _unretrieved(task)):
+            self.loop.call_exception_handler({"message": UNRETRIEVED, "exception": error, "task": task})
 
     def _is_expected(self, error: HostError) -> bool:
         return any(isinstance(error.exception, kind) and host in (None, error.host) for kind, host in self._expected)
+
+
+def _unretrieved(task: SimulatedTask[Any]) -> BaseException | None:
+    """Retrieve and return the exception of a task, if nobody has retrieved it before."""
+    return task.exception() if task.done() and getattr(task, "_log_traceback", False) else None
+
+
+def _has_assertion(error: BaseException) -> bool:
+    return BaseExceptionGroup("", [error]).subgroup(AssertionError) is not None
 
 
 def _close_quietly(task: SimulatedTask[Any]) -> None:

@@ -8,8 +8,11 @@
     in the worker    worker.py      a second pytest, which collects the file and forks
                      clocks.py      clocks that follow the simulation, even if a module keeps them
                      libraries.py   what client libraries need, and which of them cannot work
+                     programs.py    finds "shop.worker:main", and imports its libraries once
     in each run      run.py         the world, the verdict, and the end of the process
                      sim.py         what the test gets: servers, and faults by hand (hosts.py) or by seed (faults.py)
+                     processes.py   each process's own modules, and its name and pid (identity.py)
+                     checks.py      finds a failed assertion, wherever it has ended up
                      loop.py, databases.py, refusals.py, watchdog.py, story.py
 
 A seed repeats only if the interpreter begins in the same state: its hash seed, its counters, and what it has imported.

@@ -1,19 +1,24 @@
 """The hosts of a simulated test: who runs where, and what can be done to them."""
 
-import asyncio
+import bdb
 import inspect
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import NoReturn
 
+import pytest
+
 from lab.faults.simulated_servers import Servers
+from mini_infra.testing.simulating.checks import failed_check
 from mini_infra.testing.simulating.databases import DATABASES
+from mini_infra.testing.simulating.processes import Processes
 from mini_infra.testing.simulating.story import Story
 from simulation.process import OUTSIDE
 from simulation.world import Host, World
 
 RESTART_S = 1.0
+ENDS_THE_TEST = pytest.skip.Exception, pytest.exit.Exception, KeyboardInterrupt, bdb.BdbQuit
 Path = tuple[str, str]
 
 
@@ -25,9 +30,9 @@ class Hosts:
         self.applications: list[str] = []
         self.clusters: dict[str, Servers] = {}
         self._cuts: Counter[Path] = Counter()  # two faults may cut the same path
-        world.loop.process_exited = lambda process, leaving: self._ended(
-            process.host, leaving if leaving.code else None
-        )
+        self.processes = Processes()
+        world.is_failed_check = failed_check
+        world.loop.process_exited = lambda process, leaving: self._ended(process.host, leaving)
 
     @property
     def names(self) -> list[str]:
@@ -39,14 +44,15 @@ class Hosts:
         self.world.start(name, partial(self._supervise, main))
 
     async def _supervise(self, main: Callable[[], Awaitable[object]], host: Host) -> None:
-        """Run one process of the application.  A failed assertion in it fails the test."""
+        """Run one process of the application."""
+        self.processes.begin(host.process)
         try:
             if not inspect.isawaitable(running := main()):
                 self.fail(TypeError(f"the host {host.name} needs an `async def` function, but got {running!r} from it"))
             await running
-        except AssertionError as error:
+        except ENDS_THE_TEST as error:
             self.fail(error)
-        except (Exception, asyncio.CancelledError) as error:
+        except BaseException as error:
             self._ended(host.name, error)
         else:
             self._ended(host.name, None)
@@ -55,8 +61,10 @@ class Hosts:
         """Clean up after a process that has ended by itself.  After an error, start it again as a supervisor would."""
         if name not in self.applications:
             self.fail(RuntimeError(f"the server {name} has ended by itself: {error!r}"))
+        if check := failed_check(error):
+            self.fail(check)
         self.kill(name)
-        if error:
+        if error.code if isinstance(error, SystemExit) else error:
             self._story.warn(name, f"crashes, and starts again: {error!r}", type(error))
             self.world.network.call_later(RESTART_S, partial(self._restart, name, self.world.host(name).process))
 

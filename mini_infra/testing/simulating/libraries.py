@@ -4,6 +4,7 @@ A library is changed right after its import, and only in the worker.
 """
 
 import asyncio
+import logging
 import sys
 import time
 from collections.abc import Callable
@@ -14,6 +15,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any, NoReturn
 
+from mini_infra.testing.simulating import identity
 from mini_infra.testing.simulating.refusals import NO_DATABASE, refuse
 
 
@@ -41,11 +43,51 @@ def _resolver(original: Any) -> Any:
     return sys.modules["aiohttp.resolver"].ThreadedResolver
 
 
+def _real_process(original: Any) -> Any:
+    """psutil would not find a host's simulated process id."""
+    return lambda self, pid=None: original(
+        self, identity.real_pid() if pid is None or pid >= identity.FIRST_PID else pid
+    )
+
+
+def _loguru(original: Any) -> Any:
+    """The story sees only the records that `logging` makes.  loguru passes a record of its own to each handler."""
+    last = None
+
+    def emit(self: object, record: dict[str, Any], *args: object, **options: object) -> Any:
+        nonlocal last
+        if record is not last:
+            last, place = record, (record["file"].path, record["line"])
+            logging.getLogRecordFactory()(
+                "loguru", record["level"].no, *place, record["message"], (), record["exception"]
+            )
+        return original(self, record, *args, **options)
+
+    return emit
+
+
+def _structlog(original: Any) -> Any:
+    """structlog bypasses `logging` too, unless it is configured to use it."""
+
+    def process(self: Any, method_name: str, event: object, event_kw: dict[str, Any]) -> Any:
+        if not isinstance(self._logger, logging.Logger):
+            level = logging.getLevelNamesMapping().get(method_name.upper().replace("EXCEPTION", "ERROR"), 0)
+            values = [f"{name}={value!r}" for name, value in event_kw.items() if name != "exc_info"]
+            error = sys.exc_info() if event_kw.get("exc_info") and sys.exception() else None
+            logging.getLogRecordFactory()("structlog", level, str(event), 0, " ".join([str(event), *values]), (), error)
+        return original(self, method_name, event, event_kw)
+
+    return process
+
+
 SHIMS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "anyio._backends._asyncio": ("AsyncIOBackend.run_sync_in_worker_thread", _inline),
     "httpcore._backends.anyio": ("is_socket_readable", _readable),
     "aiokafka.producer.message_accumulator": ("BatchBuilder.append", _stamped),
     "aiohttp.resolver": ("DefaultResolver", _resolver),
+    "psutil": ("Process.__init__", _real_process),
+    "loguru._handler": ("Handler.emit", _loguru),
+    "structlog._base": ("BoundLoggerBase._process_event", _structlog),
 }
 """For a module, a name in it, and the function that returns what takes its place."""
 

@@ -24,8 +24,8 @@ clocks.install()
 from mini_infra.testing.simulating import worker
 worker.main(**order)
 """
-TURNED_OFF = {"numprocesses": "-n0", "no_cov": "--no-cov"}
-"""For an option of another plugin, the argument that keeps that plugin from acting in the worker."""
+OTHER_PLUGINS = {"numprocesses": "-n0", "cov_append": "--cov-append"}
+"""For an option of another plugin, the worker's argument: xdist starts no processes, and pytest-cov erases no data."""
 
 
 class Link:
@@ -36,8 +36,8 @@ class Link:
     ) -> None:
         self._folder = Path(tempfile.mkdtemp(dir=folder))
         is_replay = config.option.mini_replay is not None
-        turned_off = [word for option, word in TURNED_OFF.items() if hasattr(config.option, option)]
-        arguments = [*(str(word) for word in config.invocation_params.args if word != "--"), *turned_off]
+        added = [word for option, word in OTHER_PLUGINS.items() if hasattr(config.option, option)]
+        arguments = [*(str(word) for word in config.invocation_params.args if word != "--"), *added]
         # The simulated network has no proxy, and outside a replay nobody could answer a debugger.
         environment = {name: value for name, value in environment.items() if not name.lower().endswith("_proxy")}
         environment |= {"PYTHONHASHSEED": "0"} | ({} if is_replay else {"PYTHONBREAKPOINT": "0"})

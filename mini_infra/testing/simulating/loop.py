@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import Any, NoReturn
 
+from mini_infra.testing.simulating import identity
 from mini_infra.testing.simulating.refusals import PROCESS, refuse
 from simulation.loop import UNSUPPORTED, SimulatedLoop
 from simulation.process import RUNNING, Process
@@ -21,6 +22,15 @@ class ApplicationLoop(SimulatedLoop):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._connected: dict[object, Any] = {}  # the transport behind each socket that `sock_connect` has got
+        self.on_started: Callable[[asyncio.Future[Any]], None] = lambda future: None
+
+    def create_task(self, *args: Any, **options: Any) -> Any:
+        self.on_started(task := super().create_task(*args, **options))
+        return task
+
+    def run_in_executor(self, *args: Any, **options: Any) -> Any:
+        self.on_started(future := super().run_in_executor(*args, **options))
+        return future
 
     def call_later(  # type: ignore[override]
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
@@ -34,7 +44,7 @@ class ApplicationLoop(SimulatedLoop):
 
     def forget(self, process: Process) -> None:
         """Also keep the tasks that were made without `create_task`, so that their `finally` blocks never run."""
-        self.remains += asyncio.all_tasks(self)
+        self.remains += identity.real_tasks(self)
         super().forget(process)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:

@@ -1,6 +1,6 @@
 """One run of a test, in a process of its own: the fixtures, the world, and the verdict.
 
-The process ends as soon as the verdict is known, from wherever that happens.  Nothing is unwound, so no retry loop can
+The process ends as soon as a failure is known, from wherever that happens.  Nothing is unwound, so no retry loop can
 swallow a failure, and no `finally` of a killed host runs.
 """
 
@@ -12,6 +12,7 @@ import os
 import random
 import sys
 import traceback
+import warnings
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
 from pathlib import Path
@@ -20,6 +21,7 @@ from typing import Any, NoReturn
 import pytest
 
 from mini_infra.testing.simulating import libraries, refusals
+from mini_infra.testing.simulating.checks import CaughtChecks, failed_check, in_flight
 from mini_infra.testing.simulating.faults import Faults
 from mini_infra.testing.simulating.hosts import Hosts
 from mini_infra.testing.simulating.loop import ApplicationLoop
@@ -57,6 +59,10 @@ class Running:
         self._hashes: list[str] = []
         self._simulation = ExitStack()
         self._outcome: Outcome | None = None
+        self._is_torn_down = False
+        self._test_module: str = item.module.__name__  # type: ignore[attr-defined]
+        self._caught = CaughtChecks(self._hosts.applications, self._fail)
+        self._story.on_logged, vars(self._world.loop)["on_started"] = self._caught.add, self._caught.watch
 
     def carry_out(self) -> NoReturn:
         """Set the fixtures up, and let pytest call the test, which calls `simulate`."""
@@ -66,9 +72,12 @@ class Running:
         vars(os)["urandom"] = entropy.randbytes
         self._watch(stuck=None)  # a fixture may take its time
         libraries.check_shims()
+        vars(warnings)["showwarning"] = self._story.show_warning
         for phase in ("setup", "call"):
             if error := self._pytest_phase(phase):
                 self._fail(error)
+        if self._outcome:
+            self._end("passed", [])
         self._end("refused", ["A decorator around `simulated` has not called the test."])
 
     def _pytest_phase(self, phase: Any, **more: object) -> BaseException | None:
@@ -79,8 +88,8 @@ class Running:
 
     def simulate(
         self, request: Any, test: Callable[[Sim], Coroutine[Any, Any, object]], seeds: object, timeout_s: float
-    ) -> NoReturn:
-        """Run the test in the world, with the machine hidden."""
+    ) -> None:
+        """Run the test in the world, with the machine hidden.  Return if it has not raised, so that plugins can judge too."""
         loop = self._world.loop
         sim = Sim(self._hosts, self._faults, self._story, request.getfixturevalue("mini_settings"))
 
@@ -89,7 +98,11 @@ class Running:
                 await test(sim)
             except BaseException as error:
                 self._fail(error)
-            self._end("passed", [])
+            for task in loop.pending_tasks():
+                for unfinished in in_flight(task):
+                    self._caught.add(unfinished)
+            self._leave("passed", [])
+            sys.exit()  # this leaves the loop before it runs another callback
 
         self._watch(stuck=None if self._is_replay else self._blocked)
         self._simulation.enter_context(hidden_machine(loop, self._world.random("machine")))
@@ -99,6 +112,10 @@ class Running:
         self._each_second()
         try:
             loop.run_until_complete(whole())
+        except SystemExit:
+            if self._outcome:
+                return
+            raise
         except OutOfTime:
             self._end("failed", [LATE.format(timeout_s), *self._waiting()], "late")
         except OutOfEvents:
@@ -137,49 +154,76 @@ class Running:
             self._end("skipped" if isinstance(error, pytest.skip.Exception) else "xfailed", [str(error.msg)])
         if isinstance(error, KeyboardInterrupt | bdb.BdbQuit | pytest.exit.Exception):
             self._end("refused", ["The run was interrupted."])
-        places = users_lines(traceback.walk_tb(error.__traceback__))
-        lines = "".join(traceback.format_exception_only(error)).splitlines()
-        lines = [f"E   {line}"[:300] for line in lines[:ERROR_LINES_MAX]]
         if self._is_replay and not isinstance(error, AssertionError):
             traceback.print_exception(error)
-        self._end("failed", [*places, *lines], f"{type(error).__name__} {places[-1:]}")
+        self._end("failed", *_described(error))
+
+    def _leave(self, verdict: str, lines: list[str], cause: str = "") -> None:
+        """Leave the simulation with a verdict.  Hooks and fixtures may still fail later, and the first failure stands."""
+        if self._outcome is None:
+            self._hosts.processes.leave()
+            self._outcome = self._judged(verdict, lines, cause)
+            self._simulation.close()
+        elif self._outcome.verdict == "passed":
+            self._outcome = self._outcome._replace(verdict=verdict, text="\n".join(lines), cause=cause)
 
     def _end(self, verdict: str, lines: list[str], cause: str = "") -> NoReturn:
         """Leave the simulation, tear the fixtures down, write the outcome, and end the process."""
-        if self._outcome is None:  # a fixture's cleanup may be refused too, and then the first verdict stands
-            self._outcome = self._judged(verdict, lines, cause)
-            self._simulation.close()
-            error = self._pytest_phase("teardown", nextitem=None)
-            if error and self._outcome.verdict == "passed":
+        self._leave(verdict, lines, cause)
+        if not self._is_torn_down:
+            self._is_torn_down = True
+            if error := self._pytest_phase("teardown", nextitem=None):
                 self._fail(error)
-        elif self._outcome.verdict == "passed":
-            self._outcome = self._outcome._replace(verdict=verdict, text="\n".join(lines), cause=cause)
+        _save_coverage(self.item.config)
         self._result.write_text(json.dumps(self._outcome))
         os._exit(0)
 
     def _judged(self, verdict: str, lines: list[str], cause: str) -> Outcome:
-        """Return the outcome.  An error that nobody has handled fails the run if it is a server's, or an assertion."""
+        """Return the outcome.  An error that nobody has handled fails the run if it is a server's, or a failed check."""
         world = self._world
         for task in sorted(world.loop.tasks, key=hash):
             world._report_unretrieved(task)
         for error in world.loop.errors:
             is_servers = error.host not in (*self._hosts.applications, OUTSIDE)
-            if error.exception and verdict == "passed" and (is_servers or isinstance(error.exception, AssertionError)):
-                blame = (
-                    f"The server {error.host} has failed.  This is a bug in mini."
-                    if is_servers
-                    else "A task has failed."
-                )
+            if verdict == "passed" and is_servers and error.exception:
                 verdict, cause = "failed", f"unhandled {type(error.exception).__name__}"
-                lines = [blame, *"".join(traceback.format_exception(error.exception, limit=-3)).splitlines()]
+                lines = [f"The server {error.host} has failed.  This is a bug in mini."]
+                lines += "".join(traceback.format_exception(error.exception, limit=-3)).splitlines()
+            elif verdict == "passed" and (check := failed_check(error.exception)):
+                lines, cause = _described(check)
+                verdict, lines = "failed", ["A task has failed.", *lines]
             elif error.exception:
                 self._story.warn(error.host, f"{error.message}: {error.exception!r}", type(error.exception), error.time)
+        if verdict == "failed" and any(world.host(name).lives > 1 for name in self._hosts.applications):
+            lines += [f"\n{each}" for each in self._hosts.processes.surviving_state(self._test_module)]
         story = self._story.told(None if self._is_replay else LINES_MAX)
         hashes = [*self._hashes, world.trace.hash()]
         return Outcome(verdict, "\n".join(lines), cause, story, sorted(self._faults.happened), hashes)
 
 
+def _described(error: BaseException) -> tuple[list[str], str]:
+    """Return the lines that show an exception, and its cause.  Of a group, show a failed check or else the first member."""
+    while isinstance(error, BaseExceptionGroup):
+        error = failed_check(error) or error.exceptions[0]
+    places = users_lines(traceback.walk_tb(error.__traceback__))
+    lines = "".join(traceback.format_exception_only(error)).splitlines()
+    return [
+        *places,
+        *(f"E   {line}"[:300] for line in lines[:ERROR_LINES_MAX]),
+    ], f"{type(error).__name__} {places[-1:]}"
+
+
+def _save_coverage(config: pytest.Config) -> None:
+    """Write what pytest-cov has measured in this process.  The first pytest combines all such files."""
+    if controller := getattr(config.pluginmanager.get_plugin("_cov"), "cov_controller", None):
+        with warnings.catch_warnings(action="ignore"):  # one run need not reach each measured package
+            controller.cov.save()
+
+
 def _here() -> list[str]:
     """Return the user's lines that have led to this call.  In a library's own task there are none."""
     lines = users_lines(reversed(list(traceback.walk_stack(sys._getframe()))))
-    return ["", *(lines or [f"A library has done that in a task of its own, on the host {running_host()}."])]
+    if not lines and asyncio._get_running_loop():
+        where = "in the test" if running_host() == OUTSIDE else f"on the host {running_host()}"
+        lines = [f"A library has done that in a task of its own, {where}."]
+    return ["", *lines] if lines else []

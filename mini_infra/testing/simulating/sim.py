@@ -13,6 +13,8 @@ from mini_infra.testing.cluster import DEADLINE_S, SIZE_MAX
 from mini_infra.testing.link import checked_delay
 from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit, Redis
+from mini_infra.testing.simulating import programs
+from mini_infra.testing.simulating.checks import only_asserts
 from mini_infra.testing.simulating.faults import Faults
 from mini_infra.testing.simulating.hosts import Hosts, Path, between
 from mini_infra.testing.simulating.refusals import refuse
@@ -118,33 +120,43 @@ class Sim:
     # -- the application ----------------------------------------------------------------------------------------------
 
     def start(self, /, *words: Any, **named: Any) -> None:
-        """`start(name, main, *args)` runs `main(*args)` on a new host.  `start(*names)` starts dead hosts again, or all."""
-        if not named and all(isinstance(each, str) for each in words):
+        """`start(name, main, *args)` runs `main(*args)` on a new host.  `start(*names)` starts dead hosts again, or all.
+
+        `main` is a function, or a string such as "shop.worker:main".  With a string, each start imports `shop` afresh, and
+        also the packages of the keyword `fresh`.
+        """
+        is_program = len(words) > 1 and words[1] not in self._hosts.names and _looks_like_a_program(words[1])
+        if not (named or is_program) and all(isinstance(each, str) for each in words):
             dead = [name for name in self._selected(words) if not self._world.host(name).running]
             self._each(dead, "{} starts again.", self._hosts.start)
-        elif len(words) < 2 or not isinstance(words[0], str) or not callable(words[1]):
+        elif len(words) < 2 or not isinstance(words[0], str) or not (is_program or callable(words[1])):
             for coroutine in filter(inspect.iscoroutine, words):
                 coroutine.close()  # it would warn that nobody has awaited it
             raise TypeError("a host runs again after each kill, so pass a function: sim.start(name, main, *args)")
         elif words[0] in self._hosts.everybody or not re.fullmatch(r"[a-z0-9][a-z0-9._-]*", words[0]):
             raise ValueError(f"{words[0]!r} is taken, or is no host name of small letters, digits and hyphens")
+        elif is_program:
+            self._hosts.processes.isolate(words[0], programs.packages_of(words[1], named.pop("fresh", ())))
+            self._hosts.add(words[0], partial(programs.call, words[1], self._hosts.fail, *words[2:], **named))
         else:
             self._hosts.add(words[0], partial(words[1], *words[2:], **named))
 
     async def eventually(self, condition: Callable[[], Any], timeout_s: float = 120) -> Any:
         """Return the first true result of `condition`, which may be async.  Raises AssertionError after `timeout_s`.
 
-        If `condition` fails an assertion, it is tried again, and the last such failure is a part of the message.
+        If `condition` fails an assertion, it is tried again, and the last such failure is a part of the message.  A function
+        that asserts and returns no value is true as soon as its assertions hold.
         """
-        last = "no answer"
+        last, needs_no_result = "no answer", only_asserts(condition)
         try:
             async with asyncio.timeout(timeout_s) as timeout:
                 while True:
                     try:
                         result = condition()
-                        if result := await result if inspect.isawaitable(result) else result:
+                        result = await result if inspect.isawaitable(result) else result
+                        if result or needs_no_result:
                             return result
-                        last = repr(result)
+                        last = "None, but it must return a true value" if result is None else repr(result)
                     except AssertionError as error:
                         last = str(error)
                     await asyncio.sleep(POLL_S)
@@ -211,6 +223,10 @@ class Sim:
             peers = self._hosts.peers_of(name)
             paths += between([name], [peer for peer in peers if peer not in names] or peers)
         return paths
+
+
+def _looks_like_a_program(word: object) -> bool:
+    return isinstance(word, str) and (":" in word or "." in word)
 
 
 def _checked(size: int) -> int:

@@ -3,8 +3,10 @@
 import linecache
 import logging
 import os
+import re
+import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from types import FrameType
 from typing import Any
@@ -26,10 +28,12 @@ TOLD_EVENTS = {
 }
 FAULT, ELECTION, WARNING = range(3)
 """The ranks of lines.  If the story is too long, those of the last rank are left out first."""
+TRACEBACK = re.compile(r"Traceback \(most recent call last\):\n(?:.*\n)*  File .*\n(?: .*\n)*")
+"""A formatted traceback up to its last exception, for which it would leave no room in a line."""
 NOT_THE_USERS = (
     "<",
     *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
-    *(f"{PARTS / name}{os.sep}" for name in (*NAMES, "mini_infra")),
+    *(f"{PARTS / name}{os.sep}" for name in (*NAMES, "mini_infra", "mini_former")),
 )
 
 
@@ -57,6 +61,7 @@ class Story(logging.Handler):
         self._lines: list[Line] = []
         self._warnings: dict[object, Line] = {}
         self.starting: set[str] = set()  # the first elections of these hosts are no news
+        self.on_logged: Callable[[BaseException | None], None] = lambda error: None
         for logger in map(logging.getLogger, SERVER_LOGGERS):
             logger.handlers, logger.propagate = [self], False
             logger.setLevel(logging.INFO)
@@ -73,9 +78,16 @@ class Story(logging.Handler):
         if line := self._warnings.get((host, kind or text)):
             line.count += 1
             return
-        time, text = self._world.loop.now if time is None else time, printable(" ".join(text.split()))
+        time, text = (
+            self._world.loop.now if time is None else time,
+            printable(" ".join(TRACEBACK.sub("", text).split())),
+        )
         line = self._warnings[host, kind or text] = Line(time, WARNING, "test" if host == OUTSIDE else host, text)
         self._lines.append(line)
+
+    def show_warning(self, message: Warning | str, category: type, file: str, line: int, *_: object) -> None:
+        """Add a warning of Python's.  This method takes the place of `warnings.showwarning`."""
+        self.warn(running_host(), f"{category.__name__}: {message}", (file, line))
 
     def emit(self, record: logging.LogRecord) -> None:
         is_told = getattr(record, "event", "") in TOLD_EVENTS.get(record.name.partition(".")[0], ())
@@ -91,6 +103,7 @@ class Story(logging.Handler):
                 text = str(record.msg)
             error = f": {record.exc_info[1]!r}" if record.exc_info else ""
             self.warn(running_host(), text + error, (record.pathname, record.lineno))
+            self.on_logged(record.exc_info[1] if record.exc_info else sys.exception())
         return record
 
     def told(self, lines_max: int | None) -> list[str]:
@@ -103,14 +116,14 @@ class Story(logging.Handler):
 
 def users_lines(frames: Iterable[tuple[FrameType, int]]) -> list[str]:
     """Return the innermost of these frames that are the user's, each with its source.  The outermost frame comes first."""
-    places = [(frame.f_code, line) for frame, line in frames if _is_the_users(frame.f_code.co_filename)]
+    places = [(frame.f_code, line) for frame, line in frames if is_the_users(frame.f_code.co_filename)]
     return [
         f"{os.path.relpath(code.co_filename)}:{line}: {linecache.getline(code.co_filename, line or 0).strip()}"
         for code, line in places[-FRAMES_MAX:]
     ]
 
 
-def _is_the_users(file: str) -> bool:
+def is_the_users(file: str) -> bool:
     return not file.startswith(NOT_THE_USERS) and "site-packages" not in file
 
 

@@ -20,11 +20,13 @@ import pytest
 
 from mini_infra.our_packages import keep_late_imports_ours, our_module
 from mini_infra.testing import plugin
-from mini_infra.testing.simulating import databases, libraries, refusals
+from mini_infra.testing.simulating import databases, identity, libraries, refusals
 from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file
 
 OPTIONS = {"usepdb": False, "trace": False, "pyargs": False, "lf": False, "log_file": os.devnull}
 """The options that the worker has, whatever the command line says."""
+AROUND_A_RUN = "assertion", "warnings"
+"""The plugins that wrap a whole run: they explain failed comparisons, and apply the filters of warnings."""
 NO_PROCESSES = {"mini_settings", "mini_settings_session", "ratelimit_rules", "ratelimit_rules_session"}
 """The fixtures of our plugin that start no real server."""
 
@@ -60,9 +62,10 @@ class Worker:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> NoReturn:
         """Answer requests until pytest is gone.  Never return, because the reports of the session are pytest's."""
-        session.config.option.verbose = 0
+        vars(session.config.option).update(verbose=0, runxfail=True)  # the first pytest applies the mark xfail
         runs = our_module("mini_infra.testing.simulating.run")
         keep_late_imports_ours()
+        our_module("mini_infra.testing.simulating.programs").import_libraries(self._file)
         libraries.import_late_modules()
         gc.collect()
         gc.freeze()
@@ -84,8 +87,7 @@ class Worker:
             try:
                 item, plugins = self._items[test], self._items[test].config.pluginmanager
                 self._running = runs.Running(item, run, result)
-                # Of all that other plugins do around a test, a run needs only the explanation of a failed comparison.
-                others = plugins.get_plugins() - {self, plugins.get_plugin("assertion")}
+                others = plugins.get_plugins() - {self, *map(plugins.get_plugin, AROUND_A_RUN)}
                 plugins.subset_hook_caller("pytest_runtest_protocol", others)(item=item, nextitem=None)
             except BaseException:
                 traceback.print_exc()
@@ -100,6 +102,14 @@ class Worker:
 
     def pytest_runtest_protocol(self) -> None:
         self._running.carry_out()
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Generator[None, Any, Any]:
+        """End the run at a failure that is only reported and not raised, as that of a subtest is."""
+        report = yield
+        if report.failed:
+            self._running._fail(call.excinfo.value if call.excinfo else AssertionError(report.longreprtext))
+        return report
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, object, object]:
@@ -122,4 +132,5 @@ def main(file: str, folder: str, channel: int, arguments: list[str]) -> NoReturn
     """Collect `file` with pytest's `arguments`, and serve the requests that come on the descriptor `channel`."""
     libraries.install()
     databases.install()
+    identity.install()
     sys.exit(pytest.main([*arguments, "--capture=no"], plugins=[Worker(file, Path(folder), channel)]))

@@ -136,7 +136,7 @@ def said(tmp_path_factory, listener):
 )
 def test_a_refusal_says_what_is_wrong_and_offers_no_replay(said, test, words):
     assert [each for each in words if each not in said[test]] == [], said[test]
-    assert "--mini-replay" not in said[test]
+    assert "--mini-replay" not in said[test] and "A library has done that" not in said[test]
 
 
 def test_no_run_reaches_a_real_port(said, listener):
