@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from cli import chaos_worker
 from cli.words import Choice, Group
 from lab.faults import real
 from lab.faults.examples.stage import UnknownPattern
@@ -41,12 +42,17 @@ Examples:
       # two of five nodes of the key-value store at once
   mini chaos run lb-kill-backend
       # kill -9 behind the load balancer, at 500 requests a second
+  mini chaos test redis --worker 'node worker.js' --load ./send --check ./check
+      # your own worker, killed just before and after its commits
 """
 
 
 @click.group(cls=Group, epilog=EPILOG)
 def chaos() -> None:
     """Run chaos tests: kill nodes under load, and check the guarantees."""
+
+
+chaos.add_command(chaos_worker.test)
 
 
 @chaos.command("list")

@@ -125,10 +125,14 @@ class Relay:
             self._joining.add(task)
             task.add_done_callback(self._joining.discard)
 
+    def _new_sides(self, accepted: socket.socket) -> tuple["Side", "Side"]:
+        """Return the side of a new client, and the side of the target."""
+        return Side(self, "forwarded"), Side(self, "returned")
+
     async def _join(self, accepted: socket.socket) -> None:
         """Connect a new client with the target, as soon as the relay is not held."""
         loop = asyncio.get_running_loop()
-        near, far = Side(self, "forwarded"), Side(self, "returned")
+        near, far = self._new_sides(accepted)
         near.other, far.other, near.joining = far, near, asyncio.current_task()
         try:
             with suppress(OSError):
@@ -189,16 +193,22 @@ class Side(asyncio.Protocol):
         if self._transport and not self._transport.is_closing():
             reset(self._transport)
 
+    def _flows(self) -> bool:
+        return self._relay.flowing.is_set()
+
+    def _delay_s(self) -> float:
+        return self._relay.delay_s
+
     def _queue(self, piece: bytes | None) -> None:
         if not piece and self.joining and not self._relay.flowing.is_set():
             self.joining.cancel()  # the client has given up; a long hold would otherwise collect all its attempts
             return
-        self._pieces.append((self._loop.time() + self._relay.delay_s if self._relay.delay_s else 0, piece))
+        self._pieces.append((self._loop.time() + self._delay_s() if self._delay_s() else 0, piece))
         self.pass_on()
 
     def pass_on(self) -> None:
         """Hand the pieces that are due to the other side, and read only while there is room for more."""
-        while self._pieces and self._relay.flowing.is_set() and self.other._can_write and not self._timer:
+        while self._pieces and self._flows() and self.other._can_write and not self._timer:
             due, piece = self._pieces[0]
             if due and due > self._loop.time():
                 self._timer = self._loop.call_at(due, self._wake)

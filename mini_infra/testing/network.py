@@ -9,6 +9,7 @@ The relays are not threads of the test, so they go on while it computes, stands 
 import asyncio
 import sys
 import threading
+from collections.abc import Callable
 from typing import Any
 
 from lab.processes.links import Links
@@ -46,10 +47,13 @@ class Network:
         """Put a relay for clients on `port`, unless it is there already.  Raises OSError."""
         if node not in self._for_clients or self._for_clients[node].port != port:
             self.remove_relay(node)
-            relay = Relay(target_port)
+            relay = self._new_relay(node, target_port)
             relay.port = port
             relay.bind()
             self._for_clients[node] = relay
+
+    def _new_relay(self, node: str, target_port: int) -> Relay:
+        return Relay(target_port)
 
     def remove_relay(self, node: str) -> None:
         if relay := self._for_clients.pop(node, None):
@@ -64,15 +68,20 @@ class Network:
             getattr(self._for_clients[node], method)()
 
 
-def main(owner: str) -> None:
-    """Run the relays on a thread, and answer requests until the process `owner` is gone."""
-    network, loop = Network(), asyncio.new_event_loop()
+def on_a_thread(network: Network) -> Callable[..., Any]:
+    """Start an event loop on a thread, and return a function that calls a method of `network` there."""
+    loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, daemon=True).start()
 
     async def call(method: str, *arguments: object) -> Any:
         return getattr(network, method)(*arguments)
 
-    answer_requests(int(owner), lambda *request: asyncio.run_coroutine_threadsafe(call(*request), loop).result())
+    return lambda *request: asyncio.run_coroutine_threadsafe(call(*request), loop).result()
+
+
+def main(owner: str) -> None:
+    """Run the relays, and answer requests until the process `owner` is gone."""
+    answer_requests(int(owner), on_a_thread(Network()))
 
 
 if __name__ == "__main__":

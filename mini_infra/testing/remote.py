@@ -28,7 +28,7 @@ class Remote:
     """The test's end of the pipes.  `program` is a file in this folder; it gets the test's pid and `arguments`."""
 
     def __init__(self, program: str, *arguments: str) -> None:
-        self._program, self._arguments = Path(__file__).with_name(program), arguments
+        self._program, self._arguments = Path(__file__).parent / program, arguments
         self._process: subprocess.Popen[bytes] | None = None
         self._numbers, self._lock = itertools.count(), threading.Lock()
 

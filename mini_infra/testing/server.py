@@ -53,6 +53,7 @@ class Server(ABC):
         self._holding: list[socket.socket] = []
         program = ("real.py", self.package) if self.real else ("launcher.py", self.package, *self.preloaded)
         self._launcher, self._network = Remote(*program), Remote("network.py")
+        self._supervisor: Remote | None = None  # during a chaos test, it holds the relay for clients
         self._is_in_cluster = False
         self._wait_after_restart: Callable[[], None] = self._wait_ready  # a cluster replaces this
 
@@ -92,7 +93,7 @@ class Server(ABC):
         """The link between the server and its clients, to break it.  Raises ServerError if it was not asked for."""
         if not self.has_link:
             raise ServerError(f"{self.name} has no relay: {self._how_to_link}")
-        return Link(self.name, self._ask_network)
+        return Link(self.name, self._ask_link)
 
     # -- starting and ending ------------------------------------------------------------------------------------------
 
@@ -249,7 +250,7 @@ class Server(ABC):
     def _fork(self) -> None:
         """Start the server, without waiting until it is ready."""
         if self.has_link:
-            self._ask_network("add_relay", self.name, self.port, self._own_port())
+            self._ask_link("add_relay", self.name, self.port, self._own_port())
         self._set_running(True)
         arguments = self._arguments()
         if self.real:  # real.py must know where to ask whether the engine is ready
@@ -266,6 +267,19 @@ class Server(ABC):
     def _set_running(self, running: bool) -> None:
         if self._network.is_open:
             self._ask_network("set_running", self.name, running)
+        if self._supervisor:
+            self._ask_link("set_running", self.name, running)
+
+    def _hand_relay_to(self, supervisor: Remote) -> None:
+        """Move the relay for clients into the supervisor of a chaos test.  Its open connections are reset."""
+        self._ask_link("remove_relay", self.name)
+        self._supervisor = supervisor
+        self._ask_link("add_relay", self.name, self.port, self._own_port())
+        self._set_running(bool(self.pid))
+
+    def _ask_link(self, method: str, *arguments: object) -> Any:
+        """Call a method of the process that holds the relay for clients, and return its result."""
+        return (self._supervisor.ask if self._supervisor else self._ask_network)(method, *arguments)
 
     def _ask(self, method: str, *arguments: object) -> Any:
         """Call a method of the launcher, and return its result.  Raises ServerError."""

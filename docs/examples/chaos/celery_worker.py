@@ -1,0 +1,16 @@
+"""A Celery task that books a payment in PostgreSQL."""
+
+import os
+
+import psycopg
+from celery import Celery
+
+FORM = os.environ["FORM"]
+app = Celery(broker=os.environ["AMQP_URL"])
+
+
+@app.task(name="book", acks_late=FORM != "loses")
+def book(payment):
+    key = payment if FORM == "correct" else None
+    with psycopg.connect(os.environ["DATABASE_URL"]) as database:
+        database.execute("INSERT INTO ledger VALUES (%s, %s) ON CONFLICT DO NOTHING", [payment, key])

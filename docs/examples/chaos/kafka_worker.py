@@ -1,0 +1,32 @@
+"""A consumer that books each payment in PostgreSQL."""
+
+import os
+
+import psycopg
+from confluent_kafka import Consumer
+
+FORM = os.environ["FORM"]
+database = psycopg.connect(os.environ["DATABASE_URL"])
+consumer = Consumer(
+    {
+        "bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
+        "group.id": "ledger",
+        "group.instance.id": "worker",  # after a kill, the group need not wait for the old member's session to expire
+        "enable.auto.commit": False,
+        "auto.offset.reset": "earliest",
+    }
+)
+consumer.subscribe(["payments"])
+
+while True:
+    record = consumer.poll()
+    if record.error():
+        raise SystemExit(record.error())
+    if FORM == "loses":
+        consumer.commit(record, asynchronous=False)
+    payment = int(record.value())
+    key = payment if FORM == "correct" else None
+    database.execute("INSERT INTO ledger VALUES (%s, %s) ON CONFLICT DO NOTHING", [payment, key])
+    database.commit()
+    if FORM != "loses":
+        consumer.commit(record, asynchronous=False)

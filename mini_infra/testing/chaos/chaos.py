@@ -1,0 +1,249 @@
+"""`mini_chaos`, which `mini chaos test` uses too.  docs/chaos.md lists what it offers."""
+
+import inspect
+import math
+import os
+import secrets
+import time
+import warnings
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import groupby
+from typing import Any
+from urllib.parse import urlsplit
+
+from mini_infra.testing.chaos.faults import KINDS, Faults
+from mini_infra.testing.chaos.hosts import Hosts, State
+from mini_infra.testing.cluster import Cluster
+from mini_infra.testing.link import checked_delay
+from mini_infra.testing.remote import Remote
+from mini_infra.testing.server import Server, ServerError
+
+PROTOCOL_OF_PACKAGE = {"minikafka": "kafka", "minirabbit": "amqp", "miniredis": "redis", "miniredis.sentinel": "redis"}
+LOOPBACK = ("127.0.0.1", "localhost", "::1")
+LONGEST_S, TIMEOUT_S, EVENTUALLY_S = 2.0, 20.0, 30.0
+POLL_S = 0.1
+TIMELINE_LINES_MAX = 36
+
+
+class Inconclusive(Exception):
+    """The test has not examined what it was meant to, so it must not pass."""
+
+
+class Chaos:
+    """Runs the user's workers, and breaks them and their servers."""
+
+    def __init__(self) -> None:
+        self._supervisor = Remote("chaos/supervisor.py")
+        self._supervisor.open()
+        self._hosts = Hosts(self._supervisor)
+        self._adopted: list[Server] = []
+        self._is_injecting = False
+
+    def close(self) -> None:
+        """Kill all workers, and close the relays."""
+        for node in self._adopted:
+            node._supervisor = None
+        self._supervisor.close()
+
+    # -- servers and workers ------------------------------------------------------------------------------------------
+
+    def via(self, server: Server | Cluster[Any] | str) -> str:
+        """Make a server fixture or a PostgreSQL's URL a part of the chaos test, and return the URL for the workers."""
+        if not isinstance(server, Server | Cluster):
+            return self._via_postgres(str(server))
+        for node in (nodes := self.adopt(server)):
+            name = node.name if isinstance(server, Cluster) else node.package.removeprefix("mini").removesuffix("store")
+            if name in self._hosts.workers or self._hosts.nodes.setdefault(name, node) is not node:
+                raise ValueError(f"this test has another host with the name {name!r}")
+            if isinstance(server, Cluster) and len(nodes) > 1:
+                self._hosts.clusters[name] = server
+            self._hosts.protocols.add(protocol := PROTOCOL_OF_PACKAGE.get(node.package, "http"))
+            self._supervisor.ask("watch", node.name, protocol)
+        return server.url
+
+    def adopt(self, server: Server | Cluster[Any]) -> list[Server]:
+        """Take over the relays of a server, and return its nodes.  The plugin does that before any client connects."""
+        if not server.has_link:
+            raise ServerError(f"{server.name} has no relay: name its fixture, without _session, beside mini_chaos")
+        nodes = server.nodes if isinstance(server, Cluster) else [server]
+        for node in nodes:
+            if node not in self._adopted:
+                if any(node.name == other.name for other in self._adopted):
+                    raise ValueError(f"this test has another server with the name {node.name!r}")
+                self._adopted.append(node)
+                node._hand_relay_to(self._supervisor)
+        return nodes
+
+    def _via_postgres(self, url: str) -> str:
+        parts = urlsplit(url)
+        if not parts.scheme.startswith("postgres") or parts.hostname not in LOOPBACK:
+            raise ValueError("a server is one of mini's, such as mini_redis, or a URL as postgresql://127.0.0.1:5432/shop")
+        self._hosts.protocols.add("postgres")
+        port = self._supervisor.ask("add_postgres", parts.hostname, parts.port or 5432)
+        login, at, _ = parts.netloc.rpartition("@")
+        return parts._replace(netloc=f"{login}{at}127.0.0.1:{port}").geturl()
+
+    def start(
+        self, *words: str | Sequence[object], env: Mapping[str, object] | None = None, cwd: str | os.PathLike[str] = "."
+    ) -> None:
+        """`start(name, command)` runs a new worker.  `start(*names)` starts dead hosts again, or all.
+
+        `env` adds to the test's environment.  Raises OSError if the command cannot be run.
+        """
+        known = self._hosts.selected(())
+        match words:
+            case str(name), [_, *_] as command:
+                if name in known:
+                    raise ValueError(f"this test has another host with the name {name!r}")
+                variables = {**os.environ, **{key: str(value) for key, value in (env or {}).items()}}
+                self._supervisor.ask("add_worker", name, list(map(str, command)), variables, os.path.abspath(cwd))
+                self._hosts.workers.append(name)
+            case _ if env is None and all(word in known for word in words):
+                self._each("start", list(map(str, words)))
+            case _:
+                raise ValueError(f'start() takes hosts out of {known}, or a name and a list: "worker", ["node", "a.js"]')
+
+    def eventually(self, condition: Callable[[], Any], timeout_s: float = EVENTUALLY_S) -> Any:
+        """Return the first true result of `condition`.  Raises AssertionError after `timeout_s`.
+
+        If `condition` fails an assertion, it is tried again, and the last such failure is a part of the message.
+        """
+        __tracebackhide__ = True
+        deadline = time.monotonic() + checked_seconds("timeout_s", timeout_s)
+        while True:
+            try:
+                result = condition()
+                if inspect.iscoroutine(result):  # it would count as true
+                    result.close()
+                    raise TypeError("the condition of mini_chaos.eventually() cannot be async")
+                if result:
+                    return result
+                last = repr(result)
+            except AssertionError as error:
+                last = str(error)
+            if time.monotonic() > deadline:
+                raise AssertionError(f"the condition is not true after {timeout_s:g} s: {last}")
+            time.sleep(POLL_S)
+
+    # -- faults -------------------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def faults(
+        self,
+        *,
+        hosts: Collection[str] | None = None,
+        kinds: Collection[str] | None = None,
+        longest: float = LONGEST_S,
+        moments: Collection[str] | None = None,
+        timeout_s: float = TIMEOUT_S,
+        seed: int | None = None,
+    ) -> Iterator[None]:
+        """Break workers and servers during a block, and after it until the plan is done.  Then restore them all.
+
+        hosts, kinds   limit the faults to these
+        longest        the seconds that a fault lasts at most
+        moments        inject nothing but kills at these moments, and fail if one is missed
+        timeout_s      how long to wait for a worker's start, or for its next moment
+        seed           decides the plan; the default is a random one
+        """
+        __tracebackhide__ = True
+        if self._is_injecting or not self._hosts.workers:
+            raise RuntimeError("faults() needs a worker from start(), and cannot be nested")
+        victims, kinds = self._hosts.selected(_names("hosts", hosts)), _names("kinds", kinds) or KINDS
+        if unknown := [kind for kind in kinds if kind not in KINDS]:
+            raise ValueError(f"{unknown[0]!r} is no kind of fault; the kinds are {list(KINDS)}")
+        seed = secrets.randbelow(10_000) if seed is None else seed
+        limits = checked_seconds("longest", longest), checked_seconds("timeout_s", timeout_s)
+        faults = Faults(self._hosts, victims, kinds, _names("moments", moments), *limits, seed)
+
+        # The block runs the load, and a thread follows the plan.
+        self._supervisor.ask("tell", f"The faults begin, with seed={seed}.")
+        self._is_injecting, earlier_faults = True, self._hosts.faults
+        try:
+            with faults.running():
+                yield
+        finally:
+            self._is_injecting = False
+            state = State(**self._supervisor.ask("disarm"))
+            self._hosts.faults += len(state.hit)
+
+        # Say what the faults have not examined.
+        self.require_evidence(earlier_faults, faults.gaps(state) if moments and faults.missed(state) else ())
+        for gap in faults.gaps(state):
+            warnings.warn(f"mini_chaos: {gap}", stacklevel=3)
+
+    def kill(self, *names: str) -> None:
+        """End these hosts, or all, with SIGKILL.  They stay down until `start`."""
+        self._each("kill", names)
+
+    def stop(self, *names: str) -> None:
+        """Shut these hosts down gracefully, or all, with SIGTERM.  They stay down until `start`."""
+        self._each("stop", names)
+
+    def pause(self, *names: str) -> None:
+        """Freeze these hosts, or all that run, with SIGSTOP."""
+        self._each("pause", names)
+
+    def resume(self, *names: str) -> None:
+        """Let these hosts go on, or all."""
+        self._each("resume", names)
+
+    def cut(self, *names: str) -> None:
+        """Cut each host off silently: a node from the rest of its cluster, and any other host from everybody else."""
+        self._each("cut", names)
+
+    def slow(self, *names: str, delay_ms: float) -> None:
+        """Delay all that passes the links which `cut` would cut."""
+        self._each("slow", names, checked_delay(delay_ms))
+
+    def heal(self, *names: str) -> None:
+        """End the cuts and delays of these hosts, or of all."""
+        self._each("heal", names)
+
+    def _each(self, verb: str, names: Collection[str], *delay_ms: float) -> None:
+        for name in self._hosts.selected(names):
+            self._hosts.apply(verb, name, *delay_ms)
+
+    # -- the verdict --------------------------------------------------------------------------------------------------
+
+    def require_evidence(self, earlier_faults: int = 0, gaps: Sequence[str] = ()) -> None:
+        """Raise Inconclusive unless each worker has connected, there are no `gaps`, and a new fault has hit."""
+        __tracebackhide__ = True
+        if not self._hosts.workers:
+            raise Inconclusive("No worker was started.")
+        for name in self._hosts.state().unconnected:
+            raise Inconclusive(f"{name} has never connected.  It must use the test's URLs, and run outside a container.")
+        if gaps:
+            raise Inconclusive("  ".join(gaps))
+        if self._hosts.faults == earlier_faults:
+            raise Inconclusive("No fault has hit.  Put the load into `with mini_chaos.faults():`, while the hosts run.")
+
+    def report(self) -> str:
+        """Return the timeline of the faults, and the last output of each worker."""
+        lines = []
+        for sentence, events in groupby(self._supervisor.ask("timeline"), key=lambda event: event[1]):
+            first, *others = events
+            lines.append(f"{first[0]:8.3f} s  {sentence}" + f"  ({len(others) + 1} times)" * bool(others))
+        if len(lines) > TIMELINE_LINES_MAX:
+            half = TIMELINE_LINES_MAX // 2
+            lines[half:-half] = [f"     ...    {len(lines) - 2 * half} more"]
+        for name in self._hosts.workers:
+            output = self._supervisor.ask("worker", name, "last_lines")
+            lines.append(f"The last output of {name}:" if output else f"{name} has printed nothing.")
+            lines += [f"  {line}" for line in output]
+        return "\n".join(lines)
+
+
+def checked_seconds(argument: str, value: float) -> float:
+    if not (isinstance(value, int | float) and 0 < value < math.inf):
+        raise ValueError(f"{argument} must be a positive number of seconds, but it is {value!r}")
+    return value
+
+
+def _names(argument: str, names: Collection[str] | None) -> list[str]:
+    """Return `names` in a fixed order, so that a set gives the same plan each time.  None stands for no limit."""
+    if names is not None and (isinstance(names, str) or not names):
+        raise ValueError(f"{argument} must be a list of one or more names, but it is {names!r}")
+    return sorted(names or ())
