@@ -14,7 +14,6 @@ from cli.words import Choice
 from mini_infra import testing
 from mini_infra.testing.chaos.chaos import EVENTUALLY_S, LONGEST_S, TIMEOUT_S, Chaos, Inconclusive, checked_seconds
 from mini_infra.testing.chaos.faults import KINDS
-from mini_infra.testing.chaos.protocols import MOMENTS
 from mini_infra.testing.chaos.worker import Worker
 
 SERVERS: dict[str, tuple[Any, str]] = {
@@ -38,7 +37,9 @@ Example:
 @click.option("--worker", "workers", required=True, multiple=True, help="A program and its arguments; may be repeated.")
 @click.option("--load", required=True, help="A shell command that sends the work.  It runs once, during the faults.")
 @click.option("--check", required=True, help="A shell command that is repeated after the faults until it succeeds.")
-@click.option("--check-timeout", default=EVENTUALLY_S, show_default=True, help="The seconds until the check must succeed.")
+@click.option(
+    "--check-timeout", default=EVENTUALLY_S, show_default=True, help="The seconds until the check must succeed."
+)
 @click.option("--postgres", metavar="URL", help="Your PostgreSQL on the loopback, to aim kills at its commits.")
 @click.option("--host", "hosts", multiple=True, help="Break only these hosts, such as worker, worker-2 or kafka-1.")
 @click.option("--kind", "kinds", multiple=True, type=Choice(list(KINDS)), help="Inject only these kinds of faults.")
@@ -47,7 +48,13 @@ Example:
 @click.option("--timeout", "timeout_s", default=TIMEOUT_S, show_default=True, help="The seconds to wait for a moment.")
 @click.option("--seed", type=int, help="Decides the plan of the faults.  [default: random]")
 def test(
-    servers: list[str], workers: list[str], load: str, check: str, check_timeout: float, postgres: str | None, **plan: Any
+    servers: list[str],
+    workers: list[str],
+    load: str,
+    check: str,
+    check_timeout: float,
+    postgres: str | None,
+    **plan: Any,
 ) -> None:
     """Run your own worker under faults, with kills just before and after its commits.
 

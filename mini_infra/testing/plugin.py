@@ -17,6 +17,7 @@ import pytest
 from mini_infra.our_packages import our_module
 from mini_infra.prefixed_names import PrefixedNames
 from mini_infra.servers import FIXTURES
+from mini_infra.testing.chaos.chaos import Chaos
 from mini_infra.testing.clock import Advancing
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
@@ -28,6 +29,7 @@ from mini_infra.testing.simulating.runs import Run, seeds_in
 PrefixedNames.install()  # again, in case pytest has since put its own finder first
 
 STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
+_CHAOS = pytest.StashKey[Chaos]()
 _MADE = pytest.StashKey[dict[str, tuple[object, dict[str, object]]]]()
 """The value of each session fixture, and the settings with which it was made."""
 _AT_START = pytest.StashKey[tuple[dict[str, str], list[str]]]()
@@ -186,9 +188,12 @@ def _mini_start(request: pytest.FixtureRequest, _mini_servers: dict[str, Any], m
             _require_engine(FIXTURES[name.partition("_")[0]].package)
         started.add(name)
         server.settings = {**given.get(name.partition("_")[0], {}), **settings}
-        server.has_link = request.node.get_closest_marker("mini_link") is not None
+        is_chaos_test = request.scope == "function" and "_mini_chaos" in request.fixturenames and name != "lb"
+        server.has_link = is_chaos_test or request.node.get_closest_marker("mini_link") is not None
         request.addfinalizer(lambda: _kill(server))
         server.reset()
+        if is_chaos_test:
+            request.getfixturevalue("_mini_chaos").adopt(server)
         for node in server.nodes if isinstance(server, Cluster) else [server]:
             node._how_to_link = how_to_link
         request.node.stash.setdefault(STARTED, []).append(server)
@@ -218,7 +223,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     if report.failed:
         nodes = [item.session, item] if "_mini_start_session" in getattr(item, "fixturenames", ()) else [item]
         servers = [server for node in nodes for server in node.stash.get(STARTED, [])]
-        report.sections += [(f"Captured log of {server.name}", server.log) for server in servers]
+        if _CHAOS in item.stash:  # the logs of restarted servers would fill many screens
+            report.sections.append(("Faults of mini_chaos", item.stash[_CHAOS].report()))
+        if _CHAOS not in item.stash or item.config.option.verbose > 0:
+            report.sections += [(f"Captured log of {server.name}", server.log) for server in servers]
         for server in servers:
             if isinstance(server, Advancing) and server.ahead:
                 shared = "  A session server keeps the jumps of earlier tests." * (
@@ -353,6 +361,33 @@ def kv_url(mini_kv: KeyValueStore) -> str:
 def ratelimit_url(mini_ratelimit: RateLimiter) -> str:
     """The HTTP URL of a limiter service that has counted nothing."""
     return mini_ratelimit.url
+
+
+# -- chaos tests -------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[Chaos]:
+    """The workers end before the servers.  A project's own fixture named mini_chaos does not ask for this one."""
+    with closing(Chaos()) as chaos:
+        request.node.stash[_CHAOS] = chaos
+        yield chaos
+        del request.node.stash[_CHAOS]
+
+
+@pytest.fixture
+def mini_chaos(_mini_chaos: Chaos) -> Iterator[Chaos]:
+    """Runs your own processes, and kills them around their commits: via(), start(), faults() and eventually()."""
+    yield _mini_chaos
+    _mini_chaos.kill_workers()  # before the fixtures that the test names earlier end, such as its database
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Fail a chaos test that has passed without a fault, or without a worker."""
+    __tracebackhide__ = True
+    if _CHAOS in item.stash:
+        item.stash[_CHAOS].require_evidence()
 
 
 # -- simulated tests --------------------------------------------------------------------------------------------------

@@ -135,7 +135,9 @@ def test_a_session_server_says_that_the_mark_gives_it_no_link(mini_redis_session
 
 
 def test_the_examples_pass(tmp_path):
-    ran = pytest_in(tmp_path, ROOT / "docs/examples", *(f"--ignore={ROOT}/docs/examples/{each}" for each in ("simulated", "chaos")))
+    ran = pytest_in(
+        tmp_path, ROOT / "docs/examples", *(f"--ignore={ROOT}/docs/examples/{each}" for each in ("simulated", "chaos"))
+    )
     assert ran.returncode == 0 and "13 passed" in ran.stdout, ran.stdout
 
 

@@ -7,7 +7,6 @@ import secrets
 import time
 import warnings
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import groupby
 from typing import Any
@@ -40,6 +39,10 @@ class Chaos:
         self._hosts = Hosts(self._supervisor)
         self._adopted: list[Server] = []
         self._is_injecting = False
+
+    def kill_workers(self) -> None:
+        """Kill all workers, but keep the relays for the test's own clients."""
+        self._supervisor.ask("kill_workers")
 
     def close(self) -> None:
         """Kill all workers, and close the relays."""
@@ -79,7 +82,9 @@ class Chaos:
     def _via_postgres(self, url: str) -> str:
         parts = urlsplit(url)
         if not parts.scheme.startswith("postgres") or parts.hostname not in LOOPBACK:
-            raise ValueError("a server is one of mini's, such as mini_redis, or a URL as postgresql://127.0.0.1:5432/shop")
+            raise ValueError(
+                "a server is one of mini's, such as mini_redis, or a URL as postgresql://127.0.0.1:5432/shop"
+            )
         self._hosts.protocols.add("postgres")
         port = self._supervisor.ask("add_postgres", parts.hostname, parts.port or 5432)
         login, at, _ = parts.netloc.rpartition("@")
@@ -103,7 +108,9 @@ class Chaos:
             case _ if env is None and all(word in known for word in words):
                 self._each("start", list(map(str, words)))
             case _:
-                raise ValueError(f'start() takes hosts out of {known}, or a name and a list: "worker", ["node", "a.js"]')
+                raise ValueError(
+                    f'start() takes hosts out of {known}, or a name and a list: "worker", ["node", "a.js"]'
+                )
 
     def eventually(self, condition: Callable[[], Any], timeout_s: float = EVENTUALLY_S) -> Any:
         """Return the first true result of `condition`.  Raises AssertionError after `timeout_s`.
@@ -214,7 +221,9 @@ class Chaos:
         if not self._hosts.workers:
             raise Inconclusive("No worker was started.")
         for name in self._hosts.state().unconnected:
-            raise Inconclusive(f"{name} has never connected.  It must use the test's URLs, and run outside a container.")
+            raise Inconclusive(
+                f"{name} has never connected.  It must use the test's URLs, and run outside a container."
+            )
         if gaps:
             raise Inconclusive("  ".join(gaps))
         if self._hosts.faults == earlier_faults:

@@ -43,7 +43,9 @@ class Faults:
         self._random = Random(seed)
         self._workers = [name for name in victims if name in hosts.workers]
         nodes = [name for name in victims if name in hosts.nodes]
-        possible = [each for each in MOMENTS if each.split()[1] in hosts.protocols and self._workers and "kill" in kinds]
+        possible = [
+            each for each in MOMENTS if each.split()[1] in hosts.protocols and self._workers and "kill" in kinds
+        ]
         if unknown := [each for each in moments if each not in possible]:
             raise ValueError(f"{unknown[0]!r} is no moment for these servers, hosts and kinds; they have {possible}")
         self._moments = list(moments or possible)
@@ -92,7 +94,9 @@ class Faults:
         """Return a sentence for each thing that the aimed kills have not examined."""
         unreadable = state.unreadable if self._moments or ("kill", self._workers) in self._round else {}
         gaps = [f"Kills are unaimed for {name}, because a connection {why}." for name, why in unreadable.items()]
-        gaps += [f"Kills are unaimed for {name}, because no worker has reached a moment." for name in self._silent(state)]
+        gaps += [
+            f"Kills are unaimed for {name}, because no worker has reached a moment." for name in self._silent(state)
+        ]
         if missed := self.missed(state):
             advice = "Send more load, or wait longer for a worker that is slow to resume."
             if "kafka" in self._hosts.protocols:
@@ -119,7 +123,7 @@ class Faults:
         has_work = True
         for verb, names in self._round:
             victim = self._random.choice(names)
-            calm_s, seconds = self._random.uniform(*CALM_S), self._random.uniform(self._longest / 2, self._longest)
+            calm_s, seconds = self._random.uniform(*CALM_S), self._random.uniform(self._longest / 4, self._longest)
             has_work = has_work and self._wait_for_work()
             if ended.wait(calm_s):
                 return

@@ -22,7 +22,7 @@ class Observer(typing.Protocol):
     response_delay_s: float
 
     def on_connection(self, source_port: int, target_port: int) -> Worker | None: ...
-    def on_moment(self, worker: Worker, node: str, moment: str) -> None: ...
+    def on_moment(self, worker: Worker, moment: str) -> None: ...
     def on_unreadable(self, node: str, reason: str) -> None: ...
 
 
@@ -39,7 +39,9 @@ class WatchedRelay(Relay):
             if name and (worker := self.observer.on_connection(accepted.getpeername()[1], self.port)):
                 protocol = PROTOCOLS[name]() if name in PROTOCOLS else None
                 requests, responses = (protocol.requests, protocol.responses) if protocol else (None, None)
-                return WatchedSide(self, "forwarded", worker, requests), WatchedSide(self, "returned", worker, responses)
+                return WatchedSide(self, "forwarded", worker, requests), WatchedSide(
+                    self, "returned", worker, responses
+                )
         return super()._new_sides(accepted)
 
 
@@ -67,7 +69,7 @@ class WatchedSide(Side):
             return data
         try:
             for moment, size in self._stream.receive(data) if self._stream else ():
-                observer.on_moment(self.worker, node, moment)
+                observer.on_moment(self.worker, moment)
                 if self.is_dropping:
                     return data[:size]
         except Unreadable as reason:

@@ -6,10 +6,8 @@ A worker starts again when it exits.  When the test's process ends, even by SIGK
 import asyncio
 import signal
 import sys
-import threading
 import time
 from collections import Counter
-from contextlib import suppress
 from typing import Any
 
 from mini_infra.testing.chaos.relay import WatchedRelay, WatchedSide
@@ -67,7 +65,7 @@ class Supervisor(Network):
             side.pass_on()
         return result
 
-    def close(self) -> None:
+    def kill_workers(self) -> None:
         for worker in self._workers.values():
             worker.kill()
 
@@ -121,7 +119,7 @@ class Supervisor(Network):
                 return worker
         return None
 
-    def on_moment(self, worker: Worker, node: str, moment: str) -> None:
+    def on_moment(self, worker: Worker, moment: str) -> None:
         when, _, operation = moment.partition(" ")
         self._activity += when == "after"
         if worker.name not in self._victims or worker.is_cut or worker.is_paused:
@@ -137,7 +135,7 @@ class Supervisor(Network):
         for side in self._sides_of(worker):
             side.is_dropping = True
         self._hit.append(moment)
-        self.tell(f"{worker.name} is killed just {moment} ({node}).")
+        self.tell(f"{worker.name} is killed just {moment}.")
 
     def on_unreadable(self, node: str, reason: str) -> None:
         self._activity += 1
@@ -174,7 +172,7 @@ def main(owner: str) -> None:
         answer_requests(int(owner), ask)
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        ask("close")
+        ask("kill_workers")
 
 
 if __name__ == "__main__":
