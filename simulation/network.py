@@ -19,7 +19,7 @@ import errno
 import socket
 from collections.abc import Callable, Iterable
 from contextvars import Context, copy_context
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count, pairwise
 from random import Random
 from typing import Any
@@ -43,6 +43,8 @@ EPHEMERAL_PORT_FIRST = 32768
 LOCAL_LATENCY_S = 0.00002
 RETRANSMISSION_S = 0.2  # the least that Linux waits
 SPLIT_PIECES_MAX = 4
+LINUX_CONNECT_S, LINUX_RETRANSMIT_S = 127.0, 924.6
+"""When Linux gives up by default.  Source: tcp_syn_retries and tcp_retries2 in its Documentation/networking/ip-sysctl."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,10 @@ class NetworkOptions:
     window_bytes: int = 256 * 1024  # what both kernels hold for a receiver that does not read
     connect_s: tuple[float, float] = (3.0, 20.0)
     retransmit_s: tuple[float, float] = (3.0, 20.0)
+
+    def with_linux_timeouts(self) -> "NetworkOptions":
+        """Return these options with real timeouts.  The defaults are short, so that even a short cut breaks connections."""
+        return replace(self, connect_s=(LINUX_CONNECT_S,) * 2, retransmit_s=(LINUX_RETRANSMIT_S,) * 2)
 
     @classmethod
     def drawn(cls, random: Random) -> "NetworkOptions":
@@ -336,6 +342,9 @@ class Network:
         for endpoint in server.places:
             if self._listeners.get(endpoint, (None,))[0] is server:
                 del self._listeners[endpoint]
+
+    def has_listener(self, host: str) -> bool:
+        return any(name == host for name, _, _ in self._listeners)
 
     def _listening(self, host: str, name: str | None, port: int) -> list[tuple[SimulatedServer, bool]]:
         """Return the servers that the address `name` reaches on this host and port, each with its loopback-only flag."""

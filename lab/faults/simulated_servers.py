@@ -7,6 +7,7 @@ Next: mini_infra/testing/simulating/sim.py offers them.
 
 import asyncio
 import json
+import signal
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import closing
@@ -146,7 +147,7 @@ class Redis(Servers):
         for name in servers:
             role = [f"replicaof {master}"] if name != servers[0] else []
             self._write(name, "redis.conf", [*lines, f"masterauth {secret}", *role])
-            started = partial(self.running.__setitem__, name)
+            started = partial(self._started, name)
             world.start(name, partial(redis.configured_miniredis, started=started, arguments=arguments))
         watching = [
             "resolve-hostnames yes",
@@ -160,6 +161,10 @@ class Redis(Servers):
             own = [f"port {SENTINEL_PORT}", "bind *", *([f"requirepass {secret}"] if password else [])]
             self._write(name, "sentinel.conf", [*own, *(f"sentinel {line}" for line in watching)])
             world.start(name, partial(configured_sentinel, started=partial(self.running.__setitem__, name)))
+
+    def _started(self, name: str, server: Any) -> None:
+        self.running[name] = server
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: server.request_stop())
 
     def _write(self, name: str, path: str, lines: list[str]) -> None:
         replace_file(self.world.host(name).disk, path, "\n".join([*lines, ""]).encode())
@@ -196,7 +201,10 @@ class Rabbit(Servers):
         server.request_stop, stopping = stop_request()
         await server.start()
         self.running[host.name] = server
-        raise SystemExit(await stopping)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
+        exit_code = await stopping
+        await server.stop()
+        raise SystemExit(exit_code)
 
     def is_ready(self) -> bool:
         if len(self.running) < len(self.hosts):

@@ -220,6 +220,8 @@ def _kill(server: Server | Cluster[Any]) -> None:
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the logs of a test's servers to the report of its failure, and name the clocks that are ahead."""
     report = (yield).get_result()
+    if evidence := vars(item).pop("mini_evidence", None):
+        report.mini_evidence = evidence  # xdist sends a report's attributes along
     if report.failed:
         nodes = [item.session, item] if "_mini_start_session" in getattr(item, "fixturenames", ()) else [item]
         servers = [server for node in nodes for server in node.stash.get(STARTED, [])]
@@ -401,3 +403,15 @@ def _mini_simulate(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
     folder = tmp_path_factory.mktemp("simulated")
     with closing(Search(request.config, request.path, folder, *request.config.stash[_AT_START])) as search:
         yield search.judge
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Print what each passed simulated test has been through, and each reason to doubt it."""
+    reports = [each for group in terminalreporter.stats.values() for each in group if hasattr(each, "mini_evidence")]
+    if reports:
+        terminalreporter.section("simulated tests")
+    for report in sorted(reports, key=lambda each: each.nodeid):
+        summary, *doubts = report.mini_evidence
+        terminalreporter.line(f"{report.nodeid}: {summary}")
+        for doubt in doubts:
+            terminalreporter.line(f"  NO EVIDENCE: {doubt}", red=True, bold=True)

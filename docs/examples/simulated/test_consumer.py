@@ -1,7 +1,5 @@
 """A Kafka consumer must count each payment once.  Two forms are wrong; `--runxfail` shows how they fail."""
 
-import asyncio
-
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
@@ -35,13 +33,12 @@ async def worker(servers, ledger, handle):
 
 
 @pytest.mark.parametrize("handle", [pytest.param(commit_first, marks=WRONG), pytest.param(no_key, marks=WRONG), mended])
-@simulated(seeds=30)
+@simulated(seeds=30, strict=True)
 async def test_each_payment_counts_once(sim, handle):
     servers, ledger = await sim.kafka("payments"), []
     sim.start("worker", worker, servers, ledger, handle)
     async with AIOKafkaProducer(bootstrap_servers=servers, enable_idempotence=True) as producer, sim.faults():
         for number in range(60):
             await producer.send_and_wait("payments", b"%d" % number)
-            await asyncio.sleep(0.5)
     await sim.eventually(lambda: len(set(ledger)) == 60, timeout_s=60)
     assert len(ledger) == 60

@@ -55,7 +55,7 @@ async def biller(sentinels, database, new_token):
 @pytest.mark.parametrize(
     "new_token", [pytest.param(no_fence, marks=WRONG), pytest.param(fence_from_incr, marks=WRONG), mended]
 )
-@simulated(seeds=30)
+@simulated(seeds=30, strict=True)
 async def test_no_number_is_used_twice(sim, new_token):
     sentinels, database = await sim.redis_ha(), Database()
     for name in ("biller-1", "biller-2"):

@@ -48,7 +48,7 @@ def count_orders(database):
         pytest.param(True, True, id="mended"),
     ],
 )
-@simulated(seeds=30)
+@simulated(seeds=30, strict=True)
 async def test_each_order_is_announced(sim, tmp_path, confirms, has_outbox):
     url, database = await sim.rabbit(), sqlite3.connect(tmp_path / "shop.sqlite")
     database.executescript("CREATE TABLE orders (number); CREATE TABLE outbox (number)")

@@ -4,6 +4,7 @@
 
     in pytest        decorator.py   `simulated`
                      search.py      tries seeds, drops needless faults, and checks that a failure repeats
+                     evidence.py    what a pass has been through, and whether that is enough
                      link.py        starts the worker, and sends it runs (runs.py)
     in the worker    worker.py      a second pytest, which collects the file and forks
                      clocks.py      clocks that follow the simulation, even if a module keeps them
@@ -13,7 +14,7 @@
                      sim.py         what the test gets: servers, and faults by hand (hosts.py) or by seed (faults.py)
                      processes.py   each process's own modules, and its name and pid (identity.py)
                      checks.py      finds a failed assertion, wherever it has ended up
-                     loop.py, databases.py, refusals.py, watchdog.py, story.py
+                     loop.py, signals.py, databases.py, sqlite_thread.py, refusals.py, watchdog.py, story.py
 
 A seed repeats only if the interpreter begins in the same state: its hash seed, its counters, and what it has imported.
 So each run is a fork of a worker that has never run a test.

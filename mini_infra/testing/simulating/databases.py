@@ -1,46 +1,100 @@
-"""SQLite in the simulation: the files are real, but a killed host loses its connections and its open transactions."""
+"""SQLite in the simulation: the files are real, but a killed host loses its connections and its open transactions.
+
+SQLite never sleeps for a lock here, since its holder could not run meanwhile.  sqlite_thread.py waits in virtual time.
+"""
 
 import gc
 import re
 import sqlite3
 import weakref
 from collections.abc import Callable
-from contextlib import suppress
-from functools import cache
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cache, partial
 from typing import Any
 
 COMMIT = re.compile(r"\s*(COMMIT|END)\b", re.IGNORECASE)
 CHANGE = re.compile(r"\s*(INSERT|UPDATE|DELETE|REPLACE)\b", re.IGNORECASE)
+READ = re.compile(r"\s*SELECT\b.*\bFROM\b", re.IGNORECASE | re.DOTALL)
+BUSY_TIMEOUT = re.compile(r"""\s*PRAGMA\s+busy_timeout\s*[=(][\s'"]*(\d+)""", re.IGNORECASE)
+TIME_FUNCTIONS = {"date": 0, "time": 0, "datetime": 0, "julianday": 0, "unixepoch": 0, "strftime": 1}
+"""SQLite's functions that can read the machine's clock, and the position of the time among their arguments."""
+TIME_KEYWORDS = {"current_date": "date", "current_time": "time", "current_timestamp": "datetime"}
+
+
+@dataclass
+class Usage:
+    """What is known about a connection.  This is its attribute `mini`."""
+
+    owner: str  # the host that has opened it
+    user: str  # the host of its last statement
+    timeout_s: float
+    statement: str = ""
+    has_read: bool = False  # in its open transaction
+    would_sleep: bool = False  # a PRAGMA has given SQLite a busy timeout
+
+    def longest_wait_s(self) -> float:
+        """Return how long the last statement may wait.  A reader that turns into a writer may not: it could deadlock."""
+        return 0 if self.has_read and CHANGE.match(self.statement) else self.timeout_s
+
+    def turn_off_sleeping(self, connection: sqlite3.Connection) -> None:
+        if self.would_sleep:
+            timeout_s = self.timeout_s
+            connection.execute("PRAGMA busy_timeout = 0").close()
+            self.timeout_s, self.would_sleep = timeout_s, False
 
 
 class Databases:
-    """All open connections.  Each run says how to tell the running host, and what happens at a commit."""
+    """All open connections.  Each run says how to tell who is running, and what happens at a commit."""
 
     def __init__(self) -> None:
         self.running_host: Callable[[], str] = lambda: ""
+        self.running_process: Callable[[], object] = lambda: None
         self.on_commit: Callable[[], object] = lambda: None
         self._connect = sqlite3.connect
         self._connections: weakref.WeakSet[Any] = weakref.WeakSet()
 
     def connect(self, database: Any, *args: Any, **options: Any) -> Any:
-        """Do what sqlite3.connect does, but never wait for a lock: its holder could not run meanwhile."""
+        """Do what sqlite3.connect does, but with the virtual clock, and without a busy timeout."""
         options |= dict(zip(("timeout", "detect_types", "isolation_level", "check_same_thread"), args, strict=False))
+        usage = Usage(self.running_host(), self.running_host(), options.get("timeout", 5.0))
         options |= {"timeout": 0, "factory": _with_attributes(options.get("factory", sqlite3.Connection))}
         connection = self._connect(database, **options)
-        connection.mini_owner = connection.mini_user = self.running_host()
+        connection.mini = usage
+        for name in TIME_FUNCTIONS:  # an index may use only deterministic functions
+            connection.create_function(name, -1, partial(self._time_function, name), deterministic=True)
+        for keyword, name in TIME_KEYWORDS.items():
+            connection.create_function(keyword, 0, partial(self._time_function, name))
         reference = weakref.ref(connection)
         connection.set_trace_callback(lambda statement: self._executing(reference(), statement))
         self._connections.add(connection)
         return connection
 
+    def _time_function(self, name: str, *args: object) -> Any:
+        """Return the result of SQLite's own function, with the virtual time in place of 'now' or of a missing time."""
+        values, position = list(args), TIME_FUNCTIONS[name]
+        given = str(values[position]).lower() if position < len(values) else "now"
+        now = datetime.now(UTC).replace(tzinfo=None).isoformat(timespec="milliseconds")
+        if given == "now":
+            values[position : position + 1] = [now]
+        elif given in ("subsec", "subsecond"):
+            values.insert(position, now)
+        with closing(self._connect(":memory:")) as plain:
+            return plain.execute(f"SELECT {name}({','.join('?' * len(values))})", values).fetchone()[0]
+
     def _executing(self, connection: Any, statement: str) -> None:
-        connection.mini_user = self.running_host()
+        usage = connection.mini
+        usage.user, usage.statement = self.running_host(), statement
+        usage.has_read = connection.in_transaction and (usage.has_read or bool(READ.match(statement)))
+        if pragma := BUSY_TIMEOUT.match(statement):
+            usage.timeout_s, usage.would_sleep = int(pragma[1]) / 1000, True
         if COMMIT.match(statement) or (not connection.in_transaction and CHANGE.match(statement)):
             self.on_commit()
 
     def host_died(self, host: str) -> None:
         """Close the connections that a host has opened.  Roll back what it has begun on a connection of the test."""
-        own = [each for each in self._connections if each.mini_owner == host]
+        own = [each for each in self._connections if each.mini.owner == host]
         for cursor in gc.get_referrers(*own) if own else ():
             if isinstance(cursor, sqlite3.Cursor):  # a half-read cursor holds a lock
                 with suppress(sqlite3.ProgrammingError):
@@ -49,7 +103,7 @@ class Databases:
             with suppress(sqlite3.ProgrammingError):  # it is closed already
                 if connection in own:
                     connection.close()
-                elif connection.mini_user == host:
+                elif connection.mini.user == host:
                     connection.rollback()
 
 

@@ -5,20 +5,30 @@ from collections.abc import Callable, Coroutine, Iterable
 from functools import wraps
 from typing import Any
 
+from mini_infra.testing.simulating.runs import Options
+
 Test = Callable[..., Coroutine[Any, Any, object]]
+TIMEOUT_S, LONG_TIMEOUT_S = 600, 7200
 
 
-def simulated(*, seeds: int | Iterable[int] = 20, timeout_s: float = 600) -> Callable[[Test], Callable[..., None]]:
+def simulated(
+    *, seeds: int | Iterable[int] = 20, timeout_s: float | None = None, strict: bool = False, long_outages: bool = False
+) -> Callable[[Test], Callable[..., None]]:
     """Run `async def test_it(sim)` in a simulation, once for each seed, until one fails.
 
-    seeds       how many seeds, counted from 0, or the seeds themselves
-    timeout_s   a run fails if it is not over after so many virtual seconds
+    seeds          how many seeds, counted from 0, or the seeds themselves
+    timeout_s      a run fails if it is not over after so many virtual seconds: 600, or 7200 with long outages
+    strict         fail if a `sim.faults()` block meets no fault in most seeds, or if a host never gets going
+    long_outages   let some faults last for minutes, and let TCP wait as long as it does on Linux
     """
+    if timeout_s is None:
+        timeout_s = LONG_TIMEOUT_S if long_outages else TIMEOUT_S
     numbers = list(range(seeds) if isinstance(seeds, int) else seeds)
     if not numbers or not all(isinstance(each, int) and each >= 0 for each in numbers):
         raise ValueError(f"seeds must be a count above 0, or whole numbers from 0 on, but it is {seeds!r}")
     if not timeout_s > 0:
         raise ValueError(f"timeout_s must be above 0, but it is {timeout_s!r}")
+    options = Options(numbers, timeout_s, strict, long_outages)
 
     def decorate(test: Test) -> Callable[..., None]:
         signature = inspect.signature(test)
@@ -29,7 +39,7 @@ def simulated(*, seeds: int | Iterable[int] = 20, timeout_s: float = 600) -> Cal
         def in_simulation(*args: object, _mini_simulate: Any, request: Any, **fixtures: object) -> None:
             __tracebackhide__ = True
             fixtures |= {"request": request} if "request" in signature.parameters else {}
-            _mini_simulate(request, lambda sim: test(*args, sim=sim, **fixtures), numbers, timeout_s)
+            _mini_simulate(request, lambda sim: test(*args, sim=sim, **fixtures), options)
 
         # pytest reads the names of the fixtures that a function needs from its signature.
         kept = [each for name, each in signature.parameters.items() if name not in ("sim", "request")]

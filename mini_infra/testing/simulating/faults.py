@@ -1,5 +1,8 @@
 """Faults by seed.  One series of faults hits the application, and another hits the servers, each one fault at a time.
 
+    calm ──▶ due ──▶ (aimed: the host's next send or commit) ──▶ strike ──▶ undo ──▶ calm ...
+
+A burst of work may be over before the calm is.  So a fault is also due after a drawn number of sends and commits.
 Many bugs have a window of a millisecond, which a fault at a random time would miss.  So most faults of the application
 are aimed: they wait for a host's next send or commit.
 
@@ -8,15 +11,19 @@ therefore stay as they are.
 """
 
 import asyncio
+import math
+import signal
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from random import Random
 
 from mini_infra.testing.simulating.databases import DATABASES
 from mini_infra.testing.simulating.hosts import Hosts, between
+from mini_infra.testing.simulating.runs import Options
 from mini_infra.testing.simulating.story import Story
-from simulation.process import running_host
+from simulation.process import OUTSIDE, RUNNING, running_host
 
 AT_ANY_TIME, BEFORE_SEND, AFTER_SEND, AFTER_COMMIT = (
     "",
@@ -25,7 +32,7 @@ AT_ANY_TIME, BEFORE_SEND, AFTER_SEND, AFTER_COMMIT = (
     " just after a commit",
 )
 OF_THE_APPLICATION = {
-    # kind, moment: weight
+    # action, moment: weight
     ("kill", AT_ANY_TIME): 1,
     ("kill", BEFORE_SEND): 2,
     ("kill", AFTER_SEND): 3,
@@ -33,6 +40,8 @@ OF_THE_APPLICATION = {
     ("freeze", AT_ANY_TIME): 1,
     ("freeze", AFTER_SEND): 3,
     ("isolate", AT_ANY_TIME): 1,
+    ("stop", AT_ANY_TIME): 1,
+    ("stop", AFTER_SEND): 2,
 }
 OF_THE_SERVERS = {
     ("kill", AT_ANY_TIME): 3,
@@ -40,74 +49,174 @@ OF_THE_SERVERS = {
     ("isolate", AT_ANY_TIME): 1,  # from everybody
     ("cut", AT_ANY_TIME): 1,  # from the other nodes, but not from its clients
     ("split", AT_ANY_TIME): 3,  # from everybody but one host of the application, which reaches no other node
+    ("stop", AT_ANY_TIME): 2,
 }
-SECONDS = {"kill": (0.1, 3), "freeze": (1, 12), "isolate": (1, 12), "cut": (4, 14), "split": (4, 14)}
-"""How long each kind lasts.  The longer faults outlast the timeouts after which the servers elect another leader."""
-CALM_S, AIM_S = (0.5, 2.5), 1.5
-LEADER_CHANCE = 0.7
+KINDS = {"kill": "kill", "freeze": "pause", "isolate": "cut", "cut": "cut", "split": "cut", "stop": "stop"}
+"""For each action, the kind under which the user chooses and counts it."""
+DEFAULT_KINDS = "kill", "pause", "cut"
+SECONDS = {"kill": (0.1, 3), "stop": (0.1, 3), "freeze": (1, 12), "isolate": (1, 12), "cut": (4, 14), "split": (4, 14)}
+"""How long each action lasts.  The longer faults outlast the timeouts after which the servers elect another leader."""
+LONGEST_S, LONG_OUTAGE_S = 14, 300
+CALM_S, CALM_STEPS, AIM_S, POLL_S = (0.5, 2.5), (1, 60), 1.5, 0.05
+LEADER_CHANCE, LONG_CHANCE, ONLY_SERVERS_CHANCE = 0.7, 0.3, 0.5
 Undo = Callable[[], None]
+
+
+@dataclass
+class Block:
+    """One `async with sim.faults()`, at the source line `place`.  If `hosts` is None, faults may hit all hosts."""
+
+    place: str
+    hosts: Collection[str] | None
+    kinds: Collection[str]
+    longest_s: float
+    is_open: bool = True
+    has_met_fault: bool = False
+
+    def among(self, names: Sequence[str]) -> list[str]:
+        return [name for name in names if self.hosts is None or name in self.hosts]
 
 
 class Faults:
     """The faults of one run.  Only those whose numbers are in `chosen` happen; None stands for all."""
 
+    options: Options  # run.py sets them when the test is called
+
     def __init__(self, hosts: Hosts, story: Story, chosen: Collection[int] | None) -> None:
         self._hosts, self._world, self._story, self._chosen = hosts, hosts.world, story, chosen
         self.happened: list[int] = []
+        self.kinds: list[str] = []  # of each fault that has happened, by seed or by hand
+        self._blocks: list[Block] = []
         self._numbers = count(0, 2), count(1, 2)
         self._tasks: list[asyncio.Task[None]] = []
         self._undo: dict[int, Undo] = {}
+        self._on_step: dict[bool, Callable[[], None]] = {}  # of each series, during its calm
         self._aim: tuple[str, str, Callable[[], None]] | None = None  # the host, the moment, and what happens then
         self._doomed: str | None = None  # a host that is killed as soon as its present callback returns
-        DATABASES.running_host, DATABASES.on_commit = running_host, partial(self._reached, AFTER_COMMIT)
+        DATABASES.running_host, DATABASES.running_process = running_host, RUNNING.get
+        DATABASES.on_commit = partial(self._stepped, AFTER_COMMIT)
+        hosts.on_added = self._watch
+        self._watch(OUTSIDE)
 
-    def begin(self) -> None:
+    # Blocks
+
+    def begin(self, place: str, hosts: Collection[str] | None, kinds: Collection[str], longest_s: float | None) -> None:
+        """Begin a block.  Raises ValueError for bad arguments of `sim.faults`."""
         if self._tasks:
             raise RuntimeError("sim.faults() is under way already")
-        self._tasks = [asyncio.create_task(self._series(of_servers)) for of_servers in (False, True)]
+        if not kinds or not set(kinds) <= set(KINDS.values()):
+            raise ValueError(f"kinds must be some of {sorted(set(KINDS.values()))}, but they are {kinds!r}")
+        if longest_s is None:
+            longest_s = LONG_OUTAGE_S if self.options.long_outages else LONGEST_S
+        if not (isinstance(longest_s, int | float) and 0 < longest_s < math.inf):
+            raise ValueError(f"longest must be a number of seconds above 0, but it is {longest_s!r}")
+        if longest_s > LONGEST_S and not self.options.long_outages:
+            raise ValueError(f"faults of more than {LONGEST_S} s need real TCP timeouts: @simulated(long_outages=True)")
+        self._blocks.append(block := Block(place, hosts, kinds, longest_s))
+        # A kill would rescue a client that a long outage has left stuck.  So some seeds spare the application.
+        can_spare = self.options.long_outages and self._candidates(block, of_servers=True)
+        only_servers = can_spare and self._world.random("only servers").random() < ONLY_SERVERS_CHANCE
+        series = [True] if only_servers else [False, True]
+        self._tasks = [asyncio.create_task(self._series(block, of_servers)) for of_servers in series]
+
+    async def wind_down(self) -> None:
+        """Begin no more faults.  Wait for graceful shutdowns, and let long outages last as long as they were drawn."""
+        self._blocks[-1].is_open = False
+        await _while(lambda: self._undo and self.options.long_outages)
+        await _while(lambda: any(map(self._hosts.is_stopping, self._hosts.names)))
 
     def end(self) -> None:
-        """Draw no more faults, and end the present ones."""
+        """End the block, and its present faults."""
         for task in self._tasks:
             task.cancel()
-        self._tasks, self._aim = [], None
+        self._tasks, self._on_step, self._aim = [], {}, None
         for number in list(self._undo):
             self._undo.pop(number)()
 
-    async def _series(self, of_servers: bool) -> None:
-        table = OF_THE_SERVERS if of_servers else OF_THE_APPLICATION
+    def empty_blocks(self) -> list[str]:
+        """Return the places of the blocks that have met no fault.  A block in a loop needs one in any round."""
+        met = {block.place for block in self._blocks if block.has_met_fault}
+        return sorted({block.place for block in self._blocks} - met)
+
+    # Drawing
+
+    async def _series(self, block: Block, of_servers: bool) -> None:
+        rows = OF_THE_SERVERS if of_servers else OF_THE_APPLICATION
+        table = {row: weight for row, weight in rows.items() if KINDS[row[0]] in block.kinds}
         for number in self._numbers[of_servers]:
             random = self._world.random(f"fault {number}")
-            [(kind, moment)] = random.choices(list(table), list(table.values()))
-            calm_s, seconds = random.uniform(*CALM_S), random.uniform(*SECONDS[kind])
-            await asyncio.sleep(calm_s)
-            victim = self._server(random) if of_servers else _one_of(self._hosts.applications, random)
+            [(action, moment)] = random.choices(list(table), list(table.values()))
+            calm_s, seconds = random.uniform(*CALM_S), random.uniform(*SECONDS[action])
+            steps = self._world.random(f"steps before fault {number}").randint(*CALM_STEPS)
+
+            calm_left_s = await self._until_due(block, of_servers, calm_s, steps)
+            victim = self._server(block, random) if of_servers else _one_of(self._candidates(block, False), random)
+            can_be_long = block.longest_s > LONGEST_S and victim and self._hosts.is_awake(victim)
+            if can_be_long and random.random() < LONG_CHANCE:  # it is not aimed, since a miss would waste minutes
+                moment, seconds = AT_ANY_TIME, random.triangular(LONGEST_S, block.longest_s, mode=block.longest_s)
+            aim_s = min(AIM_S, block.longest_s / 2) if moment else 0
+
             if victim and (self._chosen is None or number in self._chosen):
-                strike = partial(self._strike, number, kind, victim, moment, random)
+                strike = partial(self._strike, block, number, action, victim, moment, random)
                 if moment:
                     self._aim = victim, moment, strike
-                    self._world.network.write_filters[victim] = self._may_send
                 else:
                     strike()
             if moment:
-                await asyncio.sleep(AIM_S)
+                await asyncio.sleep(aim_s)
                 self._aim = None
-            await asyncio.sleep(seconds)
+            await asyncio.sleep(min(seconds, block.longest_s - aim_s))
+            if victim:
+                await _while(partial(self._hosts.is_stopping, victim))
             self._undo.pop(number, lambda: None)()
+            await asyncio.sleep(calm_left_s)
 
-    def _server(self, random: Random) -> str | None:
-        if not self._hosts.clusters:
+    async def _until_due(self, block: Block, of_servers: bool, calm_s: float, steps: int) -> float:
+        """Wait for `calm_s`, or for so many sends and commits.  Return the seconds of the calm that are left.
+
+        A short test may call a server without retries.  So only a strict test has early faults of hosts that listen.
+        """
+        due, counter, end = asyncio.Event(), count(1), self._world.loop.now + calm_s
+
+        def on_step() -> None:
+            is_last = (of_servers or running_host() in self._candidates(block, False)) and next(counter) == steps
+            listening = map(self._world.network.has_listener, self._candidates(block, of_servers))
+            if is_last and (self.options.strict or not any(listening)):
+                due.set()
+
+        self._on_step[of_servers] = on_step
+        self._world.network.call_at(end, due.set)
+        await due.wait()
+        del self._on_step[of_servers]
+        return end - self._world.loop.now
+
+    def _candidates(self, block: Block, of_servers: bool) -> list[str]:
+        servers = [name for cluster in self._hosts.clusters.values() for name in cluster.hosts]
+        return block.among(servers if of_servers else self._hosts.applications)
+
+    def _server(self, block: Block, random: Random) -> str | None:
+        if not (clusters := [each for each in self._hosts.clusters.values() if block.among(each.hosts)]):
             return None
-        cluster = random.choice(list(self._hosts.clusters.values()))
-        return _one_of(cluster.leaders() if random.random() < LEADER_CHANCE else cluster.hosts, random)
+        cluster = random.choice(clusters)
+        leaders = block.among(cluster.leaders()) if random.random() < LEADER_CHANCE else []
+        return _one_of(leaders or block.among(cluster.hosts), random)
 
     # Aiming
+
+    def _watch(self, host: str) -> None:
+        """See each send of `host` from now on."""
+        self._world.network.write_filters[host] = self._may_send
 
     def _may_send(self) -> bool:
         self._reached(BEFORE_SEND)
         may_send = self._doomed != running_host()
-        self._reached(AFTER_SEND)
+        self._stepped(AFTER_SEND)
         return may_send
+
+    def _stepped(self, moment: str) -> None:
+        for on_step in self._on_step.values():
+            on_step()
+        self._reached(moment)
 
     def _reached(self, moment: str) -> None:
         if self._aim and self._aim[:2] == (running_host(), moment):
@@ -116,15 +225,17 @@ class Faults:
 
     # Striking
 
-    def _strike(self, number: int, kind: str, victim: str, moment: str, random: Random) -> None:
+    def _strike(self, block: Block, number: int, action: str, victim: str, moment: str, random: Random) -> None:
         """Begin a fault, and note how to end it.  A host that is dead or frozen already is left alone."""
         hosts = self._hosts
-        if not hosts.is_awake(victim):
+        if not (block.is_open and hosts.is_awake(victim)):
             return
         undo: Undo
-        if kind == "kill":
+        if action == "kill":
             text, ending, undo = f"{victim} is killed{moment}.", f"{victim} starts again.", self._kill(victim)
-        elif kind == "freeze":
+        elif action == "stop":
+            text, ending, undo = f"{victim} gets SIGTERM{moment}.", f"{victim} starts again.", self._stop(victim)
+        elif action == "freeze":
             self._world.pause(victim)
             text, ending, undo = (
                 f"{victim} is frozen{moment}.",
@@ -132,8 +243,8 @@ class Faults:
                 partial(self._world.resume, victim),
             )
         else:
-            client = _one_of(hosts.applications, random) if kind == "split" else None
-            others = hosts.peers_of(victim) if kind == "cut" else hosts.everybody
+            client = _one_of(hosts.applications, random) if action == "split" else None
+            others = hosts.peers_of(victim) if action == "cut" else hosts.everybody
             paths = between([victim], [name for name in others if name != client])
             text = f"{victim} is cut off from {'everybody' if others == hosts.everybody else 'the other nodes'}."
             if client:
@@ -149,7 +260,16 @@ class Faults:
 
         self._story.tell(text)
         self.happened.append(number)
+        self.kinds.append(KINDS[action])
+        block.has_met_fault = True
         self._undo[number] = end
+
+    def _stop(self, victim: str) -> Undo:
+        """Shut a host down gracefully.  Without a handler, SIGTERM kills it."""
+        if signal.SIGTERM not in self._world.host(victim).process.signal_handlers:
+            return self._kill(victim)
+        self._hosts.stop(victim)
+        return partial(self._hosts.start, victim)
 
     def _kill(self, victim: str) -> Undo:
         """Kill a host, perhaps from the middle of its own code.
@@ -174,6 +294,11 @@ class Faults:
         else:
             self._hosts.kill(victim)
         return start
+
+
+async def _while(condition: Callable[[], object]) -> None:
+    while condition():  # noqa: ASYNC110  a server's end sets no event
+        await asyncio.sleep(POLL_S)
 
 
 def _one_of(names: Sequence[str], random: Random) -> str | None:

@@ -2,8 +2,10 @@
 
 import bdb
 import inspect
+import signal
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import NoReturn
 
@@ -14,12 +16,24 @@ from mini_infra.testing.simulating.checks import failed_check
 from mini_infra.testing.simulating.databases import DATABASES
 from mini_infra.testing.simulating.processes import Processes
 from mini_infra.testing.simulating.story import Story
-from simulation.process import OUTSIDE
+from simulation.process import OUTSIDE, Process
 from simulation.world import Host, World
 
-RESTART_S = 1.0
+RESTART_S, GRACE_S = 1.0, 30.0
+STEADY_S, CRASH_LOOP = 10.0, 3
 ENDS_THE_TEST = pytest.skip.Exception, pytest.exit.Exception, KeyboardInterrupt, bdb.BdbQuit
 Path = tuple[str, str]
+
+
+@dataclass
+class Lives:
+    """The starts and crashes of one host of the application."""
+
+    starts: int = 0
+    started_at: float = 0.0
+    crashes: int = 0
+    longest_s: float = 0.0  # from a start to its crash
+    last_error: str = ""
 
 
 class Hosts:
@@ -28,6 +42,9 @@ class Hosts:
     def __init__(self, world: World, story: Story, fail: Callable[[BaseException], NoReturn]) -> None:
         self.world, self._story, self.fail = world, story, fail
         self.applications: list[str] = []
+        self.on_added: Callable[[str], None] = lambda name: None
+        self.lives: dict[str, Lives] = {}
+        self._stopped: set[Process] = set()  # they have got SIGTERM
         self.clusters: dict[str, Servers] = {}
         self._cuts: Counter[Path] = Counter()  # two faults may cut the same path
         self.processes = Processes()
@@ -41,11 +58,15 @@ class Hosts:
     def add(self, name: str, main: Callable[[], Awaitable[object]]) -> None:
         """Run `main` on a new host."""
         self.applications.append(name)
+        self.lives[name] = Lives()
+        self.on_added(name)
         self.world.start(name, partial(self._supervise, main))
 
     async def _supervise(self, main: Callable[[], Awaitable[object]], host: Host) -> None:
         """Run one process of the application."""
         self.processes.begin(host.process)
+        self.lives[host.name].starts += 1
+        self.lives[host.name].started_at = self.world.loop.now
         try:
             if not inspect.isawaitable(running := main()):
                 self.fail(TypeError(f"the host {host.name} needs an `async def` function, but got {running!r} from it"))
@@ -59,18 +80,34 @@ class Hosts:
 
     def _ended(self, name: str, error: BaseException | None) -> None:
         """Clean up after a process that has ended by itself.  After an error, start it again as a supervisor would."""
-        if name not in self.applications:
+        was_stopped = self.world.host(name).process in self._stopped
+        is_clean = not (error.code if isinstance(error, SystemExit) else error)
+        if name not in self.applications and not (was_stopped and is_clean):
             self.fail(RuntimeError(f"the server {name} has ended by itself: {error!r}"))
         if check := failed_check(error):
             self.fail(check)
         self.kill(name)
-        if error.code if isinstance(error, SystemExit) else error:
+        # A shutdown often ends with an exit code or a cancellation.  Those are no `Exception`.
+        if isinstance(error, Exception) if was_stopped else not is_clean:
+            lives = self.lives[name]
+            lives.crashes, lives.last_error = lives.crashes + 1, repr(error)
+            lives.longest_s = max(lives.longest_s, self.world.loop.now - lives.started_at)
             self._story.warn(name, f"crashes, and starts again: {error!r}", type(error))
             self.world.network.call_later(RESTART_S, partial(self._restart, name, self.world.host(name).process))
 
     def _restart(self, name: str, crashed: object) -> None:
         if self.world.host(name).process is crashed:
             self.start(name)
+
+    def not_going(self) -> Iterator[tuple[str, str]]:
+        """Yield each host that has never run, or has crashed soon after each start, with a sentence that says which."""
+        for name, lives in self.lives.items():
+            is_young = self.world.host(name).running and self.world.loop.now - lives.started_at <= lives.longest_s
+            will_crash = is_young and lives.crashes >= CRASH_LOOP
+            if not lives.starts:
+                yield name, "it has never run."
+            elif lives.crashes + will_crash >= lives.starts and lives.longest_s < STEADY_S:
+                yield name, f"it crashes at each start, with {lives.last_error}"
 
     def is_awake(self, name: str) -> bool:
         host = self.world.host(name)
@@ -86,7 +123,29 @@ class Hosts:
         host = self.world.host(name)
         host.process = type(host.process)(name, host.oscillator, alive=False)
 
+    def stop(self, name: str) -> None:
+        """Send SIGTERM to a host.  Kill it if it has no handler, or has not ended after GRACE_S."""
+        process = self.world.host(name).process
+
+        def kill_if_alive() -> None:
+            if process.alive:
+                self._story.tell(f"{name} is killed, {GRACE_S:g} s after SIGTERM.")
+                self.kill(name)
+
+        self._stopped.add(process)
+        if signal.SIGTERM in process.signal_handlers:
+            self.world.signal(name, signal.SIGTERM)
+            self.world.network.call_later(GRACE_S, kill_if_alive)
+        else:
+            self.kill(name)
+
+    def is_stopping(self, name: str) -> bool:
+        host = self.world.host(name)
+        return host.running and host.process in self._stopped
+
     def start(self, name: str) -> None:
+        if self.is_stopping(name):
+            self.kill(name)
         if not self.world.host(name).running:
             self.world.start(name)
 

@@ -16,7 +16,8 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from mini_infra.testing.simulating import identity
-from mini_infra.testing.simulating.refusals import NO_DATABASE, refuse
+from mini_infra.testing.simulating.refusals import NO_DATABASE, USE_CHAOS, refuse
+from mini_infra.testing.simulating.sqlite_thread import without_thread
 
 
 def _inline(original: Any) -> Any:
@@ -80,6 +81,11 @@ def _structlog(original: Any) -> Any:
     return process
 
 
+def _no_postgresql(original: Any) -> Any:
+    """asyncpg would only fail to connect, and the application would try again for ever."""
+    return lambda *args, **options: refuse("asyncpg", f"{NO_DATABASE}\n{USE_CHAOS}")
+
+
 SHIMS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "anyio._backends._asyncio": ("AsyncIOBackend.run_sync_in_worker_thread", _inline),
     "httpcore._backends.anyio": ("is_socket_readable", _readable),
@@ -88,6 +94,8 @@ SHIMS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "psutil": ("Process.__init__", _real_process),
     "loguru._handler": ("Handler.emit", _loguru),
     "structlog._base": ("BoundLoggerBase._process_event", _structlog),
+    "aiosqlite.core": ("Connection.__init__", without_thread),
+    "asyncpg.connect_utils": ("_connect", _no_postgresql),
 }
 """For a module, a name in it, and the function that returns what takes its place."""
 
@@ -108,6 +116,7 @@ CLIENTS_IN_C = {
 IMPORTED_LATE = {
     "httpx": "httpcore h11",
     "anyio": "anyio._backends._asyncio",
+    "sqlalchemy.ext.asyncio": "aiosqlite sqlalchemy.dialects.sqlite",
     "uvicorn": "uvicorn.protocols.http.auto uvicorn.protocols.websockets.auto uvicorn.lifespan.on",
 }
 """What a library imports at its first use.  The worker does that once, and not in each run."""
@@ -196,7 +205,7 @@ def _refusing(library: str, way_out: str, original: Any) -> Any:
     """Return a class or a function that refuses each call.  A class stays a class, because others inherit from it."""
 
     def refused(*args: object, **options: object) -> NoReturn:
-        refuse(library, f"Its sockets are in C, and would reach the real network.  {way_out}")
+        refuse(library, f"Its sockets are in C, and would reach the real network.  {way_out}\n{USE_CHAOS}")
 
     if isinstance(original, type):
         with suppress(TypeError):  # some classes in C allow no subclass

@@ -10,16 +10,16 @@ import time
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
-NO_DATABASE = "There is no simulated database server.  Use sqlite3, or an object that the test passes in."
+USE_CHAOS = "The fixture mini_chaos tests such a program unchanged, as a real process: see docs/chaos.md."
+NO_DATABASE = "There is no simulated database server.  Use SQLite: sqlite3, aiosqlite, or SQLAlchemy on either."
 THREAD = (
     "A thread",
-    "The seed cannot control its timing.  Use a task, or asyncio.to_thread, which runs inline.  "
-    "In place of aiosqlite, use sqlite3.",
+    f"The seed cannot control its timing.  Use a task, or asyncio.to_thread, which runs inline.\n{USE_CHAOS}",
 )
-PROCESS = "A process", "The seed cannot control it.  Run its coroutine on a host: sim.start(name, main)."
+PROCESS = "A process", f"The seed cannot control it.  Run its coroutine on a host: sim.start(name, main).\n{USE_CHAOS}"
 BLOCKING = (
     "A blocking client or a socket of the machine",
-    "Use a client for asyncio: redis.asyncio, aiokafka, aio-pika, httpx.AsyncClient or aiohttp.",
+    f"Use a client for asyncio: redis.asyncio, aiokafka, aio-pika, httpx.AsyncClient or aiohttp.\n{USE_CHAOS}",
 )
 SLEEP = "time.sleep", "It would stop all hosts at once.  Await asyncio.sleep."
 

@@ -20,12 +20,13 @@ from typing import Any, NoReturn
 
 import pytest
 
-from mini_infra.testing.simulating import libraries, refusals
+from mini_infra.testing.simulating import libraries, refusals, signals
 from mini_infra.testing.simulating.checks import CaughtChecks, failed_check, in_flight
+from mini_infra.testing.simulating.clocks import SETUP_CLOCK
 from mini_infra.testing.simulating.faults import Faults
 from mini_infra.testing.simulating.hosts import Hosts
 from mini_infra.testing.simulating.loop import ApplicationLoop
-from mini_infra.testing.simulating.runs import Outcome, Run
+from mini_infra.testing.simulating.runs import Options, Outcome, Run
 from mini_infra.testing.simulating.sim import Sim
 from mini_infra.testing.simulating.story import LINES_MAX, Story, awaiting, users_lines
 from mini_infra.testing.simulating.watchdog import Watchdog
@@ -86,11 +87,12 @@ class Running:
         self.item.ihook.pytest_runtest_makereport(item=self.item, call=call)  # tmp_path needs that for its cleanup
         return call.excinfo.value if call.excinfo else None
 
-    def simulate(
-        self, request: Any, test: Callable[[Sim], Coroutine[Any, Any, object]], seeds: object, timeout_s: float
-    ) -> None:
+    def simulate(self, request: Any, test: Callable[[Sim], Coroutine[Any, Any, object]], options: Options) -> None:
         """Run the test in the world, with the machine hidden.  Return if it has not raised, so that plugins can judge too."""
-        loop = self._world.loop
+        loop, network = self._world.loop, self._world.network
+        self._faults.options = options
+        if options.long_outages:
+            network.options = network.options.with_linux_timeouts()
         sim = Sim(self._hosts, self._faults, self._story, request.getfixturevalue("mini_settings"))
 
         async def whole() -> None:
@@ -108,7 +110,10 @@ class Running:
         self._simulation.enter_context(hidden_machine(loop, self._world.random("machine")))
         self._simulation.callback(refusals.Guards().lift, self._world.network.hosts)
         self._simulation.callback(asyncio._set_running_loop, None)
-        loop.end_time = timeout_s
+        self._simulation.callback(lambda: setattr(SETUP_CLOCK, "seconds", loop.now))
+        signals.install(self._hosts.stop)
+        loop.spend(SETUP_CLOCK.seconds)
+        loop.end_time = loop.now + options.timeout_s
         self._each_second()
         try:
             loop.run_until_complete(whole())
@@ -117,7 +122,7 @@ class Running:
                 return
             raise
         except OutOfTime:
-            self._end("failed", [LATE.format(timeout_s), *self._waiting()], "late")
+            self._end("failed", [LATE.format(options.timeout_s), *self._waiting()], "late")
         except OutOfEvents:
             self._end("failed", [BUSY.format(CALLBACKS_PER_SECOND_MAX), *self._waiting()], "busy")
         raise RuntimeError("the test or the application has stopped the event loop, which all hosts share")
@@ -198,7 +203,18 @@ class Running:
             lines += [f"\n{each}" for each in self._hosts.processes.surviving_state(self._test_module)]
         story = self._story.told(None if self._is_replay else LINES_MAX)
         hashes = [*self._hashes, world.trace.hash()]
-        return Outcome(verdict, "\n".join(lines), cause, story, sorted(self._faults.happened), hashes)
+        return Outcome(
+            verdict,
+            "\n".join(lines),
+            cause,
+            story,
+            sorted(self._faults.happened),
+            hashes,
+            kinds=self._faults.kinds,
+            empty_blocks=self._faults.empty_blocks(),
+            crashes={name: each.crashes for name, each in self._hosts.lives.items()},
+            not_going=dict(self._hosts.not_going()),
+        )
 
 
 def _described(error: BaseException) -> tuple[list[str], str]:

@@ -2,8 +2,17 @@
 
 import re
 from argparse import ArgumentTypeError
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Self
+
+
+class Options(NamedTuple):
+    """The arguments of `simulated`."""
+
+    seeds: Sequence[int]
+    timeout_s: float
+    strict: bool
+    long_outages: bool
 
 
 class Run(NamedTuple):
@@ -32,6 +41,11 @@ class Outcome(NamedTuple):
     cause     equal for two runs that have failed in the same way
     faults    the numbers of the faults that have happened
     hashes    of the trace, after each virtual second and at the end
+
+    kinds          the kind of each fault, by seed or by hand
+    empty_blocks   the source lines of the `sim.faults()` blocks that have met no fault
+    crashes        how often each host of the application has crashed
+    not_going      the hosts that never got going, each with the reason
     """
 
     verdict: str
@@ -41,6 +55,10 @@ class Outcome(NamedTuple):
     faults: Sequence[int] = ()
     hashes: Sequence[str] = ()
     printed: str = ""
+    kinds: Sequence[str] = ()
+    empty_blocks: Sequence[str] = ()
+    crashes: Mapping[str, int] = {}
+    not_going: Mapping[str, str] = {}
 
 
 def name_in_file(item: Any) -> str:

@@ -12,12 +12,14 @@ from typing import NoReturn
 
 import pytest
 
+from mini_infra.testing.simulating import evidence
 from mini_infra.testing.simulating.link import Link
-from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file
+from mini_infra.testing.simulating.runs import Options, Outcome, Run, name_in_file
 
 TRIES_MAX = 30
+NO_EVIDENCE = "No seed fails, but strict=True needs evidence that the test has tested something."
 NOT_REPEATABLE = """This run cannot be replayed: in a new process, the same seed took another course from second {} on.
-Something is not under the seed's control.  The usual causes are a time or a random value that is taken at import,
+Something is not under the seed's control.  The usual causes are a random value that is taken at import,
 the order of a set of objects, the process id, a path in a message, and a file that outlives the run."""
 
 
@@ -35,14 +37,15 @@ class Search:
         if self._link:
             self._link.close()
 
-    def judge(self, request: pytest.FixtureRequest, test: object, seeds: Sequence[int], timeout_s: float) -> None:
+    def judge(self, request: pytest.FixtureRequest, test: object, options: Options) -> None:
         """Run a test under each seed.  At the first seed that does not pass, raise what pytest expects."""
         __tracebackhide__ = True
         item, replay = request.node, self._option.mini_replay
         if not (self._link and self._link.is_open):
             self._link = self._new_link()
         ask = partial(self._link.ask, name_in_file(item))
-        for run in [replay] if replay else map(Run, self._option.mini_seeds or seeds):
+        seeds, outcomes = self._option.mini_seeds or options.seeds, []
+        for run in [replay] if replay else map(Run, seeds):
             outcome = ask(run)
             if outcome.verdict == "skipped":
                 pytest.skip(outcome.text)
@@ -57,6 +60,11 @@ class Search:
                 if replay or is_expected:
                     _fail(outcome, _told(run, outcome, len(outcome.faults)))
                 self._explain(item, run, outcome, ask)
+            outcomes.append(outcome._replace(printed="", hashes=()))
+        doubts = [] if replay else list(evidence.doubts(outcomes, partial(ask, Run(seeds[0], []))))
+        if doubts and options.strict:
+            _fail(outcome, "\n".join([NO_EVIDENCE, "", *doubts, "", evidence.summary(outcomes)]))
+        vars(item)["mini_evidence"] = [evidence.summary(outcomes), *doubts]  # plugin.py prints it
 
     def _explain(self, item: pytest.Item, run: Run, first: Outcome, ask: Callable[[Run], Outcome]) -> NoReturn:
         """Fail with the shortest story, and with the command that replays it if a new process does the same."""

@@ -2,9 +2,11 @@
 
 import asyncio
 import inspect
+import os
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+import sys
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar
 
@@ -15,13 +17,14 @@ from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit, Redis
 from mini_infra.testing.simulating import programs
 from mini_infra.testing.simulating.checks import only_asserts
-from mini_infra.testing.simulating.faults import Faults
+from mini_infra.testing.simulating.faults import DEFAULT_KINDS, Faults
 from mini_infra.testing.simulating.hosts import Hosts, Path, between
 from mini_infra.testing.simulating.refusals import refuse
 from mini_infra.testing.simulating.story import Story
 
 Cluster = TypeVar("Cluster", bound=lab.Servers)
 POLL_S, READY_POLL_S = 0.25, 0.05
+EVENTUALLY_S, LONG_EVENTUALLY_S = 120, 1200
 FIXED_SETTINGS = re.compile(
     r"port|bind|dir|log\.dirs|http|resp|peer|.*listeners.*|management.*port|tls-.*|ssl.*|security\..*"
 )
@@ -141,12 +144,14 @@ class Sim:
         else:
             self._hosts.add(words[0], partial(words[1], *words[2:], **named))
 
-    async def eventually(self, condition: Callable[[], Any], timeout_s: float = 120) -> Any:
+    async def eventually(self, condition: Callable[[], Any], timeout_s: float | None = None) -> Any:
         """Return the first true result of `condition`, which may be async.  Raises AssertionError after `timeout_s`.
 
         If `condition` fails an assertion, it is tried again, and the last such failure is a part of the message.  A function
         that asserts and returns no value is true as soon as its assertions hold.
         """
+        if timeout_s is None:
+            timeout_s = LONG_EVENTUALLY_S if self._faults.options.long_outages else EVENTUALLY_S
         last, needs_no_result = "no answer", only_asserts(condition)
         try:
             async with asyncio.timeout(timeout_s) as timeout:
@@ -167,22 +172,41 @@ class Sim:
 
     # -- faults -------------------------------------------------------------------------------------------------------
 
-    @asynccontextmanager
-    async def faults(self) -> AsyncIterator[None]:
-        """Kill, freeze and isolate servers and the application's hosts during a block.  At its end, restore them all."""
-        self._faults.begin()
-        try:
-            yield
-        finally:
-            self._faults.end()
+    def faults(
+        self, *, hosts: Iterable[str] | None = None, kinds: Iterable[str] = DEFAULT_KINDS, longest: float | None = None
+    ) -> AbstractAsyncContextManager[None]:
+        """Break servers and the application's hosts during an `async with` block.  At its end, restore them all.
+
+        hosts     the hosts that faults may hit; by default, all
+        kinds     some of "kill", "pause", "cut" and "stop", which is a graceful restart
+        longest   the seconds that a fault may last: by default 14, or 300 with `simulated(long_outages=True)`
+        """
+        caller = sys._getframe(1)
+        place = f"{os.path.basename(caller.f_code.co_filename)}:{caller.f_lineno}"
+        names = None if hosts is None else _names(hosts)
+        if names == ():
+            raise ValueError("hosts must name at least one host; leave it out for all")
+
+        @asynccontextmanager
+        async def block() -> AsyncIterator[None]:
+            self._faults.begin(place, names and self._selected(names), _names(kinds), longest)
+            try:
+                yield
+                await self._faults.wind_down()
+            finally:
+                self._faults.end()
+
+        return block()
 
     def kill(self, *names: str) -> None:
         """End these hosts, or all, as SIGKILL does.  They stay down until `start`."""
-        self._each(self._selected(names), "{} is killed.", self._hosts.keep_down)
+        self._each(self._selected(names), "{} is killed.", self._hosts.keep_down, "kill")
 
     def pause(self, *names: str) -> None:
         """Freeze these hosts, or all that run, as SIGSTOP does."""
-        self._each(list(filter(self._hosts.is_awake, self._selected(names))), "{} is frozen.", self._world.pause)
+        self._each(
+            list(filter(self._hosts.is_awake, self._selected(names))), "{} is frozen.", self._world.pause, "pause"
+        )
 
     def resume(self, *names: str) -> None:
         """Let these hosts go on, or all that are frozen."""
@@ -192,6 +216,7 @@ class Sim:
     def cut(self, *names: str) -> None:
         """Cut these hosts off silently: a node from the rest of its cluster, and any other host from everybody else."""
         self._hosts.cut(self._paths(names))
+        self._faults.kinds.append("cut")
         self._story.tell(f"The network cuts off {', '.join(self._selected(names))}.")
 
     def slow(self, *names: str, delay_ms: float) -> None:
@@ -199,6 +224,7 @@ class Sim:
         seconds = checked_delay(delay_ms) / 1000
         for path in self._paths(names):
             self._world.network.slow(*path, seconds)
+        self._faults.kinds.append("slow")
         self._story.tell(f"The network delays {', '.join(self._selected(names))} by {delay_ms:g} ms.")
 
     def heal(self, *names: str) -> None:
@@ -211,7 +237,8 @@ class Sim:
             raise ValueError(f"{unknown[0]!r} is no host of this test; its hosts are {self._hosts.names}")
         return list(names or self._hosts.names)
 
-    def _each(self, names: list[str], sentence: str, action: Callable[[str], None]) -> None:
+    def _each(self, names: list[str], sentence: str, action: Callable[[str], None], kind: str = "") -> None:
+        self._faults.kinds += [kind] * len(names) if kind else []
         for name in names:
             self._story.tell(sentence.format(name))
             action(name)
@@ -227,6 +254,10 @@ class Sim:
 
 def _looks_like_a_program(word: object) -> bool:
     return isinstance(word, str) and (":" in word or "." in word)
+
+
+def _names(given: Iterable[str]) -> tuple[str, ...]:
+    return (given,) if isinstance(given, str) else tuple(given)
 
 
 def _checked(size: int) -> int:

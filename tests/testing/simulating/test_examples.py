@@ -6,7 +6,7 @@ from tests.effort import THOROUGH
 from tests.testing.simulating.project import ROOT, run_pytest
 
 APPLICATION = """
-import asyncio, functools, aiokafka
+import functools, aiokafka
 import test_consumer
 
 worker = functools.partial(test_consumer.worker, handle=test_consumer.mended)
@@ -15,7 +15,6 @@ async def send_sixty_payments(servers):
     async with aiokafka.AIOKafkaProducer(bootstrap_servers=servers, enable_idempotence=True) as producer:
         for number in range(60):
             await producer.send_and_wait("payments", b"%d" % number)
-            await asyncio.sleep(0.1)
 """
 
 

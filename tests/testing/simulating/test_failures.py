@@ -63,7 +63,7 @@ async def test_course(sim):
     sim.start("worker", worker)
     async with AIOKafkaProducer(bootstrap_servers=servers, enable_idempotence=True) as producer, sim.faults():
         for _ in range(100):
-            await producer.send("events", uuid.uuid4().bytes)
+            await producer.send("events", uuid.uuid4().bytes + uuid.uuid1().bytes)
             await asyncio.sleep(0.05)
     await sim.eventually(lambda: seen)
     with open(os.environ["COURSE"], "w") as file:

@@ -62,6 +62,11 @@ async def test_in_c(sim):
     confluent_kafka.Producer({})
 
 @once
+async def test_asyncpg(sim):
+    import asyncpg
+    await asyncpg.create_pool(host=LISTENING[0], port=LISTENING[1])
+
+@once
 async def test_setting(sim):
     await sim.redis(settings={"port": 7000})
 
@@ -118,14 +123,15 @@ def said(tmp_path_factory, listener):
 @pytest.mark.parametrize(
     ("test", "words"),
     [
-        ("thread", ["A thread cannot be used", "asyncio.to_thread", "test_it.py:12: threading.Thread"]),
-        ("retried", ["A blocking client", "redis.asyncio", "redis.Redis(*LISTENING).ping()"]),
+        ("thread", ["A thread cannot be used", "asyncio.to_thread", "mini_chaos", "test_it.py:12: threading.Thread"]),
+        ("retried", ["A blocking client", "redis.asyncio", "mini_chaos", "redis.Redis(*LISTENING).ping()"]),
         ("socket", ["a socket of the machine", "socket.socket().connect"]),
         ("lookup", ["a socket of the machine", "getaddrinfo(*LISTENING)"]),
         ("tls", ["TLS cannot be used", "asyncio.open_connection"]),
         ("process", ["A process cannot be used", "sim.start(name, main)", "subprocess.run"]),
         ("sleep", ["Await asyncio.sleep", "time.sleep(1)"]),
         ("in_c", ["Use aiokafka", "confluent_kafka.Producer"]),
+        ("asyncpg", ["asyncpg cannot be used", "aiosqlite", "mini_chaos"]),
         ("setting", ["The setting port cannot be used", "sim.redis"]),
         ("fixture", ["The fixture redis_url cannot be used"]),
         ("async_fixture", ["The async fixture account cannot be used"]),

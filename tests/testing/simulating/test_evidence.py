@@ -1,0 +1,106 @@
+"""What a user sees when a simulated test passes.  One run of pytest under xdist serves all tests."""
+
+import re
+
+import pytest
+
+from tests.testing.simulating.project import reports_in, run_pytest
+
+PROJECT = """
+import asyncio, pytest, sqlite3
+from mini_infra.testing import simulated
+
+async def idle_block(sim):
+    async with sim.faults():
+        pass
+
+async def bad_start(sim):
+    sim.start("worker", asyncio.sleep)
+    async with sim.faults():
+        await asyncio.sleep(30)
+
+async def late_crash(sim):
+    async def worker():
+        await asyncio.sleep(3)
+        raise KeyError("queue")
+    sim.start("worker", worker)
+    async with sim.faults():
+        await asyncio.sleep(30)
+
+async def no_turn(sim):
+    sim.start("worker", asyncio.sleep, 1)
+
+async def by_hand(sim):
+    errors = [OSError()] * 4
+    async def worker():
+        if errors:
+            raise errors.pop()
+        await asyncio.Future()
+    sim.start("worker", worker)
+    await asyncio.sleep(5)
+    sim.pause("worker")
+    sim.cut("worker")
+
+async def burst(sim):
+    async def worker():
+        while True:
+            database.execute("INSERT INTO t VALUES (1)")
+            await asyncio.sleep(0.001)
+    database = sqlite3.connect(":memory:", isolation_level=None)
+    database.execute("CREATE TABLE t (a)")
+    sim.start("worker", worker)
+    async with sim.faults(kinds="cut"):
+        await asyncio.sleep(0.1)
+    sim.kill("worker")
+    database.close()
+
+async def no_retries(sim):
+    await sim.redis()
+    reader, writer = await asyncio.open_connection("redis", 6379)
+    async with sim.faults(kinds="kill"):
+        for _ in range(100):
+            writer.write(b"PING\\n")
+            await asyncio.sleep(0.001)
+    await reader.readexactly(700)
+    writer.close()
+
+for each in idle_block, bad_start, late_crash, no_turn, by_hand, burst:
+    globals()[f"test_{each.__name__}"] = simulated(seeds=2)(each)
+    globals()[f"test_strict_{each.__name__}"] = simulated(seeds=2, strict=True)(each)
+test_no_retries = simulated(seeds=1)(no_retries)
+test_strict_no_retries = pytest.mark.xfail(simulated(seeds=1, strict=True)(no_retries))
+"""
+
+
+@pytest.fixture(scope="module")
+def said(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("project")
+    (folder / "test_it.py").write_text(PROJECT)
+    return run_pytest(folder, "-rN", "-n1")
+
+
+@pytest.mark.parametrize(
+    ("test", "doubt"),
+    [
+        ("idle_block", "The faults() at test_it.py:6 met no fault in 2 of 2 seeds."),
+        ("bad_start", "The host worker never got going: it crashes at each start, with TypeError("),
+        ("late_crash", "The host worker never got going: it crashes at each start, with KeyError('queue')"),
+        ("no_turn", "The host worker never got going: it has never run."),
+    ],
+)
+def test_missing_evidence_is_a_loud_line_and_fails_a_strict_test(said, test, doubt):
+    assert re.search(rf"::test_{test}: 2 seeds.*(\n  .*)?\n  NO EVIDENCE: {re.escape(doubt)}", said), said
+    assert doubt in reports_in(said.partition("= simulated tests")[0])[f"strict_{test}"]
+
+
+def test_a_pass_counts_its_seeds_faults_and_crashes(said):
+    assert "::test_strict_by_hand: 2 seeds; faults: cut 2, pause 2; crashes: worker 8\n" in said, said
+    assert "4 failed, 9 passed, 1 xfailed in" in said
+
+
+def test_only_a_strict_test_has_early_faults_of_a_server(said):
+    assert "::test_no_retries: 1 seed (1 met NO FAULT in a block)" in said and "1 xfailed" in said, said
+
+
+def test_a_burst_of_work_meets_a_fault_in_each_seed(said):
+    assert "::test_burst: 2 seeds; faults: cut 2, kill 2; crashes: worker 0\n" in said, said
