@@ -398,6 +398,23 @@ def test_a_task_whose_exception_nobody_retrieved_fails_the_run(kept):
         World(1).run(scenario)
 
 
+def test_a_kill_keeps_the_failed_assertion_of_a_task_and_discards_other_errors():
+    async def fail(error):
+        raise error
+
+    async def software(_):
+        await asyncio.sleep(100, [asyncio.create_task(fail(error)) for error in (AssertionError, ConnectionError)])
+
+    async def scenario(world):
+        world.start("a", software)
+        await asyncio.sleep(5)
+        world.kill("a")
+
+    with pytest.raises(HostFailure) as raised:
+        World(1).run(scenario)
+    assert [type(error.exception) for error in raised.value.errors] == [AssertionError]
+
+
 def test_what_the_scenario_raises_carries_what_the_hosts_raised():
     async def broken(_):
         raise ValueError("no")

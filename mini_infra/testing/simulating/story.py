@@ -96,7 +96,8 @@ class Story(logging.Handler):
 
     def _record(self, *args: Any, **options: Any) -> logging.LogRecord:
         record = self._make_record(*args, **options)
-        if record.levelno >= logging.WARNING and str(record.name).partition(".")[0] not in SERVER_LOGGERS:
+        level = record.levelno or 0  # logging.makeLogRecord makes an empty record first
+        if level >= logging.WARNING and str(record.name).partition(".")[0] not in SERVER_LOGGERS:
             try:
                 text = record.getMessage()
             except Exception:  # logging would report wrong arguments, and not raise

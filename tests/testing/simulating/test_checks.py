@@ -80,6 +80,7 @@ async def test_plugin(sim, request):
 @once
 async def test_logs(sim):
     import loguru, structlog
+    logging.makeLogRecord({})
     warnings.warn("old")
     try: {}["key"]
     except KeyError:
