@@ -61,7 +61,7 @@ class CaughtChecks:
 
     def __init__(self, applications: Collection[str], fail: Callable[[BaseException], NoReturn]) -> None:
         self._applications, self._fail = applications, fail
-        self.sentences: dict[str, None] = {}
+        self.places: dict[str, None] = {}
 
     def add(self, error: BaseException | None) -> None:
         check = users_check(error)
@@ -69,7 +69,7 @@ class CaughtChecks:
             self._fail(check)
         if check:
             place = "".join(users_lines(traceback.walk_tb(check.__traceback__))[-1:]) or repr(check)
-            self.sentences[f"A check has failed, but was caught or cut short: {place}"] = None
+            self.places[place] = None
 
     def watch(self, future: asyncio.Future[Any]) -> None:
         """Look at the exception of a host's task when that ends, without retrieving it, and even after a kill."""

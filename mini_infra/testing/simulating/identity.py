@@ -6,6 +6,7 @@ The worker replaces these functions before it imports the tests, so `from os imp
 import asyncio
 import os
 import platform
+import signal
 import socket
 from collections.abc import Callable
 from functools import wraps
@@ -13,7 +14,7 @@ from typing import Any, NamedTuple
 
 FIRST_PID = 5_000_000
 """This is above the limits of Linux and macOS, so a simulated id never names a real process."""
-real_pid, real_tasks = os.getpid, asyncio.all_tasks
+real_pid, real_tasks, _real_kill = os.getpid, asyncio.all_tasks, os.kill
 
 
 class Identity(NamedTuple):
@@ -40,6 +41,15 @@ def install() -> None:
     for (module, name), answer in ANSWERS.items():
         setattr(module, name, _answering(getattr(module, name), answer))
     vars(asyncio.tasks)["all_tasks"] = asyncio.all_tasks
+    vars(os)["kill"] = _kill
+
+
+def _kill(pid: int, number: int) -> None:
+    """Let a process signal itself by its simulated id."""
+    if (own := running()) and pid == own.pid:
+        signal.raise_signal(number)
+    else:
+        _real_kill(pid, number)
 
 
 def _answering(real: Callable[..., object], answer: Callable[[Identity, Any], object]) -> Callable[..., object]:

@@ -71,8 +71,8 @@ def _structlog(original: Any) -> Any:
     """structlog bypasses `logging` too, unless it is configured to use it."""
 
     def process(self: Any, method_name: str, event: object, event_kw: dict[str, Any]) -> Any:
-        if not isinstance(self._logger, logging.Logger):
-            level = logging.getLevelNamesMapping().get(method_name.upper().replace("EXCEPTION", "ERROR"), 0)
+        level = logging.getLevelNamesMapping().get(method_name.upper().replace("EXCEPTION", "ERROR"), 0)
+        if level >= logging.WARNING and not isinstance(self._logger, logging.Logger):
             values = [f"{name}={value!r}" for name, value in event_kw.items() if name != "exc_info"]
             error = sys.exc_info() if event_kw.get("exc_info") and sys.exception() else None
             logging.getLogRecordFactory()("structlog", level, str(event), 0, " ".join([str(event), *values]), (), error)

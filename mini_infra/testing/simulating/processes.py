@@ -77,7 +77,7 @@ class Processes:
     def leave(self) -> None:
         """Give the interpreter back to the test, because a run may end in the middle of a host's callback."""
         self._switch(None)
-        self._identities.clear()
+        identity.running = lambda: None
 
     def stale_imports(self, test_module: str) -> list[str]:
         """Return a sentence if the test has imported modules of which hosts have their own copies."""
@@ -86,9 +86,10 @@ class Processes:
         return [STALE.format(", ".join(stale[-NAMES_MAX:]))] if stale else []
 
     def surviving_state(self, test_module: str) -> list[str]:
-        """Return a sentence that names the user's packages which no host imports afresh, if there are any."""
+        """Return a sentence that names the user's packages whose globals have survived a restart, if there are any."""
+        has_restarted = len(self._identities) > len({each.host for each in self._identities.values()})
         kept = {name.partition(".")[0] for name in self._shared(test_module)}.difference(*self._packages.values())
-        return [SURVIVING.format(", ".join(sorted(kept)))] if kept else []
+        return [SURVIVING.format(", ".join(sorted(kept)))] if kept and has_restarted else []
 
     def _shared(self, test_module: str) -> list[str]:
         """Return the user's modules that the test sees, except those which pytest has needed to collect it."""

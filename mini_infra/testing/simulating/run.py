@@ -43,6 +43,7 @@ COLLECT_EVERY_S = 10
 ERROR_LINES_MAX, WAITING_MAX = 12, 6
 BUSY = "A busy loop: {} callbacks have run within one virtual second.  Time passes only while all tasks wait."
 BLOCKED = "{} has not reached an `await` for {} real seconds.  It is in a busy loop, or waits for a lock of threads."
+CAUGHT = "A check has failed, but was caught or cut short: {}"
 LATE = "The test is not over after {:g} virtual seconds.  It is in a deadlock, or needs a larger timeout_s."
 
 
@@ -199,8 +200,12 @@ class Running:
                 verdict, lines = "failed", ["A task has failed.", *lines]
             elif error.exception:
                 self._story.warn(error.host, f"{error.message}: {error.exception!r}", type(error.exception), error.time)
-        if verdict == "failed" and any(world.host(name).lives > 1 for name in self._hosts.applications):
-            lines += [f"\n{each}" for each in self._hosts.processes.surviving_state(self._test_module)]
+        doubts = [CAUGHT.format(place) for place in self._caught.places if place not in lines]
+        doubts += self._hosts.processes.stale_imports(self._test_module)
+        if verdict == "failed":
+            lines += [f"\n{each}" for each in (*doubts, *self._hosts.processes.surviving_state(self._test_module))]
+        elif verdict == "passed" and doubts and self._faults.options.strict:
+            verdict, lines, cause = "failed", [*doubts, "That fails a test with strict=True."], doubts[0]
         story = self._story.told(None if self._is_replay else LINES_MAX)
         hashes = [*self._hashes, world.trace.hash()]
         return Outcome(
@@ -214,6 +219,7 @@ class Running:
             empty_blocks=self._faults.empty_blocks(),
             crashes={name: each.crashes for name, each in self._hosts.lives.items()},
             not_going=dict(self._hosts.not_going()),
+            doubts=doubts,
         )
 
 
@@ -223,10 +229,8 @@ def _described(error: BaseException) -> tuple[list[str], str]:
         error = failed_check(error) or error.exceptions[0]
     places = users_lines(traceback.walk_tb(error.__traceback__))
     lines = "".join(traceback.format_exception_only(error)).splitlines()
-    return [
-        *places,
-        *(f"E   {line}"[:300] for line in lines[:ERROR_LINES_MAX]),
-    ], f"{type(error).__name__} {places[-1:]}"
+    lines = [f"E   {line}"[:300] for line in lines[:ERROR_LINES_MAX]]
+    return [*places, *lines], f"{type(error).__name__} {places[-1:]}"
 
 
 def _save_coverage(config: pytest.Config) -> None:

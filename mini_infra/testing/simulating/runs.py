@@ -46,6 +46,7 @@ class Outcome(NamedTuple):
     empty_blocks   the source lines of the `sim.faults()` blocks that have met no fault
     crashes        how often each host of the application has crashed
     not_going      the hosts that never got going, each with the reason
+    doubts         a sentence for each caught check, and for a stale import
     """
 
     verdict: str
@@ -59,6 +60,7 @@ class Outcome(NamedTuple):
     empty_blocks: Sequence[str] = ()
     crashes: Mapping[str, int] = {}
     not_going: Mapping[str, str] = {}
+    doubts: Sequence[str] = ()
 
 
 def name_in_file(item: Any) -> str:

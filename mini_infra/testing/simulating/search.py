@@ -62,6 +62,7 @@ class Search:
                 self._explain(item, run, outcome, ask)
             outcomes.append(outcome._replace(printed="", hashes=()))
         doubts = [] if replay else list(evidence.doubts(outcomes, partial(ask, Run(seeds[0], []))))
+        doubts += dict.fromkeys(doubt for each in outcomes for doubt in each.doubts)
         if doubts and options.strict:
             _fail(outcome, "\n".join([NO_EVIDENCE, "", *doubts, "", evidence.summary(outcomes)]))
         vars(item)["mini_evidence"] = [evidence.summary(outcomes), *doubts]  # plugin.py prints it

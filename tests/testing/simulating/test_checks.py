@@ -7,7 +7,7 @@ import pytest
 from tests.testing.simulating.project import reports_in, run_pytest
 
 CHECKS = """
-import asyncio, logging, sys, traceback, warnings
+import asyncio, contextlib, logging, sys, traceback, warnings
 import pytest
 from mini_infra.testing import simulated
 
@@ -47,9 +47,21 @@ async def gathered():
 async def warned():
     warnings.warn("old")
 
-def on_a_host(main):
+async def logged():
+    try: await wrong()
+    except Exception: logging.exception("500")
+
+async def swallowed():
+    await asyncio.gather(wrong(), return_exceptions=True)
+
+async def cut_short():
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(asyncio.sleep, 100)
+        await wrong()
+
+def on_a_host(main, strict=False):
     @pytest.mark.filterwarnings("error")
-    @once
+    @simulated(seeds=1, strict=strict)
     async def test(sim):
         sim.start("worker", main)
         await asyncio.sleep(5)
@@ -58,6 +70,9 @@ def on_a_host(main):
 
 for main in group, kept, returned, masked, exited, not_raised, callback, gathered, warned:
     globals()[f"test_{main.__name__}"] = on_a_host(main)
+for main in logged, swallowed, cut_short:
+    globals()[f"test_{main.__name__}"] = on_a_host(main, strict=True)
+test_lenient = on_a_host(logged)
 
 @once
 async def test_own_group(sim):
@@ -105,7 +120,7 @@ async def restarted(sim, *words, **named):
         sim.start("worker")
     await asyncio.sleep(1)
 
-@once
+@simulated(seeds=1, strict=True)
 async def test_forgotten(sim):
     await restarted(sim, "shop.worker:pay", ledger := [], fresh=["common"])
     assert ledger == ["shop", "common", "environment"] * 3
@@ -126,6 +141,12 @@ async def test_two_hosts(sim):
         await asyncio.sleep(1)
         writer.write(b"?")
         assert await reader.readline() == f"{name} {name}\\n".encode()
+
+@simulated(seeds=1, strict=True)
+async def test_stale(sim):
+    await restarted(sim, "shop.worker:pay", [])
+    from shop.worker import SEEN
+    assert not SEEN
 
 @once
 async def test_misspelled(sim):
@@ -172,6 +193,8 @@ FILES = {
 FAILURES = {
     **dict.fromkeys(["group", "kept", "returned", "masked", "exited", "own_group", "subtest"], ("assert 1 == 2",)),
     **dict.fromkeys(["not_raised", "gathered"], ("DID NOT RAISE",)),
+    **dict.fromkeys(["logged", "swallowed", "cut_short"], ("was caught or cut short", "assert 1 == 2")),
+    "stale": ["imports shop, shop.worker, but sees no host's copy"],
     "callback": ["paid twice"],
     "warned": ["UserWarning: old"],
     "never_awaited": ["coroutine object wrong"],
@@ -198,9 +221,13 @@ def test_a_failure_is_reported_with_its_cause(printed, test):
     assert [each for each in FAILURES[test] if each not in report] == [], report
 
 
-@pytest.mark.parametrize("test", ["library_assertion", "forgotten", "two_hosts"])
+@pytest.mark.parametrize("test", ["library_assertion", "forgotten", "two_hosts", "lenient"])
 def test_a_correct_test_passes(printed, test):
     assert f"PASSED test_it.py::test_{test}\n" in printed, printed
+
+
+def test_the_summary_tells_of_a_caught_check(printed):
+    assert re.search(r"test_lenient.*\n.*A check has failed", printed), printed
 
 
 def test_coverage_counts_the_lines_that_ran_on_hosts(printed):

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import platform
+import signal
 import socket
 from os import getpid
 
@@ -56,7 +57,8 @@ async def test_each_process_has_its_own_name_pid_and_tasks(sim):
         assert psutil.Process(getpid()).memory_info().rss
         child = asyncio.create_task(asyncio.sleep(100))
         assert asyncio.all_tasks() == {asyncio.current_task(), child}
-        pids.add(getpid())
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, pids.add, getpid())
+        os.kill(getpid(), signal.SIGTERM)
         await child
 
     for name in "one", "two":
