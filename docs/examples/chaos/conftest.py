@@ -3,15 +3,22 @@
 import glob
 import os
 import shutil
-import signal
 import socket
-import subprocess
 import sys
 import tempfile
-import time
+from subprocess import PIPE, Popen
 
 import psycopg
 import pytest
+
+RUN_POSTGRES = """
+set -e
+"$1/initdb" --no-sync --no-locale --encoding=UTF8 --auth=trust --username=postgres data >/dev/null
+"$1/pg_ctl" start --silent -D data -l log -o "-F -k '' -h 127.0.0.1 -p $2"
+trap '' PIPE
+echo ready && read nothing || "$1/pg_ctl" stop --silent -D data -m immediate
+"""
+"""The server stops when the shell's input ends, and so also if pytest is killed."""
 
 
 @pytest.fixture(scope="session")
@@ -28,18 +35,10 @@ def postgres_url():
             reserved.close()
         if user:
             shutil.chown(folder, user)
-        options = ["--no-sync", "--no-locale", "--encoding=UTF8", "--auth=trust", "--username=postgres"]
-        subprocess.run([initdb, *options, "data"], cwd=folder, user=user, check=True, stdout=subprocess.DEVNULL)
-        command = [f"{programs}/postgres", "-D", "data", "-F", "-k", "", "-h", "127.0.0.1", "-p", str(port)]
-        url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
-        with subprocess.Popen([*command, "--log_min_messages=panic"], cwd=folder, user=user) as server:
-            try:
-                while subprocess.run([f"{programs}/pg_isready", "-q", "-d", url]).returncode:
-                    assert server.poll() is None, "PostgreSQL has not started"
-                    time.sleep(0.05)
-                yield url
-            finally:
-                server.send_signal(signal.SIGINT)
+        command = ["sh", "-c", RUN_POSTGRES, "sh", programs, str(port)]
+        with Popen(command, cwd=folder, user=user, stdin=PIPE, stdout=PIPE, start_new_session=True) as shell:
+            assert shell.stdout.readline(), "PostgreSQL has not started"
+            yield f"postgresql://postgres@127.0.0.1:{port}/postgres"
 
 
 @pytest.fixture

@@ -112,7 +112,8 @@ class Chaos:
                     f'start() takes hosts out of {known}, or a name and a list: "worker", ["node", "a.js"]'
                 )
 
-    def eventually(self, condition: Callable[[], Any], timeout_s: float = EVENTUALLY_S) -> Any:
+    @staticmethod
+    def eventually(condition: Callable[[], Any], timeout_s: float = EVENTUALLY_S) -> Any:
         """Return the first true result of `condition`.  Raises AssertionError after `timeout_s`.
 
         If `condition` fails an assertion, it is tried again, and the last such failure is a part of the message.

@@ -16,7 +16,6 @@ from random import Random
 
 from mini_infra.testing.chaos.hosts import VERBS, Hosts, State
 from mini_infra.testing.chaos.protocols import MOMENTS
-from mini_infra.testing.cluster import POLL_S
 
 KINDS = {"kill": ["kill"], "pause": ["pause"], "stop": ["stop"], "cut": ["cut", "isolate"]}
 """The verbs of each kind of fault.  To isolate differs from a cut only for a node that has peers."""
@@ -24,6 +23,7 @@ PASSES = (1, 4)
 CALM_S = (0.0, 0.2)
 IDLE_S = 3.0  # a worker that has connected, and then shows no work for so long, counts as idle
 FAILED_STARTS_MAX = 3
+POLL_S = 0.05
 
 
 class Faults:

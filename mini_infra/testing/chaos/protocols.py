@@ -184,9 +184,11 @@ class Redis(Protocol):
         return [f"before {operation}" for operation in operations]
 
     def _response(self, stream: Stream) -> Parser[list[str]]:
-        is_push = (yield from stream.peek(1)) == b">"
+        kind = yield from stream.peek(1)
         strings = yield from self._strings(stream)
-        operations = self._awaited.popleft() if self._awaited and not is_push else []
+        operations = self._awaited.popleft() if self._awaited and kind != b">" else []  # a push answers nothing
+        if kind == b"-":  # an error, such as NOSCRIPT
+            return []
         return [f"after {operation}" for operation in operations if strings or operation != "redis pop"]
 
     def _strings(self, stream: Stream) -> Parser[list[bytes]]:

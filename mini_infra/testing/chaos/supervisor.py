@@ -31,6 +31,8 @@ class Supervisor(Network):
         self._exits: Counter[str] = Counter()
         self._began = time.monotonic()
         self._timeline: list[tuple[float, str]] = []
+        self._victims: list[str] = []
+        self._aims: dict[str, list[int]] = {}
         self._reset_aims()
 
     # -- servers ------------------------------------------------------------------------------------------------------

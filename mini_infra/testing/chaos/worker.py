@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import product
 
 import psutil
 
@@ -83,9 +84,10 @@ class Worker:
 
     def owns(self, source_port: int, target_port: int) -> bool:
         """Return whether one of the processes has the TCP connection between these ports."""
-        for process in self._processes():
+        # Each question makes Linux list all its connections, so the likely ones come first: IPv4, and young processes.
+        for kind, process in product(("tcp4", "tcp6"), reversed(self._processes())):
             with suppress(psutil.Error):
-                for each in process.net_connections("tcp"):
+                for each in process.net_connections(kind):
                     if each.raddr and (each.laddr.port, each.raddr.port) == (source_port, target_port):
                         return True
         return False
