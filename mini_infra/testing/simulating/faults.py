@@ -7,7 +7,7 @@ Many bugs have a window of a millisecond, which a fault at a random time would m
 are aimed: they wait for a host's next send or commit.
 
 Each fault has a number, its own random generator, and its own span of time.  If a fault is dropped, the others
-therefore stay as they are.
+therefore mostly stay as they are.
 """
 
 import asyncio
@@ -43,6 +43,14 @@ OF_THE_APPLICATION = {
     ("stop", AT_ANY_TIME): 1,
     ("stop", AFTER_SEND): 2,
 }
+IN_A_BURST = {  # of the application; a burst may have room for only one fault
+    ("kill", BEFORE_SEND): 4,
+    ("kill", AFTER_SEND): 4,
+    ("kill", AFTER_COMMIT): 4,  # only if there has been a commit
+    ("freeze", AFTER_SEND): 2,
+    ("isolate", AT_ANY_TIME): 1,
+    ("stop", AFTER_SEND): 2,
+}
 OF_THE_SERVERS = {
     ("kill", AT_ANY_TIME): 3,
     ("freeze", AT_ANY_TIME): 2,
@@ -59,6 +67,7 @@ SECONDS = {"kill": (0.1, 3), "stop": (0.1, 3), "freeze": (1, 12), "isolate": (1,
 LONGEST_S, LONG_OUTAGE_S = 14, 300
 CALM_S, CALM_STEPS, AIM_S, POLL_S = (0.5, 2.5), (1, 60), 1.5, 0.05
 LEADER_CHANCE, LONG_CHANCE, ONLY_SERVERS_CHANCE = 0.7, 0.3, 0.5
+EARLY_SERVER_CHANCE = 0.25  # an early fault of a server stalls the burst at which the other series aims
 Undo = Callable[[], None]
 
 
@@ -76,6 +85,11 @@ class Block:
     def among(self, names: Sequence[str]) -> list[str]:
         return [name for name in names if self.hosts is None or name in self.hosts]
 
+    def draw(self, table: dict[tuple[str, str], int], random: Random) -> tuple[str, str]:
+        """Return an action of one of this block's kinds, and its moment."""
+        rows = [row for row in table if KINDS[row[0]] in self.kinds]
+        return random.choices(rows, [table[row] for row in rows])[0]
+
 
 class Faults:
     """The faults of one run.  Only those whose numbers are in `chosen` happen; None stands for all."""
@@ -91,6 +105,7 @@ class Faults:
         self._tasks: list[asyncio.Task[None]] = []
         self._undo: dict[int, Undo] = {}
         self._on_step: dict[bool, Callable[[], None]] = {}  # of each series, during its calm
+        self._has_commits = False
         self._aim: tuple[str, str, Callable[[], None]] | None = None  # the host, the moment, and what happens then
         self._doomed: str | None = None  # a host that is killed as soon as its present callback returns
         DATABASES.running_host, DATABASES.running_process = running_host, RUNNING.get
@@ -141,21 +156,24 @@ class Faults:
     # Drawing
 
     async def _series(self, block: Block, of_servers: bool) -> None:
-        rows = OF_THE_SERVERS if of_servers else OF_THE_APPLICATION
-        table = {row: weight for row, weight in rows.items() if KINDS[row[0]] in block.kinds}
         for number in self._numbers[of_servers]:
             random = self._world.random(f"fault {number}")
-            [(action, moment)] = random.choices(list(table), list(table.values()))
+            action, moment = block.draw(OF_THE_SERVERS if of_servers else OF_THE_APPLICATION, random)
             calm_s, seconds = random.uniform(*CALM_S), random.uniform(*SECONDS[action])
-            steps = self._world.random(f"steps before fault {number}").randint(*CALM_STEPS)
+            calm_left_s = await self._until_due(block, of_servers, calm_s, self._world.random(f"steps {number}"))
 
-            calm_left_s = await self._until_due(block, of_servers, calm_s, steps)
+            # Fit the fault to what is going on now.
+            if calm_left_s and not of_servers:
+                useless = {} if self._has_commits else {("kill", AFTER_COMMIT): 0}
+                action, moment = block.draw(IN_A_BURST | useless, random)
+                seconds = random.uniform(*SECONDS[action])
             victim = self._server(block, random) if of_servers else _one_of(self._candidates(block, False), random)
             can_be_long = block.longest_s > LONGEST_S and victim and self._hosts.is_awake(victim)
             if can_be_long and random.random() < LONG_CHANCE:  # it is not aimed, since a miss would waste minutes
                 moment, seconds = AT_ANY_TIME, random.triangular(LONGEST_S, block.longest_s, mode=block.longest_s)
             aim_s = min(AIM_S, block.longest_s / 2) if moment else 0
 
+            # Strike, wait, and undo.
             if victim and (self._chosen is None or number in self._chosen):
                 strike = partial(self._strike, block, number, action, victim, moment, random)
                 if moment:
@@ -171,12 +189,14 @@ class Faults:
             self._undo.pop(number, lambda: None)()
             await asyncio.sleep(calm_left_s)
 
-    async def _until_due(self, block: Block, of_servers: bool, calm_s: float, steps: int) -> float:
-        """Wait for `calm_s`, or for so many sends and commits.  Return the seconds of the calm that are left.
+    async def _until_due(self, block: Block, of_servers: bool, calm_s: float, random: Random) -> float:
+        """Wait for `calm_s`, or for a drawn number of sends and commits.  Return the seconds of the calm that are left.
 
         A short test may call a server without retries.  So only a strict test has early faults of hosts that listen.
         """
         due, counter, end = asyncio.Event(), count(1), self._world.loop.now + calm_s
+        is_by_clock = of_servers and self._candidates(block, False) and random.random() >= EARLY_SERVER_CHANCE
+        steps = None if is_by_clock else random.randint(*CALM_STEPS)
 
         def on_step() -> None:
             is_last = (of_servers or running_host() in self._candidates(block, False)) and next(counter) == steps
@@ -214,6 +234,7 @@ class Faults:
         return may_send
 
     def _stepped(self, moment: str) -> None:
+        self._has_commits |= moment == AFTER_COMMIT
         for on_step in self._on_step.values():
             on_step()
         self._reached(moment)
