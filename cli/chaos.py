@@ -42,7 +42,7 @@ Examples:
       # two of five nodes of the key-value store at once
   mini chaos run lb-kill-backend
       # kill -9 behind the load balancer, at 500 requests a second
-  mini chaos test redis --worker 'node worker.js' --load ./send --check ./check
+  mini chaos test redis --worker ./worker --load ./send --check ./check
       # your own worker, killed just before and after its commits
 """
 

@@ -28,7 +28,7 @@ SERVERS: dict[str, tuple[Any, str]] = {
 EPILOG = """
 \b
 Example:
-  mini chaos test redis --worker 'node worker.js' --load ./send --check ./check
+  mini chaos test redis --worker ./worker --load ./send --check ./check
 """
 
 

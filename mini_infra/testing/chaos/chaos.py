@@ -152,7 +152,7 @@ class Chaos:
 
         hosts, kinds   limit the faults to these
         longest        the seconds that a fault lasts at most
-        moments        inject nothing but kills at these moments, and fail if one is missed
+        moments        inject nothing but kills at these moments, and fail if one is missed; with [], aim no kill
         timeout_s      how long to wait for a worker's start, or for its next moment
         seed           decides the plan; the default is a random one
         """
@@ -164,7 +164,7 @@ class Chaos:
             raise ValueError(f"{unknown[0]!r} is no kind of fault; the kinds are {list(KINDS)}")
         seed = secrets.randbelow(10_000) if seed is None else seed
         limits = checked_seconds("longest", longest), checked_seconds("timeout_s", timeout_s)
-        faults = Faults(self._hosts, victims, kinds, _names("moments", moments), *limits, seed)
+        faults = Faults(self._hosts, victims, kinds, moments and _names("moments", moments), *limits, seed)
 
         # The block runs the load, and a thread follows the plan.
         self._supervisor.ask("tell", f"The faults begin, with seed={seed}.")
@@ -178,7 +178,7 @@ class Chaos:
             self._hosts.faults += len(state.hit)
 
         # Say what the faults have not examined.
-        self.require_evidence(earlier_faults, faults.gaps(state) if moments and faults.missed(state) else ())
+        self.require_evidence(earlier_faults, faults.gaps(state) if faults.is_inconclusive(state) else ())
         for gap in faults.gaps(state):
             warnings.warn(f"mini_chaos: {gap}", stacklevel=3)
 

@@ -21,7 +21,7 @@ KINDS = {"kill": ["kill"], "pause": ["pause"], "stop": ["stop"], "cut": ["cut", 
 """The verbs of each kind of fault.  To isolate differs from a cut only for a node that has peers."""
 PASSES = (1, 4)
 CALM_S = (0.0, 0.2)
-IDLE_S = 3.0  # a worker that has connected, and then shows no work for so long, counts as idle
+IDLE_S = 7.0  # a connected worker without work for so long is idle; librdkafka commits every 5 s by default
 FAILED_STARTS_MAX = 3
 POLL_S = 0.05
 
@@ -34,7 +34,7 @@ class Faults:
         hosts: Hosts,
         victims: list[str],
         kinds: Collection[str],
-        moments: Collection[str],
+        moments: Collection[str] | None,
         longest: float,
         timeout_s: float,
         seed: int,
@@ -46,9 +46,9 @@ class Faults:
         possible = [
             each for each in MOMENTS if each.split()[1] in hosts.protocols and self._workers and "kill" in kinds
         ]
-        if unknown := [each for each in moments if each not in possible]:
+        if unknown := [each for each in moments or () if each not in possible]:
             raise ValueError(f"{unknown[0]!r} is no moment for these servers, hosts and kinds; they have {possible}")
-        self._moments = list(moments or possible)
+        self._moments = possible if moments is None else list(moments)
         verbs = [] if moments else [verb for kind in KINDS if kind in kinds for verb in KINDS[kind]]
         self._round = [
             (verb, names)
@@ -87,24 +87,29 @@ class Faults:
         while not self._load_ended.wait(self._longest):
             self._aim()
             self._run_round(self._load_ended)
-        self._wait(lambda state, _: not self.missed(state) and not self._silent(state))
+        self._wait(lambda state, _: not self._missed(state) and not self._silent(state))
         self._wait(lambda state, is_idle: is_idle or not (state.starting or _is_aiming(state)))
+
+    def is_inconclusive(self, state: State) -> bool:
+        """Return whether a named moment was missed, or no aimed kill has hit although all frames could be followed."""
+        return bool(self._missed(state) if self._named else self._moments and not state.hit and not state.unreadable)
 
     def gaps(self, state: State) -> list[str]:
         """Return a sentence for each thing that the aimed kills have not examined."""
-        unreadable = state.unreadable if self._moments or ("kill", self._workers) in self._round else {}
+        unreadable = state.unreadable if self._moments else {}
         gaps = [f"Kills are unaimed for {name}, because a connection {why}." for name, why in unreadable.items()]
         gaps += [
-            f"Kills are unaimed for {name}, because no worker has reached a moment." for name in self._silent(state)
+            f"Kills are unaimed for {name}, because no worker has reached one of its moments."
+            for name in self._silent(state)
         ]
-        if missed := self.missed(state):
+        if missed := self._missed(state):
             advice = "Send more load, or wait longer for a worker that is slow to resume."
             if "kafka" in self._hosts.protocols:
                 advice += "  A consumer resumes sooner with group.instance.id."
             gaps.append(f"These moments were missed: {', '.join(missed)}.  {advice}")
         return gaps
 
-    def missed(self, state: State) -> list[str]:
+    def _missed(self, state: State) -> list[str]:
         """Return the moments without a kill that the test has named, or whose operation a worker has sent."""
         applicable = self._named or [each for each in self._moments if each.partition(" ")[2] in state.seen]
         return [moment for moment in applicable if moment not in state.hit]
@@ -125,6 +130,8 @@ class Faults:
             victim = self._random.choice(names)
             calm_s, seconds = self._random.uniform(*CALM_S), self._random.uniform(self._longest / 4, self._longest)
             has_work = has_work and self._wait_for_work()
+            if not has_work:
+                self._wait(lambda state, _: not state.starting)
             if ended.wait(calm_s):
                 return
             if self._hosts.is_healthy(victim):  # a fault that the test has made stays as it is

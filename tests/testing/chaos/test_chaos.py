@@ -106,6 +106,16 @@ def test_a_missed_moment_warns_and_fails_if_it_was_named(port, mini_chaos):
         pass
 
 
+def test_a_worker_without_any_moment_passes_only_if_the_test_asks_for_none(port, redis_client, mini_chaos):
+    mini_chaos.start("worker", repeating(port, "INCR count"))
+    mini_chaos.eventually(lambda: redis_client.get("count"))
+    brief = {"hosts": ["worker"], "kinds": ["kill"], "longest": 0.01, "timeout_s": 0.1}
+    with pytest.raises(Inconclusive, match="no worker has reached"), mini_chaos.faults(**brief):
+        pass
+    with mini_chaos.faults(moments=[], **brief):
+        pass
+
+
 def test_with_tls_the_kills_are_said_to_be_unaimed(mini_chaos, mini_settings, request):
     mini_settings["kafka"] = {"security.protocol": "SSL"}
     address = mini_chaos.via(request.getfixturevalue("mini_kafka"))
