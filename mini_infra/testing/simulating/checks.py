@@ -26,7 +26,7 @@ from simulation.process import running_host
 
 CHECKS = AssertionError, pytest.fail.Exception, Warning
 CHECKING_PACKAGES = "unittest.", "mini_infra.testing."
-"""These raise AssertionError on the user's behalf."""
+"""The packages that raise AssertionError on the user's behalf."""
 
 
 def failed_check(error: BaseException | None) -> BaseException | None:

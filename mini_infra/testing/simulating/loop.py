@@ -28,7 +28,7 @@ class ApplicationLoop(SimulatedLoop):
         self.on_started(task := super().create_task(*args, **options))
         return task
 
-    def run_in_executor(self, *args: Any, **options: Any) -> Any:
+    def run_in_executor(self, *args: Any, **options: Any) -> Any:  # type: ignore[override]
         self.on_started(future := super().run_in_executor(*args, **options))
         return future
 

@@ -110,7 +110,6 @@ class Running:
         self._watch(stuck=None if self._is_replay else self._blocked)
         self._simulation.enter_context(hidden_machine(loop, self._world.random("machine")))
         self._simulation.callback(refusals.Guards().lift, self._world.network.hosts)
-        self._simulation.callback(asyncio._set_running_loop, None)
         self._simulation.callback(lambda: setattr(SETUP_CLOCK, "seconds", loop.now))
         signals.install(self._hosts.stop)
         loop.spend(SETUP_CLOCK.seconds)
@@ -178,6 +177,7 @@ class Running:
         self._leave(verdict, lines, cause)
         if not self._is_torn_down:
             self._is_torn_down = True
+            asyncio._set_running_loop(None)  # a fixture may run a loop of its own
             if error := self._pytest_phase("teardown", nextitem=None):
                 self._fail(error)
         _save_coverage(self.item.config)
