@@ -17,7 +17,6 @@ from typing import Any
 COMMIT = re.compile(r"\s*(COMMIT|END)\b", re.IGNORECASE)
 CHANGE = re.compile(r"\s*(INSERT|UPDATE|DELETE|REPLACE)\b", re.IGNORECASE)
 READ = re.compile(r"\s*SELECT\b.*\bFROM\b", re.IGNORECASE | re.DOTALL)
-BUSY_TIMEOUT = re.compile(r"""\s*PRAGMA\s+busy_timeout\s*[=(][\s'"]*(\d+)""", re.IGNORECASE)
 TIME_FUNCTIONS = {"date": 0, "time": 0, "datetime": 0, "julianday": 0, "unixepoch": 0, "strftime": 1}
 """SQLite's functions that can read the machine's clock, and the position of the time among their arguments."""
 TIME_KEYWORDS = {"current_date": "date", "current_time": "time", "current_timestamp": "datetime"}
@@ -32,17 +31,17 @@ class Usage:
     timeout_s: float
     statement: str = ""
     has_read: bool = False  # in its open transaction
-    would_sleep: bool = False  # a PRAGMA has given SQLite a busy timeout
 
     def longest_wait_s(self) -> float:
         """Return how long the last statement may wait.  A reader that turns into a writer may not: it could deadlock."""
         return 0 if self.has_read and CHANGE.match(self.statement) else self.timeout_s
 
-    def turn_off_sleeping(self, connection: sqlite3.Connection) -> None:
-        if self.would_sleep:
-            timeout_s = self.timeout_s
-            connection.execute("PRAGMA busy_timeout = 0").close()
-            self.timeout_s, self.would_sleep = timeout_s, False
+    def authorize(self, action: int, name: str | None, value: str | None, *_: object) -> int:
+        """Keep two pragmas from SQLite.  With one it would sleep, and with the other it would refuse our time functions."""
+        pragma = str(name).lower() if action == sqlite3.SQLITE_PRAGMA and value else None
+        if pragma == "busy_timeout":
+            self.timeout_s = float(str(value)) / 1000
+        return sqlite3.SQLITE_IGNORE if pragma in ("busy_timeout", "trusted_schema") else sqlite3.SQLITE_OK
 
 
 class Databases:
@@ -62,6 +61,7 @@ class Databases:
         options |= {"timeout": 0, "factory": _with_attributes(options.get("factory", sqlite3.Connection))}
         connection = self._connect(database, **options)
         connection.mini = usage
+        connection.set_authorizer(usage.authorize)
         for name in TIME_FUNCTIONS:  # an index may use only deterministic functions
             connection.create_function(name, -1, partial(self._time_function, name), deterministic=True)
         for keyword, name in TIME_KEYWORDS.items():
@@ -87,8 +87,6 @@ class Databases:
         usage = connection.mini
         usage.user, usage.statement = self.running_host(), statement
         usage.has_read = connection.in_transaction and (usage.has_read or bool(READ.match(statement)))
-        if pragma := BUSY_TIMEOUT.match(statement):
-            usage.timeout_s, usage.would_sleep = int(pragma[1]) / 1000, True
         if COMMIT.match(statement) or (not connection.in_transaction and CHANGE.match(statement)):
             self.on_commit()
 

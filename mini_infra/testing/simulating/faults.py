@@ -14,7 +14,7 @@ import asyncio
 import math
 import signal
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from random import Random
@@ -65,7 +65,8 @@ DEFAULT_KINDS = "kill", "pause", "cut"
 SECONDS = {"kill": (0.1, 3), "stop": (0.1, 3), "freeze": (1, 12), "isolate": (1, 12), "cut": (4, 14), "split": (4, 14)}
 """How long each action lasts.  The longer faults outlast the timeouts after which the servers elect another leader."""
 LONGEST_S, LONG_OUTAGE_S = 14, 300
-CALM_S, CALM_STEPS, AIM_S, POLL_S = (0.5, 2.5), (1, 60), 1.5, 0.05
+CALM_S, CALM_STEPS = (0.5, 2.5), (1, 60)  # a step is a send or a commit
+AIM_S, IDLE_S, POLL_S = 1.5, 0.5, 0.05
 LEADER_CHANCE, LONG_CHANCE, ONLY_SERVERS_CHANCE = 0.7, 0.3, 0.5
 EARLY_SERVER_CHANCE = 0.25  # an early fault of a server stalls the burst at which the other series aims
 Undo = Callable[[], None]
@@ -79,8 +80,9 @@ class Block:
     hosts: Collection[str] | None
     kinds: Collection[str]
     longest_s: float
+    began_at: float
     is_open: bool = True
-    has_met_fault: bool = False
+    victims: set[str] = field(default_factory=set)
 
     def among(self, names: Sequence[str]) -> list[str]:
         return [name for name in names if self.hosts is None or name in self.hosts]
@@ -105,6 +107,7 @@ class Faults:
         self._tasks: list[asyncio.Task[None]] = []
         self._undo: dict[int, Undo] = {}
         self._on_step: dict[bool, Callable[[], None]] = {}  # of each series, during its calm
+        self._last_step: dict[str, float] = {}  # the time, by host
         self._has_commits = False
         self._aim: tuple[str, str, Callable[[], None]] | None = None  # the host, the moment, and what happens then
         self._doomed: str | None = None  # a host that is killed as soon as its present callback returns
@@ -127,7 +130,7 @@ class Faults:
             raise ValueError(f"longest must be a number of seconds above 0, but it is {longest_s!r}")
         if longest_s > LONGEST_S and not self.options.long_outages:
             raise ValueError(f"faults of more than {LONGEST_S} s need real TCP timeouts: @simulated(long_outages=True)")
-        self._blocks.append(block := Block(place, hosts, kinds, longest_s))
+        self._blocks.append(block := Block(place, hosts, kinds, longest_s, self._world.loop.now))
         # A kill would rescue a client that a long outage has left stuck.  So some seeds spare the application.
         can_spare = self.options.long_outages and self._candidates(block, of_servers=True)
         only_servers = can_spare and self._world.random("only servers").random() < ONLY_SERVERS_CHANCE
@@ -135,8 +138,18 @@ class Faults:
         self._tasks = [asyncio.create_task(self._series(block, of_servers)) for of_servers in series]
 
     async def wind_down(self) -> None:
-        """Begin no more faults.  Wait for graceful shutdowns, and let long outages last as long as they were drawn."""
-        self._blocks[-1].is_open = False
+        """Wait for what outlasts a block's body: the application's first fault, long outages, and graceful shutdowns."""
+        block, loop = self._blocks[-1], self._world.loop
+        block.hosts = workers = self._candidates(block, of_servers=False)
+
+        def awaits_first_fault() -> bool:
+            """A consumer's work may only begin when a short load has been sent."""
+            is_busy = any(loop.now < self._last_step.get(name, -math.inf) + IDLE_S for name in workers)
+            return is_busy and block.victims.isdisjoint(workers) and loop.now < block.began_at + max(CALM_S)
+
+        if self._may_be_early(workers):
+            await _while(awaits_first_fault)
+        block.is_open = False
         await _while(lambda: self._undo and self.options.long_outages)
         await _while(lambda: any(map(self._hosts.is_stopping, self._hosts.names)))
 
@@ -150,7 +163,7 @@ class Faults:
 
     def empty_blocks(self) -> list[str]:
         """Return the places of the blocks that have met no fault.  A block in a loop needs one in any round."""
-        met = {block.place for block in self._blocks if block.has_met_fault}
+        met = {block.place for block in self._blocks if block.victims}
         return sorted({block.place for block in self._blocks} - met)
 
     # Drawing
@@ -190,18 +203,14 @@ class Faults:
             await asyncio.sleep(calm_left_s)
 
     async def _until_due(self, block: Block, of_servers: bool, calm_s: float, random: Random) -> float:
-        """Wait for `calm_s`, or for a drawn number of sends and commits.  Return the seconds of the calm that are left.
-
-        A short test may call a server without retries.  So only a strict test has early faults of hosts that listen.
-        """
+        """Wait for `calm_s`, or for a drawn number of sends and commits.  Return the seconds of the calm that are left."""
         due, counter, end = asyncio.Event(), count(1), self._world.loop.now + calm_s
         is_by_clock = of_servers and self._candidates(block, False) and random.random() >= EARLY_SERVER_CHANCE
         steps = None if is_by_clock else random.randint(*CALM_STEPS)
 
         def on_step() -> None:
             is_last = (of_servers or running_host() in self._candidates(block, False)) and next(counter) == steps
-            listening = map(self._world.network.has_listener, self._candidates(block, of_servers))
-            if is_last and (self.options.strict or not any(listening)):
+            if is_last and self._may_be_early(self._candidates(block, of_servers)):
                 due.set()
 
         self._on_step[of_servers] = on_step
@@ -209,6 +218,10 @@ class Faults:
         await due.wait()
         del self._on_step[of_servers]
         return end - self._world.loop.now
+
+    def _may_be_early(self, names: list[str]) -> bool:
+        """A short test may call a server without retries.  So only a strict test has early faults of hosts that listen."""
+        return self.options.strict or not any(map(self._world.network.has_listener, names))
 
     def _candidates(self, block: Block, of_servers: bool) -> list[str]:
         servers = [name for cluster in self._hosts.clusters.values() for name in cluster.hosts]
@@ -234,6 +247,7 @@ class Faults:
         return may_send
 
     def _stepped(self, moment: str) -> None:
+        self._last_step[running_host()] = self._world.loop.now
         self._has_commits |= moment == AFTER_COMMIT
         for on_step in self._on_step.values():
             on_step()
@@ -282,7 +296,7 @@ class Faults:
         self._story.tell(text)
         self.happened.append(number)
         self.kinds.append(KINDS[action])
-        block.has_met_fault = True
+        block.victims.add(victim)
         self._undo[number] = end
 
     def _stop(self, victim: str) -> Undo:

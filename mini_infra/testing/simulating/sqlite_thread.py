@@ -25,6 +25,9 @@ class Call:
     process: Any  # None for the test and its fixtures
     waited_s: float = 0.0
 
+    def is_abandoned(self) -> bool:
+        return self.future.get_loop().is_closed() or bool(self.process and not self.process.alive)
+
 
 class CallQueue:
     """The queue of one aiosqlite.Connection."""
@@ -44,7 +47,7 @@ class CallQueue:
         future.get_loop().call_later(CALL_S, self._advance, call)
 
     def _advance(self, call: Call) -> None:
-        self._calls = [each for each in self._calls if each.process is None or each.process.alive]
+        self._calls = [each for each in self._calls if not each.is_abandoned()]
         if self._calls[0] is call and self._attempt(call):
             self._calls.remove(call)
         else:
@@ -53,10 +56,9 @@ class CallQueue:
     def _attempt(self, call: Call) -> bool:
         """Make a call, even if its caller has been cancelled.  Return False if it must wait for a lock."""
         connection: Any = getattr(self._owner(), "_connection", None)
+        is_whole_script = False
         try:
-            if connection:
-                connection.mini.turn_off_sleeping(connection)
-            is_whole_script = call.name == "executescript" and connection and not connection.in_transaction
+            is_whole_script = call.name == "executescript" and not connection.in_transaction
             finish = partial(call.future.set_result, call.function())
         except Exception as error:
             is_locked = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_BUSY

@@ -55,7 +55,7 @@ async def test_sqlalchemy_waits_for_a_lock_until_its_holder_is_killed(sim, engin
 
 async def two_connections(folder, **options):
     one, other = [await aiosqlite.connect(folder / "db", **options) for _ in range(2)]
-    await one.executescript("CREATE TABLE t (a); CREATE INDEX days ON t (date(a))")
+    await one.executescript("PRAGMA trusted_schema = OFF; CREATE TABLE t (a); CREATE INDEX days ON t (date(a))")
     return one, other
 
 

@@ -50,7 +50,7 @@ async def burst(sim):
     database.execute("CREATE TABLE t (a)")
     sim.start("worker", worker)
     async with sim.faults(kinds="cut"):
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(0.0001)
     sim.kill("worker")
     database.close()
 
@@ -102,5 +102,5 @@ def test_only_a_strict_test_has_early_faults_of_a_server(said):
     assert "::test_no_retries: 1 seed (1 met NO FAULT in a block)" in said and "1 xfailed" in said, said
 
 
-def test_a_burst_of_work_meets_a_fault_in_each_seed(said):
+def test_a_burst_of_work_meets_a_fault_even_if_it_outlasts_the_body_of_the_block(said):
     assert "::test_burst: 2 seeds; faults: cut 2, kill 2; crashes: worker 0\n" in said, said
