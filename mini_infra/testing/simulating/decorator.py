@@ -1,14 +1,21 @@
 """`simulated`, which turns a coroutine into a test that runs under many seeds."""
 
 import inspect
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import wraps
-from typing import Any
-
-from mini_infra.testing.simulating.runs import Options
+from typing import Any, NamedTuple
 
 Test = Callable[..., Coroutine[Any, Any, object]]
 TIMEOUT_S, LONG_TIMEOUT_S = 600, 7200
+
+
+class Options(NamedTuple):
+    """The arguments of `simulated`."""
+
+    seeds: Sequence[int]
+    timeout_s: float
+    strict: bool
+    long_outages: bool
 
 
 def simulated(

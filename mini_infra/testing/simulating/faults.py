@@ -20,8 +20,8 @@ from itertools import count
 from random import Random
 
 from mini_infra.testing.simulating.databases import DATABASES
+from mini_infra.testing.simulating.decorator import Options
 from mini_infra.testing.simulating.hosts import Hosts, between
-from mini_infra.testing.simulating.runs import Options
 from mini_infra.testing.simulating.story import Story
 from simulation.process import OUTSIDE, RUNNING, running_host
 

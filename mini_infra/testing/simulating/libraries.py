@@ -82,7 +82,7 @@ def _structlog(original: Any) -> Any:
 
 
 def _no_postgresql(original: Any) -> Any:
-    """asyncpg would only fail to connect, and the application would try again for ever."""
+    """asyncpg would only fail to connect, and the application would try again forever."""
     return lambda *args, **options: refuse("asyncpg", f"{NO_DATABASE}\n{USE_CHAOS}")
 
 

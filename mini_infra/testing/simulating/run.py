@@ -23,10 +23,11 @@ import pytest
 from mini_infra.testing.simulating import libraries, refusals, signals
 from mini_infra.testing.simulating.checks import CaughtChecks, failed_check, in_flight
 from mini_infra.testing.simulating.clocks import SETUP_CLOCK
+from mini_infra.testing.simulating.decorator import Options
 from mini_infra.testing.simulating.faults import Faults
 from mini_infra.testing.simulating.hosts import Hosts
 from mini_infra.testing.simulating.loop import ApplicationLoop
-from mini_infra.testing.simulating.runs import Options, Outcome, Run
+from mini_infra.testing.simulating.runs import Outcome, Run
 from mini_infra.testing.simulating.sim import Sim
 from mini_infra.testing.simulating.story import LINES_MAX, Story, awaiting, users_lines
 from mini_infra.testing.simulating.watchdog import Watchdog

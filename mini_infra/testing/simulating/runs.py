@@ -6,15 +6,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Self
 
 
-class Options(NamedTuple):
-    """The arguments of `simulated`."""
-
-    seeds: Sequence[int]
-    timeout_s: float
-    strict: bool
-    long_outages: bool
-
-
 class Run(NamedTuple):
     """A seed, and the numbers of those of its faults that happen.  None stands for all of them."""
 

@@ -13,8 +13,9 @@ from typing import NoReturn
 import pytest
 
 from mini_infra.testing.simulating import evidence
+from mini_infra.testing.simulating.decorator import Options
 from mini_infra.testing.simulating.link import Link
-from mini_infra.testing.simulating.runs import Options, Outcome, Run, name_in_file
+from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file
 
 TRIES_MAX = 30
 NO_EVIDENCE = "No seed fails, but strict=True needs evidence that the test has tested something."

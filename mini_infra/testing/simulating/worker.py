@@ -133,4 +133,8 @@ def main(file: str, folder: str, channel: int, arguments: list[str]) -> NoReturn
     libraries.install()
     databases.install()
     identity.install()
-    sys.exit(pytest.main([*arguments, "--capture=no"], plugins=[Worker(file, Path(folder), channel)]))
+    ours = [
+        "--capture=no",
+        "-Wignore::pytest.PytestAssertRewriteWarning",
+    ]  # our plugin is imported before pytest starts
+    sys.exit(pytest.main([*arguments, *ours], plugins=[Worker(file, Path(folder), channel)]))

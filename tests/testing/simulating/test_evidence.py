@@ -76,7 +76,7 @@ test_strict_no_retries = pytest.mark.xfail(simulated(seeds=1, strict=True)(no_re
 def said(tmp_path_factory):
     folder = tmp_path_factory.mktemp("project")
     (folder / "test_it.py").write_text(PROJECT)
-    return run_pytest(folder, "-rN", "-n1")
+    return run_pytest(folder, "-rN", "-n1", "-Werror")
 
 
 @pytest.mark.parametrize(
