@@ -14,6 +14,10 @@ consumer = Consumer(
         "group.instance.id": "worker",  # after a kill, the group need not wait for the old member's session to expire
         "enable.auto.commit": False,
         "auto.offset.reset": "earliest",
+        # If librdkafka 2.16 retries a commit before it has found the new coordinator, it can drop that one again and again.
+        # Its search waits behind a fetch, so fetches must be shorter than the backoff.
+        "fetch.wait.max.ms": 100,
+        "retry.backoff.ms": 500,
     }
 )
 consumer.subscribe(["payments"])
