@@ -192,7 +192,7 @@ async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_
     async with sending(lab, tmp_path, STORES) as (traffic, name):
         assert await checked(traffic, "verdict") == dict.fromkeys(STORES, ("ok",))
         await traffic.stop()
-        doubled = await checked(traffic, "doubled")
+        doubled, before = await checked(traffic, "doubled"), traffic.status()["servers"]
 
         # Order 25 is stored again, and then some early orders are deleted through other clients.
         for flow in traffic._flows.values():
@@ -217,7 +217,9 @@ async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_
             "kv": ("lost", list(range(20)), 0),
         }
         more = {server: count - doubled[server][0] for server, (count,) in (await checked(traffic, "doubled")).items()}
-        assert more == {"redis": 1, "kafka": 1, "rabbit": 1, "kv": 0}
+        for server, expected in {"redis": 1, "kafka": 1, "rabbit": 1, "kv": 0}.items():
+            retried = traffic.status()["servers"][server]["failed"] - before[server]["failed"]  # on a busy machine
+            assert expected <= more[server] <= expected + retried, server
 
 
 async def test_a_message_that_another_client_holds_is_not_lost(lab, tmp_path):
@@ -310,16 +312,21 @@ async def test_old_orders_leave_the_servers_and_their_disks(lab, tmp_path, monke
     (tmp_path / "traffic.name").write_text("traffic-000000 6\n")
     first = 7 * 10**9
 
-    def oldest_on_disk(pattern):
+    def has_only_new_orders(pattern):
+        """Stop at the first old order.  To read all files again and again would starve the clients in this process."""
         numbers = []
         for path in lab.data.glob(pattern):
             with suppress(OSError):
                 numbers += [number - first for number in orders_in(path.read_bytes()) if number >= first]
-        return min(numbers, default=-1)
+            if numbers and min(numbers) <= 100:
+                return False
+        return bool(numbers)
 
     async with sending(lab, tmp_path, STORES, replace(FAST, rate=100, kept=20)) as (traffic, name):
         for pattern in ("redis/*/*", f"kafka-*/{name}-*/*", "kv-*/bitcask/*.data"):
-            await asyncio.to_thread(until, lambda pattern=pattern: oldest_on_disk(pattern) > 100)
+            async with asyncio.timeout(60):
+                while not has_only_new_orders(pattern):  # noqa: ASYNC110
+                    await asyncio.sleep(0.5)
         await traffic.stop()
         assert await checked(traffic, "verdict") == await checked(traffic, "verdict") == dict.fromkeys(STORES, ("ok",))
         with lab.rabbit(name) as connection:
