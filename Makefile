@@ -93,15 +93,15 @@ test: setup     ## the quick tier: about five minutes, and nothing but Python is
 
 test-quick: test
 
-# Three workers keep two cores busy, because many slow tests wait for real processes.
+# Four workers keep two cores busy, because many slow tests wait for real processes.
 test-all: test-tools  ## both tiers, in about half an hour; ONLY=kafka runs one subject
-	$(PYTEST) -n $(or $(WORKERS),3) --tier quick --tier slow
+	$(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier slow
 
 test-slow: test-tools  ## what test-all adds to test
-	$(PYTEST) -n $(or $(WORKERS),3) --tier slow
+	$(PYTEST) -n $(or $(WORKERS),4) --tier slow
 
 test-thorough: test-tools  ## the tests that draw seeds or random input, with many more of them
-	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),3) --tier quick --tier slow
+	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier slow
 
 test-tools: bytecode peers $(VENV)/riak $(VENV)/.page
 
