@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from mini_infra.testing.chaos.faults import KINDS, Faults
 from mini_infra.testing.chaos.hosts import Hosts, State
 from mini_infra.testing.cluster import Cluster
+from mini_infra.testing.conditions import only_asserts
 from mini_infra.testing.link import checked_delay
 from mini_infra.testing.remote import Remote
 from mini_infra.testing.server import Server, ServerError
@@ -126,7 +127,7 @@ class Chaos:
                 if inspect.iscoroutine(result):  # it would count as true
                     result.close()
                     raise TypeError("the condition of mini_chaos.eventually() cannot be async")
-                if result:
+                if result or only_asserts(condition):
                     return result
                 last = repr(result)
             except AssertionError as error:

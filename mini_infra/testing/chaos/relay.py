@@ -39,9 +39,8 @@ class WatchedRelay(Relay):
             if name and (worker := self.observer.on_connection(accepted.getpeername()[1], self.port)):
                 protocol = PROTOCOLS[name]() if name in PROTOCOLS else None
                 requests, responses = (protocol.requests, protocol.responses) if protocol else (None, None)
-                return WatchedSide(self, "forwarded", worker, requests), WatchedSide(
-                    self, "returned", worker, responses
-                )
+                near = WatchedSide(self, "forwarded", worker, requests)
+                return near, WatchedSide(self, "returned", worker, responses)
         return super()._new_sides(accepted)
 
 

@@ -9,14 +9,12 @@ A correct application may catch its own assertion, for example to reject a messa
 test, except for `pytest.fail`.
 """
 
-import ast
 import asyncio
 import gc
 import inspect
 import traceback
 from collections.abc import Callable, Collection, Iterator
 from contextvars import Context
-from functools import partial
 from typing import Any, NoReturn
 
 import pytest
@@ -85,15 +83,3 @@ def in_flight(task: Any) -> Iterator[BaseException]:
         if coroutine.cr_suspended and isinstance(error := gc.get_referents(coroutine)[-1], BaseException):
             yield error
         coroutine = coroutine.cr_await
-
-
-def only_asserts(function: Callable[..., object]) -> bool:
-    """Return whether the source of `function` asserts and returns no value, so that its None means success."""
-    try:
-        source = inspect.getsource(function.func if isinstance(function, partial) else function)
-        nodes = list(ast.walk(ast.parse(f"if True:\n{source}" if source[0].isspace() else source)))
-    except (OSError, TypeError, SyntaxError):
-        return False
-    is_lambda = getattr(getattr(function, "func", function), "__name__", "") == "<lambda>"
-    returns = is_lambda or any(isinstance(node, ast.Return) and node.value for node in nodes)
-    return not returns and any(isinstance(node, ast.Assert) for node in nodes)

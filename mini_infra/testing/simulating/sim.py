@@ -12,11 +12,11 @@ from typing import Any, TypeVar
 
 from lab.faults import simulated_servers as lab
 from mini_infra.testing.cluster import DEADLINE_S, SIZE_MAX
+from mini_infra.testing.conditions import only_asserts
 from mini_infra.testing.link import checked_delay
 from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit, Redis
 from mini_infra.testing.simulating import programs
-from mini_infra.testing.simulating.checks import only_asserts
 from mini_infra.testing.simulating.faults import DEFAULT_KINDS, Faults
 from mini_infra.testing.simulating.hosts import Hosts, Path, between
 from mini_infra.testing.simulating.refusals import refuse

@@ -133,8 +133,6 @@ def main(file: str, folder: str, channel: int, arguments: list[str]) -> NoReturn
     libraries.install()
     databases.install()
     identity.install()
-    ours = [
-        "--capture=no",
-        "-Wignore::pytest.PytestAssertRewriteWarning",
-    ]  # our plugin is imported before pytest starts
+    # pytest would warn that our plugin was imported before it has started.
+    ours = ["--capture=no", "-Wignore::pytest.PytestAssertRewriteWarning"]
     sys.exit(pytest.main([*arguments, *ours], plugins=[Worker(file, Path(folder), channel)]))

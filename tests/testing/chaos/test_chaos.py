@@ -229,3 +229,13 @@ def test_the_command_exits_with_the_verdict(options, code, text):
     words += ["--check", f"{client} LLEN jobs | grep -x 0", "--moment", "after redis pop"]
     result = CliRunner().invoke(command, ["test", "redis", *words, *options])
     assert result.exit_code == code and text in result.output, result.output
+
+
+def test_eventually_takes_a_function_that_only_asserts():
+    results = [True, False]
+
+    def check():
+        assert results.pop()
+
+    Chaos.eventually(check)
+    assert results == []
