@@ -2,7 +2,7 @@
 
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -67,6 +67,10 @@ def started(
         child.start()
         try:
             child.wait_ready(partial(answers, port), deadline_s)
+            if not _has_port(child, port):  # another server may have taken it, and then the child will soon exit
+                with suppress(ChildError):
+                    child.wait_ready(partial(_has_port, child, port), deadline_s)
+                child.wait_ready(partial(answers, port), deadline_s)
             return Peer(port, child, directory, answers)
         except ChildError:
             lost_the_port = child.exit_code == PORT_TAKEN or "Address already in use" in child.last_lines()
@@ -77,3 +81,14 @@ def started(
             child.kill()
             raise
     raise AssertionError("unreachable")
+
+
+def _has_port(child: Child, port: int) -> bool:
+    """Return whether the child or one of its descendants is seen to have a socket on this port."""
+    import psutil
+
+    with suppress(psutil.Error):
+        if pid := child.pid:
+            family = [parent := psutil.Process(pid), *parent.children(recursive=True)]
+            return any(port in each.laddr for process in family for each in process.net_connections("tcp"))
+    return False
