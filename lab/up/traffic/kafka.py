@@ -185,7 +185,7 @@ class Kafka(Client):
         request = wire.produce_request(self.name, partition, batch, TIMEOUT_MS, acks)
         return wire.produce(await self._ask_leader(partition, wire.PRODUCE, request))
 
-    async def _offset(self, partition: int, which: int) -> int:
+    async def offset(self, partition: int, which: int) -> int:
         """Return the EARLIEST or the LATEST offset of a partition."""
         request = wire.list_offsets_request(self.name, partition, self.leaders[partition].epoch, which)
         error, offset, _ = wire.list_offsets(await self._ask_leader(partition, wire.LIST_OFFSETS, request))
@@ -195,7 +195,7 @@ class Kafka(Client):
     async def _records(self, partition: int, start: int, end: int) -> list[wire.Stored]:
         """Return the records of a partition from `start`, or from its first one, up to `end` at least."""
         records: list[wire.Stored] = []
-        position = max(start, await self._offset(partition, EARLIEST))
+        position = max(start, await self.offset(partition, EARLIEST))
         while position < end:
             request = wire.fetch_request(
                 self.name, partition, self.leaders[partition].epoch, position, 100, FETCH_BYTES
@@ -223,7 +223,7 @@ class Kafka(Client):
 
         for partition in positions:
             with suppress(Failed, *LOST):
-                records = await read(partition, await self._offset(partition, wire.LATEST))
+                records = await read(partition, await self.offset(partition, wire.LATEST))
                 for record in takewhile(self._is_retired, records):
                     retired_up_to[partition] = record.offset + 1
         if reading.missing:
@@ -256,7 +256,7 @@ class Kafka(Client):
             request = wire.offset_fetch_request(self.name, self.name, partition)
             error, committed = wire.offset_fetch(await self._ask(coordinator, wire.OFFSET_FETCH, request))
             demand(error)
-            if records := await self._records(partition, committed, await self._offset(partition, wire.LATEST)):
+            if records := await self._records(partition, committed, await self.offset(partition, wire.LATEST)):
                 request = wire.offset_commit_request(self.name, self.name, partition, records[-1].offset + 1, me)
                 demand(wire.offset_commit(await self._ask(coordinator, wire.OFFSET_COMMIT, request)))
             request = group_wire.heartbeat_request(self.name, me)

@@ -5,7 +5,7 @@ import asyncio
 from lab.faults.kafka.wire import LeaderAndIsr
 from lab.up.traffic.client import Row
 from lab.up.traffic.flow import Pace
-from lab.up.traffic.kafka import ACKS, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
+from lab.up.traffic.kafka import ACKS, EARLIEST, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
 from lab.up.traffic.ledger import orders_in
 from lab.up.traffic.loops import Loop
 from lab.up.traffic.snapshots import Holder, read_nodes
@@ -41,7 +41,9 @@ async def cut_the_leader_off(stage: Stage) -> None:
     former = (await first_partition(stage, replicas_min=3)).leader
 
     async def is_replaced() -> bool:
-        return (await partitions(stage))[0].leader not in (former, -1)
+        """The new leader must serve already.  As a follower, it would fetch the old leader's orders after the healing."""
+        async with stage.client(Kafka) as kafka:
+            return kafka.leaders[0].leader not in (former, -1) and await kafka.offset(0, EARLIEST) >= 0
 
     await stage.do("cut", f"kafka-{former}")
     await stage.until(is_replaced, "another broker is elected")
