@@ -14,6 +14,7 @@ from cli.words import Group
 COUNT, SECONDS = click.IntRange(min=1), click.FloatRange(min=0.1)
 NO_AIMS = "bench.no_aims"  # a key of the data that click shares among nested commands
 ONLY = "Only these, separated by commas: "
+SCALED = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")  # each has a file in lab/bench/scaling
 ROUGH = "Measure each row once for a second.  It takes three minutes, and the figures are rough."
 json_option = click.option(
     "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
@@ -251,6 +252,21 @@ def fairness(rounds: int, seconds: float, servers: str) -> None:
     from lab.bench import fairness as benchmark
 
     show(benchmark.run(named(servers, {name: name for name in benchmark.FLOODED}, "--servers"), rounds, seconds, note))
+
+
+@bench.command()
+@click.argument("server", required=False, type=click.Choice(SCALED))
+@click.option("--only", default="", metavar="ROW", help=ONLY + "keys,connections ...")
+def scaling(server: str | None, only: str) -> None:
+    """Measure how CPU time, memory and the wait of other clients grow when a job is ten times as large."""
+    from lab.bench.scaling import report
+
+    tables = {name: report.dimensions_of(name) for name in ([server] if server else SCALED)}
+    keys = named(only, {row.key: row.key for rows in tables.values() for row in rows}, "--only")
+    lines, faults = report.run({name: [row for row in rows if row.key in keys] for name, rows in tables.items()}, note)
+    show(lines)
+    if faults:
+        raise click.ClickException("a job has failed; see FAULT at the top of the report")
 
 
 Named = TypeVar("Named")

@@ -17,6 +17,7 @@ import signal
 import socket
 import struct
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -61,6 +62,17 @@ def cpu_times() -> list[tuple[float, float]]:
     thread = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)
     usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN, thread))
     return [(usage.ru_utime, usage.ru_stime) for usage in usages]
+
+
+def process_cpu_seconds(pid: int) -> float:
+    """Return the user and system time of a process.  On Linux, psutil would round it to 10 ms."""
+    clock = ctypes.c_int()
+    if LINUX and ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) == 0:
+        return time.clock_gettime(clock.value)
+    import psutil
+
+    times = psutil.Process(pid).cpu_times()
+    return float(times.user + times.system)
 
 
 def cpu_model() -> str:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from mini_former import keep_former_names
-from serving.system import cpu_model, memory_bytes
+from serving.system import cpu_model, memory_bytes, process_cpu_seconds
 
 Result = TypeVar("Result")
 
@@ -47,8 +47,7 @@ def family_of(child: Process) -> list[Process]:
 
 def cpu_seconds(child: Process) -> float:
     """Return the user and system time of a process."""
-    times = _inspected(child).cpu_times()
-    return float(times.user + times.system)
+    return process_cpu_seconds(_pid_of(child))
 
 
 def _inspected(child: Process) -> Any:
