@@ -16,8 +16,10 @@ Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 serve
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, OrderedDict
+from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import Command
@@ -97,6 +99,16 @@ def timeout_ms(text: bytes, now_ms: int = 0) -> int:
     return -int(-milliseconds // 1)
 
 
+def _in_order(line: dict[Session, None]) -> Iterator[Session]:
+    """Yield the sessions of a line, which they may leave meanwhile.
+
+    Usually the first takes the only element, and the second finds nothing.  So the rest is copied only if it is needed.
+    """
+    first = list(islice(line, 2))
+    yield from first
+    yield from [session for session in line if session not in first]
+
+
 class Waiting:
     """The blocked sessions of all databases.  The line at each key is in `Database.blocked`."""
 
@@ -116,7 +128,8 @@ class Waiting:
             request = (request[0], *wait.arguments)
         self.sessions[session] = Blocked(command, request, database, wait, timer, self.engine.clock.monotonic_us())
         for key in wait.keys:
-            database.blocked.setdefault(key, {})[session] = None
+            # A plain dict gets slow at finding its first key when many keys have left at its front.
+            database.blocked.setdefault(key, OrderedDict())[session] = None
             if wait.needs_keys:
                 self.needed_keys[database, key] += 1
         session.block()
@@ -178,7 +191,7 @@ class Waiting:
             self.serving = False
 
     def _serve(self, database: Database, key: bytes) -> None:
-        for session in list(database.blocked.get(key, ())):
+        for session in _in_order(database.blocked.get(key, {})):
             self.engine.refresh_time()
             value = None if database.peek_expired(key) else database.values.get(key)
             if value is None and (database, key) not in self.needed_keys:

@@ -14,6 +14,7 @@ from miniredis.persistence.damage import Damaged
 from miniredis.persistence.dump import dump as payload_of
 from miniredis.persistence.dump import is_intact, load
 from miniredis.persistence.rdb_writer import Encoding
+from miniredis.values.indexing import index_if_large
 from miniredis.wire.replies import OK, Status
 
 if TYPE_CHECKING:
@@ -82,6 +83,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
             db.engine.propagate_instead(db.index, (name, key))
         return OK
     # Store the value.  The log gets an absolute time, so that a replay does not extend the key's life.
+    index_if_large(value, db.engine.bucket_seed)
     db.store(key, value)
     db.note_deadlines(key, value)
     if at_ms:

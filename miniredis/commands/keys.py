@@ -13,6 +13,7 @@ from miniredis.commands import scanning
 from miniredis.errors import NoSuchKey, RedisError
 from miniredis.introspection.help import add_help
 from miniredis.keyspace.glob import matches
+from miniredis.keyspace.lazy_free import free_lazily
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.values import TYPES, duplicate, encoding
 from miniredis.wire.replies import OK, Status
@@ -38,8 +39,14 @@ def del_(db: Database, *keys: bytes) -> int:
 
 @command("UNLINK key [key ...]", WRITE | FAST, since="4.0.0")
 def unlink(db: Database, *keys: bytes) -> int:
-    """Remove keys like DEL.  Redis frees large values in another thread, but this server does not.  O(1) for each key."""
-    return del_(db, *keys)
+    """Remove keys like DEL, but free large collections over the next turns.  O(1) for each key."""
+    removed = 0
+    for key in keys:
+        value = db.values.get(key)
+        if del_(db, key):
+            free_lazily(value, db.engine.call_later)
+            removed += 1
+    return removed
 
 
 @command("EXISTS key [key ...]", READONLY | FAST)

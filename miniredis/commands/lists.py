@@ -7,7 +7,7 @@ appears (clients/blocking.py).  It is logged as the pop that happened, because a
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import chain, islice
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.clients.blocking import Wait, timeout_ms
@@ -395,27 +395,21 @@ def lrem(db: Database, key: bytes, count: bytes, element: bytes) -> int:
     """Remove `count` copies of `element`: from the head if positive, from the tail if negative, all if 0.  O(N)."""
     wanted = integer(count)
     stored = db.write(key, List)
-    if stored is None:
+    if stored is None or element not in (stored if wanted >= 0 else reversed(stored)):
         return 0
-    limit = abs(wanted) or len(stored)
-    source = stored if wanted >= 0 else reversed(stored)
+    # Stop at the last copy that is wanted, because the worker of a queue finds its job near one end.
+    pop, put_back = (stored.popleft, stored.extendleft) if wanted >= 0 else (stored.pop, stored.extend)
     kept: list[bytes] = []
     removed = 0
-    for one in source:
-        if removed < limit and one == element:
-            removed += 1
-        else:
+    while stored:
+        if (one := pop()) != element:
             kept.append(one)
-    if not removed:
-        return 0
-    stored.clear()
-    stored.extend(kept if wanted >= 0 else reversed(kept))
-    if stored.element_bytes is not None:
-        stored.element_bytes -= removed * len(element)
+        elif (removed := removed + 1) == abs(wanted):
+            break
+    put_back(reversed(kept))
+    stored.give_back([element] * removed, db.engine.settings)
     db.changed(key, "lrem", removed)
-    if not db.removed_if_empty(key, stored):
-        stored.forget_size()
-        stored.give_back((), db.engine.settings)
+    db.removed_if_empty(key, stored)
     return removed
 
 
@@ -431,15 +425,10 @@ def ltrim(db: Database, key: bytes, start: bytes, stop: bytes) -> Status:
     last = last + size if last < 0 else min(last, size - 1)
     before = min(first, size) if first <= last else size
     after = size - 1 - last if first <= last else 0
-    if stored.element_bytes is not None:
-        stored.element_bytes -= sum(map(len, chain(islice(stored, before), islice(reversed(stored), after))))
-    for _ in range(before):
-        stored.popleft()
-    for _ in range(after):
-        stored.pop()
-    db.changed(key, "ltrim", before + after)
-    if not db.removed_if_empty(key, stored):
-        if before or after:
-            stored.forget_size()
-        stored.give_back((), db.engine.settings)
+    removed = [stored.popleft() for _ in range(before)] + [stored.pop() for _ in range(after)]
+    if len(removed) > len(stored):
+        stored.forget_size()  # measuring the rest is cheaper
+    stored.give_back(removed, db.engine.settings)
+    db.changed(key, "ltrim", len(removed))
+    db.removed_if_empty(key, stored)
     return OK

@@ -16,6 +16,7 @@ from miniredis.commands.options import counted_keys
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.numbers import INT64_MAX, integer_between
+from miniredis.values.indexing import index_if_large
 from miniredis.values.sets import Set
 from miniredis.wire.replies import SetReply
 
@@ -39,6 +40,7 @@ def sadd(db: Database, key: bytes, *members: bytes) -> int:
         stored.make_room(members, db.engine.settings)
     added = stored.add(members, db.engine.settings)
     if added:
+        index_if_large(stored, db.engine.bucket_seed)
         db.changed(key, "sadd", added)
     return added
 
@@ -76,6 +78,7 @@ def smove(db: Database, source: bytes, destination: bytes, member: bytes) -> int
         target = db.get_or_create(destination, Set)
         target.make_room((member,), db.engine.settings)
     if target.add((member,), db.engine.settings):
+        index_if_large(target, db.engine.bucket_seed)
         db.changed(destination, "sadd")
     return 1
 
@@ -183,6 +186,7 @@ def _take_most(db: Database, key: bytes, stored: Set, count: int) -> Sequence[by
     rest = Set()
     rest.encoding = "intset" if stored.encoding == "intset" else "listpack"
     rest.add([member for member in stored if member in kept], db.engine.settings)
+    index_if_large(rest, db.engine.bucket_seed)
     db.store(key, rest, keep_ttl=True)
     return [member for member in stored.members() if member not in kept]
 
@@ -227,7 +231,7 @@ def _common(sets: Sequence[Set | None]) -> tuple[Set, Iterable[bytes]]:
     if len(present) < len(sets):
         return Set(), ()
     smallest, *others = present
-    members: Iterable[bytes] = smallest.members()
+    members: Iterable[bytes] = smallest.members() if smallest.encoding == "intset" else smallest  # LIMIT needs no copy
     for other in others:
         if other is not smallest:
             members = filter(other.__contains__, members)
@@ -257,6 +261,7 @@ def _difference(db: Database, keys: Iterable[bytes]) -> Set:
 def _store(db: Database, destination: bytes, result: Set, event: str) -> int:
     """Store `result` at `destination`, and return its size.  An empty result removes the key."""
     if result:
+        index_if_large(result, db.engine.bucket_seed)
         db.store(destination, result)
         db.changed(destination, event)
     elif db.delete(destination):

@@ -16,6 +16,7 @@ from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.sorted_sets import make_room, with_scores
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import integer, parse_float
+from miniredis.values.indexing import index_if_large
 from miniredis.values.sorted_sets import LexBound, LexRange, Pair, ScoreRange, SortedSet
 
 if TYPE_CHECKING:
@@ -225,6 +226,7 @@ def zrangestore(db: Database, destination: bytes, source: bytes, low: bytes, hig
 def store_result(db: Database, destination: bytes, result: SortedSet, event: str, *, changes: int = 1) -> int:
     """Store `result` at `destination`, and return its size.  An empty result removes the key."""
     if result:
+        index_if_large(result, db.engine.bucket_seed)
         db.store(destination, result)
         db.changed(destination, event, changes)
     elif db.delete(destination):

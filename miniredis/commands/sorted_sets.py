@@ -20,6 +20,7 @@ from miniredis.commands.scanning import parse_cursor, parse_options, scan_bucket
 from miniredis.commands.scanning import reply as scan_reply
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, float_number, format_float, integer, integer_between
+from miniredis.values.indexing import index_if_large
 from miniredis.values.sorted_sets import Pair, SortedSet
 from miniredis.wire.replies import NULL_ARRAY, Pairs
 
@@ -60,6 +61,7 @@ def zadd(db: Database, key: bytes, *arguments: bytes) -> Any:
     if old is None:
         make_room(db, stored, member)
         stored.add(member, score)
+        index_if_large(stored, db.engine.bucket_seed)
         db.changed(key, "zadd")
         return 1
     if old != score:
@@ -109,6 +111,7 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
             stored.move(member, old, score)
             updated += 1
     if added or updated:
+        index_if_large(stored, db.engine.bucket_seed)
         db.changed(key, "zadd", added + updated)
     return added + updated if b"CH" in options else added
 
@@ -127,6 +130,7 @@ def _increment(db: Database, key: bytes, amount: float, member: bytes, options: 
         stored = stored or db.get_or_create(key, SortedSet)
         make_room(db, stored, member)
         stored.add(member, amount)
+        index_if_large(stored, db.engine.bucket_seed)
         db.changed(key, "zincr")
         return amount
     assert stored is not None

@@ -15,12 +15,17 @@ table grows or shrinks.  The reason is that the cursor counts with its bits reve
 `dict.c` dictScan).  In that order, the two halves of a split bucket come directly after each other.
 """
 
+from collections.abc import Collection, Iterator
+from copy import copy
+from itertools import islice
 from random import Random
+from typing import Self
 
 from xxhash import xxh3_64_intdigest
 
 LOAD = 12  # keys a bucket holds on average before the next is split
 CURSOR_BITS = 64
+FILL_STEP = 2048  # keys
 
 
 class Buckets:
@@ -57,6 +62,24 @@ class Buckets:
         """Make buckets for `count` keys that are about to come."""
         while self._full < count:
             self._split_next()
+
+    def fill(self, keys: Collection[bytes]) -> Iterator[None]:
+        """Put `keys` into this empty index, a part at each `next`.  All buckets are made first, so no key has to move."""
+        steps = range(0, len(keys), FILL_STEP)
+        for done in steps:
+            self.reserve(min(done + FILL_STEP, len(keys)))
+            yield
+        remaining = iter(keys)
+        for _ in steps:
+            for key in islice(remaining, FILL_STEP):
+                self.add(key)
+            yield
+
+    def copy(self) -> Self:
+        """Return an equal index with buckets of its own."""
+        other = copy(self)
+        other._buckets = [bucket.copy() for bucket in self._buckets]
+        return other
 
     def discard(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
@@ -107,6 +130,14 @@ class Buckets:
         while not (bucket := self._buckets[random.randrange(len(self._buckets))]):
             pass
         return bucket[random.randrange(len(bucket))]
+
+
+def index_of(keys: Collection[bytes], seed: int) -> Buckets:
+    """Return a new index of `keys`, which is built in one step."""
+    index = Buckets(seed)
+    for _ in index.fill(keys):
+        pass
+    return index
 
 
 _REVERSED_BYTES = [int(f"{byte:08b}"[::-1], 2) for byte in range(256)]

@@ -21,6 +21,7 @@ from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, Position, Rdb
 from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, Strings, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
 from miniredis.persistence.snapshotter import Progress
+from miniredis.values.indexing import index_in_steps
 
 if TYPE_CHECKING:
     from miniredis.database import Database
@@ -137,6 +138,8 @@ class Loading:
                 if expires_at_ms is not None and is_expired(expires_at_ms, now_ms) and not self.keep_expired:
                     self.keys_expired += 1
                 else:
+                    if type(event.value) is not bytes:
+                        yield from index_in_steps(event.value, self.engine.bucket_seed)
                     self._store(databases[event.database], event)
             elif type(event) is Strings:
                 self._put(databases[event.database], event.pairs)

@@ -49,4 +49,6 @@ def duplicate(value: Any) -> Any:
         return value.copy()
     copy = SortedSet(value.scores.items()) if type(value) is SortedSet else type(value)(value)
     copy.encoding = value.encoding
+    if type(value) is not List and value.index:
+        copy.index = value.index.copy()
     return copy

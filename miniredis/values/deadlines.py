@@ -23,6 +23,11 @@ class Deadlines(dict[bytes, int]):
         super().__init__(pairs)
         self._rebuild()
 
+    @property
+    def parts(self) -> list[object]:
+        """The dict and the heap, for an owner that has dropped these deadlines and frees them in steps."""
+        return [self, self._heap]
+
     def set(self, name: bytes, at_ms: int) -> None:
         """Give `name` a deadline, in place of the one that it had."""
         before = self.pop(name, None)

@@ -42,7 +42,7 @@ class Hash(IndexedDict[bytes]):
         if self.encoding != "hashtable":
             self._make_room(words, settings)
         if self.index is not None:
-            for field in dict.fromkeys(words[::2]):
+            for field in words[:1] if len(words) == 2 else dict.fromkeys(words[::2]):
                 if field not in self:
                     self.index.add(field)
         if self.element_bytes is not None:
@@ -84,6 +84,7 @@ class Hash(IndexedDict[bytes]):
         """Return an equal hash that shares nothing that can change."""
         copy = Hash(self)
         copy.encoding = self.encoding
+        copy.index = self.index.copy() if self.index else None
         copy.deadlines = Deadlines(self.deadlines.items()) if self.deadlines else None
         return copy
 

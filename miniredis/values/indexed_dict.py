@@ -2,6 +2,7 @@
 
 A small dict does both on a temporary list.  A large one (`hashtable` in Redis's words) builds an index of its keys
 (`keyspace/buckets.py`) on first use, and keeps it up to date from then on.  Most dicts never need the index.
+A very large one gets it in advance (indexing.py).
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import TypeVar
 
-from miniredis.keyspace.buckets import Buckets
+from miniredis.keyspace.buckets import Buckets, index_of
 
 V = TypeVar("V")
 
@@ -63,9 +64,7 @@ class IndexedDict(dict[bytes, V]):
     def indexed(self, seed: int) -> Buckets:
         """Return the index of the keys, and build it on first use."""
         if self.index is None:
-            self.index = Buckets(seed)
-            for key in self:
-                self.index.add(key)
+            self.index = index_of(self, seed)
         return self.index
 
     # Former names

@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from sortedcontainers import SortedList
 
-from miniredis.keyspace.buckets import Buckets
+from miniredis.keyspace.buckets import Buckets, index_of
 
 PLAIN_MAX = 2048  # with more pairs, moving them costs more than a SortedList's bookkeeping
 
@@ -82,7 +82,7 @@ class SortedSet:
         order = sorted((score, member) for member, score in self.scores.items()) if self.scores else []
         self.order: list[Pair] | SortedList = order if len(order) <= PLAIN_MAX else SortedList(order)
         self.encoding = "listpack"
-        self.index: Buckets | None = None  # built by the first ZSCAN that needs a cursor
+        self.index: Buckets | None = None  # for ZSCAN; indexing.py says when it is built
         self.element_bytes: int | None = None  # the total length of the members; see keyspace/weights.py
 
     def __len__(self) -> int:
@@ -158,9 +158,7 @@ class SortedSet:
     def members_index(self, seed: int) -> Buckets:
         """Return the members in buckets, for a scan.  The index is built on first use, and then kept up to date."""
         if self.index is None:
-            self.index = Buckets(seed)
-            for member in self.scores:
-                self.index.add(member)
+            self.index = index_of(self.scores, seed)
         return self.index
 
     def rank(self, member: bytes) -> int | None:

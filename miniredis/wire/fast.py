@@ -28,6 +28,9 @@ class FastReader(RequestReader):
             return super().receive(data)
         if self._pieces:
             data = self._join_pieces(data)
+        if self._arguments_left:  # the plain reader finishes its request, and keeps the bytes after it for us
+            finished = self._read(data, 0, [], only_one=True)
+            return finished + self.receive(b"") if finished else []
         tokens = data.split(b"\r\n")
         count = COUNTS.get(tokens[0])
         if count is None:
