@@ -12,11 +12,11 @@ LEAST_CPU_MS, LEAST_MEMORY_MB = 5, 1
 """A smaller figure is mostly noise."""
 BUSY_MS_MAX = 100
 METHOD = (
-    "Each job runs once at n and once at 10 n, on a new server.  CPU is the server's time, and MB is the rise of its memory."
-    f"  A growth is unknown (?) if it starts below {LEAST_CPU_MS} ms or {LEAST_MEMORY_MB} MB."
-    f"  Another client sends a request every {1000 * PROBE_SECONDS:g} ms, so it can miss that much of a stall."
-    "  Wait is its longest wait at 10 n.  Busy counts only the server's CPU time during a wait."
-).replace("  ", " ")
+    "Each job runs once at n and once at 10 n, on a new server. CPU is the server's time, and MB is the rise of its memory."
+    f" A growth is unknown (?) if it starts below {LEAST_CPU_MS} ms or {LEAST_MEMORY_MB} MB."
+    f" Another client sends a request every {1000 * PROBE_SECONDS:g} ms, so it can miss that much of a stall."
+    " Wait is its longest wait at 10 n. Busy counts only the server's CPU time during a wait."
+)
 
 
 def dimensions_of(server: str) -> Sequence[Dimension]:
@@ -62,7 +62,9 @@ def run(chosen: Mapping[str, Sequence[Dimension]], note: Note) -> tuple[list[str
                 dimension.run(10 * dimension.n, large)
             except Exception as error:  # each client library has its own errors, and the other rows are still wanted
                 faults.append(f"{server} {dimension.key}: {type(error).__name__}: {error}")
+                note(f"  FAULT: {error}")
             else:
+                note(f"  CPU: {small.cpu_ms:,.0f} ms at n, and {large.cpu_ms:,.0f} ms at 10 n")
                 lines[f"{dimension.key}: {dimension.text}"] = line(dimension, small, large)
         tables += table(f"The dimensions of {server}.", lines)
     return heading(METHOD, faults=faults) + tables, faults
