@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import count
+from itertools import compress, count
 from typing import NamedTuple
 
 from . import versions
@@ -21,7 +21,7 @@ from .errors import Conflict, TooLarge, Unavailable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
 from .storage.bitcask import SLICE_KEYS, Bitcask, CorruptRecord
-from .storage.record import DROPPED, TOMBSTONE, VALUE, unpack_entry
+from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
 from .summaries import Summaries
 from .versions import Headers, Vector
 from .wire.riak_http import dated_after
@@ -31,6 +31,8 @@ logger = logging.getLogger("kvstore")
 VALUE_BYTES_MAX = 16 * 1024 * 1024
 COPY_BYTES_MAX = 50 * 1024 * 1024
 """The most bytes of all siblings together at which a write is accepted.  It is Riak's object.size.maximum."""
+PROGRESS_KEYS = 1_000_000
+"""A start logs its progress after this many keys."""
 
 
 class Change(NamedTuple):
@@ -82,11 +84,22 @@ class Replica:
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
         self._actors: dict[bytes, int] = {}
         self._new_actors = count(first_actor)
+        done = 0
         for partition, entries in store.keydir.items():
-            for key, entry in entries.items():
-                self.trees[partition, n_of(key)].replace(position_of(key), 0, digest_in(entry))
-                if entry[0] == TOMBSTONE:
-                    self.tombstones[key] = digest_in(entry)
+            self._load_partition(partition, entries)
+            done += len(entries)
+            if done % PROGRESS_KEYS < len(entries):
+                logger.info("Built the Merkle trees for %d of %d keys", done, len(store))
+
+    def _load_partition(self, partition: int, entries: dict[bytes, bytes]) -> None:
+        """Build one tree for each N that the keys of a partition have, and note their tombstones."""
+        keys, joined = list(entries), b"".join(entries.values())
+        n_values = list(map(self._n_of, keys))
+        for n in (distinct := sorted(set(n_values))):
+            copies = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
+            self.trees[partition, n].add_all(compress(copies, map(n.__eq__, n_values)) if len(distinct) > 1 else copies)
+        if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
+            self.tombstones |= {key: digest_in(entry) for key, entry in entries.items() if entry[0] == TOMBSTONE}
 
     def read(self, key: bytes) -> bytes:
         """Return the encoded copy of `key`, or no bytes.  A corrupt copy is forgotten, so that repair brings it back."""

@@ -16,6 +16,8 @@ Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.
 
 from array import array
 from collections.abc import Iterable, Mapping
+from functools import reduce
+from operator import xor
 
 from ..keys import PARTITION_BITS
 
@@ -45,6 +47,14 @@ class Tree:
         self.root ^= change
         if not old or not new:
             self.keys += (not old) - (not new)
+
+    def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
+        """Do what `replace` does for many new keys, each given by its position and digest.  A start uses this."""
+        leaves, count = self.leaves.tolist(), self.keys
+        for position, digest in copies:
+            leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
+            count += 1
+        self.leaves, self.root, self.keys = array("Q", leaves), reduce(xor, leaves), count
 
 
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:

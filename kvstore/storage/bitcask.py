@@ -22,10 +22,10 @@ from durable.disk import Disk, File
 from durable.reserve import FULL
 from mini_former import keep_former_names
 
-from ..keys import partition_of
+from ..keys import PARTITION_SHIFT, partition_of, position_of
 from . import record
 from .inventory import Listed, differences, head_crc_of, tail_crc_of
-from .record import DROPPED, ENTRY, HEADER_BYTES, VALUE, digest_of, pack_entry, unpack_entry
+from .record import DROPPED, ENTRY, ENTRY_SIZE, HEADER_BYTES, VALUE, column, digest_of, pack_entry, unpack_entry
 from .reserve import Reserve
 
 logger = logging.getLogger("kvstore")
@@ -83,7 +83,7 @@ class Bitcask:
             raise
         self._refuses_loss = False
         self.total_bytes = sum(file.size() for file in self.files.values())
-        self.live_bytes = sum(unpack_entry(entry)[3] for keys in self.keydir.values() for entry in keys.values())
+        self.live_bytes = sum(sum(column(ENTRY_SIZE, b"".join(keys.values()))) for keys in self.keydir.values())
         self._largest_file = max(file.size() for file in self.files.values())
         self.reserve = Reserve(disk, f"{folder}/reserve")
         self.keep_reserve()
@@ -354,10 +354,11 @@ class Bitcask:
 
     def _load(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         for key, entry in entries:
+            keys = self.keydir[position_of(key) >> PARTITION_SHIFT]
             if entry[0] == DROPPED:
-                self.keydir[partition_of(key)].pop(key, None)
+                keys.pop(key, None)
             else:
-                self.keydir[partition_of(key)][key] = entry
+                keys[key] = entry
 
     def _activate(self, number: int, index: record.Index) -> None:
         """Open or create the file that writes go to, load its index, and truncate a torn tail."""

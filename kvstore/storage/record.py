@@ -14,6 +14,7 @@ Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Val
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from operator import itemgetter
 from struct import Struct
 from zlib import crc32
 
@@ -27,6 +28,7 @@ FIELDS = Struct(">2sBHIQ")
 HEADER = Struct(">2sBHIQI")
 ENTRY = Struct(">BIIIQ")
 HEADER_BYTES, pack_entry, unpack_entry = HEADER.size, ENTRY.pack, ENTRY.unpack  # looked up once, not for each record
+ENTRY_SIZE, ENTRY_DIGEST = Struct(">9xI8x"), Struct(">13xQ")  # each reads one field of an entry
 
 VALUE, TOMBSTONE, DROPPED = 1, 2, 3
 """The kinds of records.  A tombstone is a copy like any other.  DROPPED says that this node holds no copy any more."""
@@ -41,6 +43,11 @@ def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> b
     """Return the record to be written at `position` of a data file."""
     fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
     return b"".join((fields, crc32(fields, position).to_bytes(4), key, value))
+
+
+def column(one_field: Struct, entries: bytes) -> Iterator[int]:
+    """Yield ENTRY_SIZE or ENTRY_DIGEST of each of the joined `entries`, without a loop in Python."""
+    return map(itemgetter(0), one_field.iter_unpack(entries))
 
 
 def has_digest(header: bytes, digest: int) -> bool:
@@ -121,14 +128,14 @@ def size_in_hint_file(content: bytes) -> int:
 
 
 def _is_whole(hint_file: bytes) -> bool:
-    return len(hint_file) > 4 and crc32(hint_file[4:]).to_bytes(4) == hint_file[:4]
+    return len(hint_file) > 4 and crc32(memoryview(hint_file)[4:]).to_bytes(4) == hint_file[:4]
 
 
 def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
     """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
     if not _is_whole(content):
         return None
-    size, keys, entries = msgpack.unpackb(content[4:])
+    size, keys, entries = msgpack.unpackb(memoryview(content)[4:])
     return (keys, entries) if size == data_size else None
 
 
