@@ -15,6 +15,7 @@ from ..decision import Ask, Decision
 from ..limit import Limit
 from .redis_link import StoreUnavailable
 from .redis_script import (
+    ALONE,
     PREFIX,
     Mode,
     Script,
@@ -22,9 +23,13 @@ from .redis_script import (
     algorithms_of,
     by_tag,
     closed,
+    decision_of,
     decisions_of,
     giving_back,
     in_order,
+    moment,
+    named,
+    packed_head,
     packed_words,
     script,
     tagged,
@@ -65,6 +70,7 @@ class SyncRedisStore:
         self.cluster = cluster or isinstance(client, redis.RedisCluster)
         self._now_ms = now_ms
         self._errors = redis.exceptions
+        self._plain_client: object = None  # a client that `_hit_one` may bypass
 
     @classmethod
     def from_url(cls, url: str, *, timeout_ms: int = 100, cluster: bool = False, **options: Any) -> SyncRedisStore:
@@ -82,10 +88,16 @@ class SyncRedisStore:
         seconds = timeout_ms / 1000
         kind: Any = redis.RedisCluster if cluster else redis.Redis
         client = kind.from_url(url, socket_timeout=seconds, socket_connect_timeout=seconds, retry=Retry(NoBackoff(), 0))
-        return cls(client, **options)
+        store = cls(client, **options)
+        # A URL's query may change how keys are encoded.  Before 5.3, the pool has another interface.
+        if not cluster and "?" not in url and redis.VERSION >= (5, 3):
+            store._plain_client = client
+        return store
 
     def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
+        if len(asks) == 1 and self.client is self._plain_client and asks[0].limit.rate:
+            return self._hit_one(asks[0], now_ms)
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
         if self.cluster and len(groups := by_tag(asks)) > 1:
@@ -139,11 +151,38 @@ class SyncRedisStore:
             return self.client.evalsha(program.sha, asks, *limit_arguments)
         except self._errors.NoScriptError:
             pass
-        except self._errors.MovedError as error:
-            raise StoreUnavailable(f"Redis is a cluster, and needs a redis.RedisCluster: {error}") from error
         except self._errors.RedisError as error:
-            raise StoreUnavailable(f"Redis: {error}", sent=True) from error
+            raise self._unavailable(error) from error
         try:
             return self.client.eval(program.text, asks, *limit_arguments)
         except self._errors.RedisError as error:
-            raise StoreUnavailable(f"Redis: {error}", sent=True) from error
+            raise self._unavailable(error) from error
+
+    def _unavailable(self, error: Exception) -> StoreUnavailable:
+        if isinstance(error, self._errors.MovedError):
+            return StoreUnavailable(f"Redis is a cluster, and needs a redis.RedisCluster: {error}")
+        return StoreUnavailable(f"Redis: {error}", sent=True)
+
+    # The fast path
+
+    def _hit_one(self, ask: Ask, now_ms: int | None) -> list[Decision]:
+        """Send the same command as `_decide`, but from cached bytes, and directly on a connection of the client's pool.
+
+        That skips redis-py's encoding, retries and tracing.  So a client that the caller has made never comes here.
+        """
+        if now_ms is None and self._now_ms is not None:
+            now_ms = self._now_ms()
+        head = packed_head(script(ALONE[ask.limit.algorithm], "hit", now_ms is not None), 1, 1, False)
+        key, limit_arguments = named(self.prefix, ask)
+        pool: Any = self.client.connection_pool
+        try:
+            connection = pool.get_connection()
+            try:
+                connection.send_packed_command([head + key + moment(now_ms) + limit_arguments])
+                return [decision_of(connection.read_response())]
+            finally:
+                pool.release(connection)
+        except self._errors.NoScriptError:
+            return self._decide([ask], now_ms, "hit")
+        except self._errors.RedisError as error:
+            raise self._unavailable(error) from error

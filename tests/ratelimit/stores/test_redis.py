@@ -4,6 +4,7 @@ import asyncio
 import socket
 from contextlib import asynccontextmanager
 from random import Random
+from unittest.mock import patch
 
 import pytest
 import redis
@@ -342,6 +343,19 @@ def test_the_sync_store_has_the_same_operations(redis_port):
         True,
     )
     store.client.close()
+
+
+def test_the_sync_fast_path_shares_its_count_and_survives_lost_scripts_and_connections(redis_port):
+    fast = SyncRedisStore.from_url(f"redis://127.0.0.1:{redis_port}", timeout_ms=10_000, now_ms=lambda: START_MS)
+    plain = SyncRedisStore(fast.client, now_ms=lambda: START_MS)
+    asks = [Ask(Limit(9, 60_000, algorithm="fixed_window"), "zoë")]
+    with fast.client as client, patch.object(client, "evalsha", wraps=client.evalsha) as evalsha:
+        assert [store.hit(asks)[0].remaining for store in (plain, fast, fast, plain)] == [8, 7, 6, 5]
+        assert evalsha.call_count == 2
+        client.script_flush()
+        assert fast.hit(asks)[0].remaining == 4
+        client.connection_pool.disconnect()
+        assert fast.hit(asks)[0].remaining == 3
 
 
 def test_the_sync_store_says_that_redis_is_gone():
