@@ -42,11 +42,19 @@ def contradictions(listeners: Sequence[ListenerSettings], pools: Pools) -> Mista
         if socket in taken and listener.listen and (listener.listen.port or isinstance(listener.listen, UnixAddress)):
             yield ("listeners", index, "listen"), f"another listener has {listener.listen} already"
         taken.add(socket)
-    for name, pool in pools.items():
-        users = [listener for listener in listeners if name in pools_used(listener, pools)]
+    for name, users in users_of_pools(listeners, pools).items():
         yield from _pool_errors(name, pools, users)
         if users:
-            yield from _without_effect(("pools", name), pool, {listener.mode for listener in users})
+            yield from _without_effect(("pools", name), pools[name], {listener.mode for listener in users})
+
+
+def users_of_pools(listeners: Sequence[ListenerSettings], pools: Pools) -> dict[str, list[ListenerSettings]]:
+    """Return for each pool the listeners whose traffic can reach it."""
+    users: dict[str, list[ListenerSettings]] = {name: [] for name in pools}
+    for listener in listeners:
+        for name in pools_used(listener, pools):
+            users[name].append(listener)
+    return users
 
 
 def pools_used(listener: ListenerSettings, pools: Pools) -> set[str]:

@@ -8,6 +8,7 @@ from ratelimit.config import rules_schema
 from ratelimit.config.toml_reading import choice, number, one_or_more, text, truth
 from ratelimit.matching.client_address import Network, pack
 from ratelimit.matching.paths import Where
+from ratelimit.matching.prefix_index import PrefixIndex
 
 from ..forward_proxy.destinations import Rule, read_rule
 from ..wire.heads import Fields
@@ -217,6 +218,20 @@ class ListenerSettings(Handling):
     tls: tuple[Certificate, ...] = key(Certificate, [], "Certificates with which TLS is terminated.", STREAMS)
     forward_proxy: ForwardProxy | None = key(ForwardProxy, None, "Makes the listener a forward proxy.", HTTP)
     routes: tuple[Route, ...] = key(Route, [], "The first route that matches counts.", STREAMS)
+
+    def route_numbers_for(self, host: str, path: str) -> list[int]:
+        """Return the indexes in `routes` of those that may match a host in lower case and a normalised path."""
+        return self._route_index.find(f"{host.removesuffix('.')} {path}", f"* {path}")
+
+    @cached_property
+    def _route_index(self) -> PrefixIndex:
+        """The routes by host and path, as in "example.org /api".  No host, or one with a wildcard, is listed as "*"."""
+
+        def prefixes(route: Route) -> list[str]:
+            hosts = ["*" if host[0] == "*" else host for host in route.host] or ["*"]
+            return [f"{host} {path}" for path in route.where.prefixes() for host in hosts]
+
+        return PrefixIndex(map(prefixes, self.routes))
 
     def cache_of(self, handling: Handling) -> CacheSettings | None:
         """Return the settings of the cache that this listener or one of its routes uses, or None if it uses none."""

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from mini_former import keep_former_names
-from ratelimit.config.pitfalls import covers, path_habit, sample
+from ratelimit.config.pitfalls import covers, path_habit, sample, samples
 from ratelimit.config.toml_reading import Place
 from ratelimit.matching.client_address import Network, pack
 from ratelimit.matching.paths import Where
@@ -18,7 +18,7 @@ from ratelimit.matching.paths import Where
 from ..forward_proxy.destinations import Rule, may_dial
 from ..wire.heads import CLAIMS, BadMessage
 from ..wire.http1 import parse_request
-from .consistency import Pools, pools_used
+from .consistency import Pools, users_of_pools
 from .listeners import Handling, ListenerSettings, Route
 from .pools import PoolSettings
 from .values import VARIABLES, KeySource, duration, duration_or_off, host_matches, timeout
@@ -62,12 +62,10 @@ def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
             yield from _destination_pitfalls((*key_path, "forward_proxy"), listener.forward_proxy.destinations or ())
         for number, route in enumerate(listener.routes):
             yield from _handling_pitfalls((*key_path, "routes", number), route, listener)
-            yield from _route_pitfalls((*key_path, "routes", number), route, listener.routes[:number])
+            yield from _route_pitfalls((*key_path, "routes", number), number, listener)
             yield from _prefix_pitfalls((*key_path, "routes", number, "strip_prefix"), route, listener)
-    for name, pool in pools.items():
-        yield from _pool_pitfalls(
-            ("pools", name), pool, [each for each in listeners if name in pools_used(each, pools)]
-        )
+    for name, users in users_of_pools(listeners, pools).items():
+        yield from _pool_pitfalls(("pools", name), pools[name], users)
 
 
 def _handling_pitfalls(key_path: Place, handling: Handling, listener: ListenerSettings) -> Pitfalls:
@@ -158,7 +156,8 @@ def _prefix_pitfalls(key_path: Place, route: Route, listener: ListenerSettings) 
                     yield key_path, f"route {number} closes {closed}, but {detour} leads there; close that too", False
 
 
-def _route_pitfalls(key_path: Place, route: Route, earlier: Sequence[Route]) -> Pitfalls:
+def _route_pitfalls(key_path: Place, index: int, listener: ListenerSettings) -> Pitfalls:
+    route = listener.routes[index]
     closes = _denies_access(route)
     for path in route.path:
         if habit := path_habit(path):
@@ -169,7 +168,8 @@ def _route_pitfalls(key_path: Place, route: Route, earlier: Sequence[Route]) -> 
                 f"no request with the method {method} is accepted; without the key method, a route takes all methods"
             )
             yield (*key_path, "method"), reason, closes and method in ("ANY", "ALL")
-    for number, other in enumerate(earlier, 1):
+    similar = listener.route_numbers_for(route.host[0] if route.host else "", samples(route.where)[0])
+    for number, other in [(each + 1, listener.routes[each]) for each in similar if each < index]:
         has_condition = other.host or other.path or other.method or other.wanted  # consistency.py reports the others
         if has_condition and _covers(other, route):
             reason = f"this route is never reached, since route {number} takes all its traffic; move it above that one"
@@ -188,7 +188,7 @@ def _is_known(method: str) -> bool:
 def _covers(first: Route, second: Route) -> bool:
     """Return whether `first` matches every request that `second` matches."""
     hosts = not first.host or (second.host and all(host_matches(first.host, host) for host in second.host))
-    return bool(hosts and covers(first.where, second.where) and set(first.wanted) <= set(second.wanted))
+    return bool(hosts and set(first.wanted) <= set(second.wanted) and covers(first.where, second.where))
 
 
 def _pool_pitfalls(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Pitfalls:

@@ -157,7 +157,7 @@ class Exchange:
     def _find_route(self) -> Failure | None:
         """Follow the first route that matches the request, if there is one.  Returns why it is refused, or None."""
         head, listener = self.head, self.frontend.settings
-        route = routes.match(listener.routes, head, self.value_of)
+        route = routes.match(routes.candidates(listener, head), head, self.value_of)
         self.handling = route or listener
         if self.handling.pool is not None and routes.is_ambiguous(listener.routes, head, self.value_of, route):
             return Failure(400, "the route depends on how dots or escaped slashes in the path are read")

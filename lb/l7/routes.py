@@ -12,16 +12,25 @@ from urllib.parse import unquote_to_bytes
 from hashring import position_of
 from ratelimit.matching.paths import if_ambiguous, normal_path, readings
 
-from ..config.listeners import Route, Split
+from ..config.listeners import ListenerSettings, Route, Split
 from ..config.values import KeySource, host_matches
 from ..wire.heads import RequestHead
 
 ValueOf = Callable[[KeySource], bytes | None]
+FEW_ROUTES = 8
+"""Up to this many routes are tried without the index."""
 
 
 def match(routes: Sequence[Route], head: RequestHead, value_of: ValueOf | None = None) -> Route | None:
     """Return the first route whose conditions all hold, or None.  `value_of` returns the parts of the request."""
     return _first_match(routes, head, path_of(head), value_of or partial(value_in, head))
+
+
+def candidates(listener: ListenerSettings, head: RequestHead) -> Sequence[Route]:
+    """Return the routes that a request may match, in their order."""
+    if len(listener.routes) <= FEW_ROUTES:
+        return listener.routes
+    return [listener.routes[each] for each in listener.route_numbers_for(host_of(head).decode().lower(), path_of(head))]
 
 
 def is_ambiguous(routes: Sequence[Route], head: RequestHead, value_of: ValueOf, chosen: Route | None) -> bool:

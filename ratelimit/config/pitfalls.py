@@ -37,11 +37,14 @@ def sample(pattern: str, depth: int) -> str:
     return normal_path(PART.sub(lambda part: "\0" if part[3] else "/\0" * depth, pattern))
 
 
+def samples(where: Where) -> list[str]:
+    """Return a short and a deep path for each pattern.  They stand for all, since no pattern names their character."""
+    return [sample(path, depth) for path in where.paths or ("/**",) for depth in (0, 9)]
+
+
 def covers(first: Where, second: Where) -> bool:
     """Return whether `first` matches every request that `second` matches."""
-    # A short and a deep path stand for all that a pattern matches.  No pattern names the character in them.
-    samples = [sample(path, depth) for path in second.paths or ("/**",) for depth in (0, 9)]
-    return all(first.matches(method, path) for method in second.methods or ("\0",) for path in samples)
+    return all(first.matches(method, path) for method in second.methods or ("\0",) for path in samples(second))
 
 
 def may_overlap(first: Where, second: Where) -> bool:

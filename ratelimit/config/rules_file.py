@@ -20,9 +20,10 @@ from ..matching.allow_list import AllowList
 from ..matching.callers import WhoIsCounted, header_of
 from ..matching.client_address import Prefixes, Proxies
 from ..matching.paths import METHODS, Where
+from ..matching.prefix_index import PrefixIndex
 from ..matching.rules import Policy, Route, Rule, RuleSet
 from ..responses.headers import HeaderWriter
-from .pitfalls import ADDRESS_HEADERS, covers, ineffective_keys, may_overlap, names_a_caller, path_habit
+from .pitfalls import ADDRESS_HEADERS, covers, ineffective_keys, may_overlap, names_a_caller, path_habit, samples
 from .rules_schema import (
     ALLOW,
     CLIENT,
@@ -213,10 +214,12 @@ class _Reading(Reading):
         for key, reason in ineffective_keys(rule):
             if key in found:
                 self.no_effect((*place, key), reason)
+        by_prefix = PrefixIndex(route.where.prefixes() for route in rule.routes)
         for index, route in enumerate(rule.routes):
+            earlier = [rule.routes[each] for each in by_prefix.find(samples(route.where)[0]) if each < index]
             if not may_overlap(rule.where, route.where):
                 self.no_effect((*place, "routes", index), "it is outside the paths or methods of its rule")
-            elif any(covers(earlier.where, route.where) for earlier in rule.routes[:index]):
+            elif any(covers(other.where, route.where) for other in earlier):
                 self.no_effect((*place, "routes", index), "an earlier route takes all its requests")
 
     def route(self, place: Place, value: Any, rule: Rule, of_rule: Mapping[str, Any]) -> Route | None:

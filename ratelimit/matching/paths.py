@@ -51,6 +51,10 @@ class Where:
             return False
         return self._path is None or any(self._path.fullmatch(path) is not None for path in spellings)
 
+    def prefixes(self) -> list[str]:
+        """Return each pattern up to its first wildcard.  A path that matches begins with one of these."""
+        return [PART.split(normalize("NFC", unquote(path)))[0].removesuffix("/") for path in self.paths] or [""]
+
 
 def _path_pattern(path: str) -> str:
     if not path.startswith(("/", "**")):

@@ -32,6 +32,7 @@ from .allow_list import AllowList
 from .callers import Request, WhoIsCounted
 from .client_address import Proxies
 from .paths import Where, readings
+from .prefix_index import PrefixIndex
 from .verdicts import PASS, Verdict, strictness
 
 MATCHES_MOST = 8192
@@ -152,6 +153,8 @@ class RuleSet:
         self.reads_raw = {name.encode("latin-1"): name for name in reads}
         """Maps each name in `reads` from bytes, as ASGI has it, to text."""
         self._rows: dict[tuple[str, str, str, str], tuple[Row, ...]] = {}
+        self._rule_index = PrefixIndex(rule.where.prefixes() for rule in rules)
+        self._route_indexes = [PrefixIndex(route.where.prefixes() for route in rule.routes) for rule in rules]
 
     def policies(self) -> list[Policy]:
         """Return every policy of every rule and route."""
@@ -209,10 +212,12 @@ class RuleSet:
     def _matching(self, method: str, paths: Sequence[str]) -> list[Row]:
         """Return a row for each rule that applies to a page with the spellings `paths`."""
         found = []
-        for rule in self.rules:
+        for number in self._rule_index.find(*paths):
+            rule = self.rules[number]
             if not rule.where.matches(method, *paths):
                 continue
-            route = next((route for route in rule.routes if route.where.matches(method, *paths)), None)
+            routes = [rule.routes[each] for each in self._route_indexes[number].find(*paths)]
+            route = next((route for route in routes if route.where.matches(method, *paths)), None)
             if route is None:
                 found.append(Row(rule, rule.policies, "}:" + rule.name, rule.cost))
             elif not route.exempt:

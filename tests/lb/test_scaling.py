@@ -1,0 +1,44 @@
+"""Many routes and pools cost neither a reload nor a request more than their share.  These tests count calls."""
+
+from itertools import product
+from unittest.mock import patch
+
+from lb.config import consistency
+from lb.config.listeners import ListenerSettings, Route
+from lb.config.reading import configuration_of
+from lb.config.values import Address
+from lb.l7 import routes
+from lb.machine import files_in
+from lb.wire.http1 import parse_request
+from tests.lb.rig import simulated
+from tests.ratelimit.matching.test_prefix_index import counting_matches
+
+
+def test_the_candidates_include_every_route_that_matches():
+    hosts, paths = [(), ("a.org",), ("*.org",), ("b.org", "*.a.org"), ("[::1]",)], [(), ("/x/**",), ("/y", "**.png")]
+    table = tuple(Route(host=host, path=path) for host, path in product(hosts, paths))
+    listener = ListenerSettings(listen=Address("127.0.0.1", 80), routes=table)
+    for sent in product([b"/", b"//x/1", b"/%79?q", b"/z.png"], [b"A.org.:80", b"b.org", b"w.a.org", b"[::1]", b"c"]):
+        head = parse_request(b"GET %b HTTP/1.1\r\nHost: %b\r\n\r\n" % sent)
+        matching = [route for route in table if routes.match([route], head)]
+        assert [route for route in routes.candidates(listener, head) if route in matching] == matching
+
+
+def test_reading_compares_a_route_with_few_routes_and_pools(tmp_path):
+    table = [{"path": f"/{number}/**", "pool": f"p{number}"} for number in [*range(100), 50]]
+    pools = {route["pool"]: {"backends": [8001]} for route in table}
+    document = {"listeners": [{"listen": 8080, "routes": table}], "pools": pools}
+    with counting_matches() as matches, patch.object(consistency, "pools_used", wraps=consistency.pools_used) as used:
+        [warning] = configuration_of(document, files_in(tmp_path), "lb.toml").warnings
+    assert "route 51 takes all its traffic" in warning
+    assert matches.call_count < 200
+    assert used.call_count == 2
+
+
+@simulated
+async def test_a_request_tries_few_routes(rig):
+    await rig.several("a")
+    await rig.start(listener="".join(f'[[listeners.routes]]\npath = "/{each}"\npool = "web"\n' for each in range(100)))
+    with counting_matches() as matches:
+        assert await rig.who(target="/99") == "a"
+    assert 0 < matches.call_count < 5
