@@ -26,6 +26,7 @@ from lab.bench.kafka import driver
 from lab.bench.kafka.driver import Measured
 from lab.bench.kafka.moves import move_all
 from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, resident_mb, restart_seconds, wait_gone
+from lab.bench.kafka.warm_up import COLD, DROPPED, WARM, becomes_steady
 from lab.bench.machine import facts, with_cpu
 from lab.bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
 from lab.bench.runner import Note, Samples, may_be_absent, turns
@@ -121,6 +122,7 @@ class Results:
     warm_up: dict[tuple[str, str], Figures] = field(default_factory=dict)
     absent: dict[str, str] = field(default_factory=dict)
     faults: list[str] = field(default_factory=list)
+    warms_jvm: bool = True
 
 
 @dataclass(frozen=True)
@@ -129,10 +131,11 @@ class Size:
 
     rounds: int = 3
     seconds: float = 4.0
+    warms_jvm: bool = True  # see warm_up.py
 
 
 FULL = Size()
-QUICK = Size(rounds=1, seconds=1.0)
+QUICK = Size(rounds=1, seconds=1.0, warms_jvm=False)
 
 
 def run(
@@ -141,7 +144,7 @@ def run(
     """Measure everything.  Raises PeerMissing without a C compiler."""
     driver.binary()
     rows, contestants = tuple(rows), tuple(contestants)
-    results = Results(size.rounds, size.seconds)
+    results = Results(size.rounds, size.seconds, warms_jvm=size.warms_jvm)
     for brokers in BROKERS:
         able = [contestant for contestant in contestants if brokers in contestant.sizes]
         here = [row for row in rows if row.brokers == brokers]
@@ -166,6 +169,8 @@ def measure_loads(
                 fleet.append((contestant.name, running.enter_context(contestant.start(brokers))))
         for rows in stages:
             titles = {f"{brokers_text(brokers)}, {row.text}": row for row in rows}
+            if size.warms_jvm and (jvm := dict(fleet).get(REAL.name)):
+                titles = {title: row for title, row in titles.items() if warm_up_jvm(results, jvm, title, row, note)}
             for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
                 if row.kind == "client" and name == FLOOR.name:
                     continue  # it understands only the driver
@@ -176,6 +181,26 @@ def measure_loads(
                     results.absent[row.key] = str(error)
                 except (ChildError, Fault) as error:
                     results.faults.append(f"{name}, {brokers_text(brokers)}, {row.text}: {error}")
+
+
+def warm_up_jvm(results: Results, kafka: Kafka, title: str, row: Row, note: Note) -> bool:
+    """Return whether Apache Kafka has reached a steady rate in a row.  If not, `results` gets the reason."""
+    figures = results.warm_up.setdefault((row.key, REAL.name), Figures())
+
+    def rate(seconds: float) -> float:
+        MEASURE[row.kind](kafka, row, f"{row.key}-warm{len(figures.rates)}", seconds, figures)
+        note(f"{title}, warming the JVM: {figures.rates[-1]:,.0f} a second")
+        return figures.rates[-1]
+
+    try:
+        if row.kind == "throttle" or becomes_steady(rate):  # a throttle sets its own rate
+            return True
+        results.absent[f"The row {row.key}"] = DROPPED
+    except PeerMissing as error:
+        results.absent[row.key] = str(error)
+    except (ChildError, Fault) as error:
+        results.faults.append(f"{REAL.name}, {title}: {error}")
+    return False
 
 
 class Fault(Exception):
@@ -363,6 +388,8 @@ def aims(row: Row) -> tuple[Aim, ...]:
 def lines(results: Results) -> list[str]:
     """Return the whole report."""
     method = f"Medians of {results.rounds} interleaved rounds after a warm-up, of at most {results.seconds:g} s a row."
+    if any(name == REAL.name for _, name in results.warm_up):
+        method += f" {WARM if results.warms_jvm else COLD}"
     out = heading(f"{method} Producers use acks=all.", results.absent, results.faults)
     for brokers in BROKERS:
         rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()

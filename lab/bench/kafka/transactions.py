@@ -10,14 +10,16 @@ import asyncio
 import os
 import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from itertools import count
 from random import Random
 from typing import Any
 
 from lab.bench.kafka.servers import OVERRIDES, mini_cluster, wait_gone
+from lab.bench.kafka.warm_up import DROPPED, WARM, becomes_steady
 from lab.bench.printer import MINI, compared, heading, table
 from lab.bench.runner import Note, collect
 from lab.faults.kafka import wire
@@ -143,22 +145,32 @@ def compaction(kafka: Kafka, topic: str) -> dict[str, float]:
     return {"compacted records/s": rate, "produce p90 ms, idle": idle_ms, "produce p90 ms, while compacting": busy_ms}
 
 
+def titled(title: str, rate: Callable[..., float], producers: int, kafka: Kafka, seconds: float) -> dict[str, float]:
+    """Measure a rate of transactions, and return it by its title."""
+    return {title: rate(kafka, producers, seconds)}
+
+
 def run(rounds: int, seconds: float, note: Note) -> list[str]:
     """Measure, and return the report.  Raises PeerMissing, ChildError."""
+    topics = (f"compacted-{number}" for number in count())
+    rows: dict[str, Callable[[Kafka, float], dict[str, float]]] = {}  # a title is also the name of the row's rate
+    for client, rate in (("librdkafka", with_librdkafka), ("bare client", with_bare_client)):
+        for producers in (1, PARTITIONS):
+            title = f"transactions/s, {client}, {producers}"
+            rows[title] = partial(titled, title, rate, producers)
+    rows["compacted records/s"] = lambda kafka, _: compaction(kafka, next(topics))
 
-    def measure(kafka: Kafka, topics: Iterator[str]) -> dict[str, float]:
-        return {
-            f"transactions/s, {client}, {producers}": rate(kafka, producers, seconds)
-            for client, rate in (("librdkafka", with_librdkafka), ("bare client", with_bare_client))
-            for producers in (1, PARTITIONS)
-        } | compaction(kafka, next(topics))
+    def warm_up_jvm(title: str) -> bool:
+        note(f"{title}, warming the JVM")
+        return becomes_steady(lambda seconds: rows[title](real, seconds)[title])
 
-    rows = {"transactions and compaction": (f"compacted-{number}" for number in count())}
     with kafka_cluster(1, *SETTINGS, jvm=MEASURING) as real, mini_cluster(1, *SETTINGS) as ours:
         for kafka in (real, ours):
             create_topic(kafka.bootstrap, TOPIC, PARTITIONS)
-        [measured] = collect(rounds, rows, {"kafka": real, MINI: ours}, measure, note, warm_up=True).values()
-    return heading(f"Medians of {rounds} interleaved rounds after a warm-up, of {seconds:g} s a row.") + table(
+        steady = {title: row for title, row in rows.items() if warm_up_jvm(title)}
+        found = collect(rounds, steady, {"kafka": real, MINI: ours}, lambda kafka, row: row(kafka, seconds), note, True)
+    method = f"Medians of {rounds} interleaved rounds after a warm-up, of {seconds:g} s a row. {WARM}"
+    return heading(method, {f"The row {title!r}": DROPPED for title in rows if title not in steady}) + table(
         f"One broker. A transaction has {RECORDS} records of {len(VALUE)} bytes; its row names the number of producers.",
-        {figure: compared(measured, figure, "kafka") for figure in vars(measured[MINI])},
+        {figure: compared(measured, figure, "kafka") for measured in found.values() for figure in vars(measured[MINI])},
     )

@@ -1,6 +1,8 @@
 """The benchmark measures what it says; its own figures are not judged here."""
 
 import json
+from contextlib import nullcontext
+from itertools import chain, count, repeat
 
 import pytest
 from click.testing import CliRunner
@@ -63,6 +65,15 @@ def test_acknowledged_messages_without_an_offset_of_their_own_are_a_fault():
         kafka.no_faults(Measured(1, 11, 100, 10, 1.0, {}, 0.1, {}))
     with pytest.raises(kafka.Fault, match=r"errors by code: \{'6': 1\}"):
         kafka.no_faults(Measured(1, 10, 100, 10, 1.0, {}, 0.1, {"6": 1}))
+
+
+def test_kafka_is_measured_once_its_rate_is_steady_and_a_row_that_keeps_rising_is_dropped(monkeypatch):
+    rates = {"1": chain(range(10, 100, 10), repeat(100)), "10": count(100, 3)}
+    monkeypatch.setitem(kafka.MEASURE, "produce", lambda _, row, *rest: rest[-1].add(rates=next(rates[row.key])))
+    results, jvm = Results(1, 0.1), Contestant(REAL.name, nullcontext)
+    kafka.measure_loads(results, 1, [[BY_KEY[key] for key in rates]], [jvm], TINY, print)
+    assert results.figures == {("1", "kafka"): Figures(rates=[100])}
+    assert "- The row 10 did not take part: Apache Kafka's rate was not steady after 45 runs" in kafka.lines(results)
 
 
 def judged(row, figure, **medians):
