@@ -23,7 +23,7 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-all test-slow test-tools test-thorough test-java \
         test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
-        real-redis real-kafka record-kafka bench-kafka real-rabbit record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
+        real-redis real-kafka record-kafka bench-kafka real-rabbit real-rabbit-4 record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list the targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 20
@@ -173,10 +173,10 @@ format: setup   ## format the code with ruff
 bench: setup peers  ## benchmark miniredis against redis-server
 	$(BIN)/mini bench redis
 
-bench-kafka: setup peers real-kafka  ## one broker and three, beside Apache Kafka and a baseline; twenty minutes
+bench-kafka: setup peers real-kafka  ## one broker and three, beside Apache Kafka and a baseline; about an hour
 	$(BIN)/mini bench kafka
 
-bench-rabbit: setup peers real-rabbit  ## minirabbit beside RabbitMQ and a baseline; ten minutes
+bench-rabbit: setup peers real-rabbit-4  ## minirabbit beside RabbitMQ 4 and a baseline; ten minutes
 	$(BIN)/mini bench rabbit
 
 bench-kv: setup peers  ## the key-value store beside miniredis and a baseline; four minutes
@@ -222,6 +222,12 @@ record-kafka: setup real-kafka  ## record Apache Kafka's responses again, in tes
 
 real-rabbit:    ## install Debian's RabbitMQ without its service; a second run costs nothing
 	@lab/install rabbitmq-server amqp-publish:amqp-tools
+
+real-rabbit-4: $(VENV)/rabbitmq-4/bin/rabbitmq-server  ## fetch RabbitMQ 4 from conda-forge; the benchmarks then compare with it
+
+$(VENV)/rabbitmq-4/bin/rabbitmq-server: | $(VENV)/.installed
+	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch RabbitMQ 4" >&2; exit 1; }
+	micromamba create --yes --quiet --prefix $(abspath $(VENV)/rabbitmq-4) --override-channels --channel conda-forge rabbitmq-server=4.2.5
 
 record-rabbit: setup real-rabbit  ## record RabbitMQ's responses again, in tests/golden/rabbit
 	$(BIN)/python -m tests.golden.rabbit.record

@@ -37,6 +37,8 @@ from lab.processes.child import Child, ChildError, free_port, our_program
 from lab.processes.peer import ATTEMPTS, Peer, PeerMissing, how_to_get, running
 
 SCRIPTS = Path("/usr/lib/rabbitmq/bin")
+RABBITMQ_4 = Path(sys.prefix) / "rabbitmq-4" / "bin" / "rabbitmq-server"
+"""Where `make real-rabbit-4` puts conda-forge's RabbitMQ."""
 COOKIE = token_hex(32)
 """The secret of the nodes that this process starts.  Whoever knows it can pose as one of them."""
 PLUGINS = ("rabbitmq_consistent_hash_exchange",)
@@ -118,17 +120,25 @@ def server_script() -> Path:
     raise PeerMissing(f"RabbitMQ is not here; {how_to_get('real-rabbit', 'apt-get install rabbitmq-server')}")
 
 
+def newest_script() -> Path:
+    """Return the start script of RabbitMQ 4 if it was fetched, and otherwise the system's.  Raises PeerMissing."""
+    return RABBITMQ_4 if RABBITMQ_4.exists() else server_script()
+
+
 @contextmanager
-def rabbitmq_server(*settings: str, management: bool = False, joins: Rabbit | None = None) -> Iterator[Rabbit]:
-    """Run Debian's RabbitMQ.  Each setting is `key=value`, as in rabbitmq.conf.  Raises ChildError, PeerMissing.
+def rabbitmq_server(
+    *settings: str, management: bool = False, joins: Rabbit | None = None, script: Path | None = None
+) -> Iterator[Rabbit]:
+    """Run RabbitMQ.  Each setting is `key=value`, as in rabbitmq.conf.  Raises ChildError, PeerMissing.
 
     The broker is stopped, and its folder removed, on leaving.
 
     joins   a running broker with which this one forms a cluster
+    script  the start script, by default the system's
     """
     with tempfile.TemporaryDirectory(prefix="mini-rabbitmq-") as folder:
         for attempt in range(1, ATTEMPTS + 1):
-            rabbit = planned(settings, management, Path(folder) / str(attempt), joins)
+            rabbit = planned(settings, management, Path(folder) / str(attempt), joins, script)
             try:
                 rabbit.start()
                 break
@@ -147,19 +157,22 @@ def rabbitmq_server(*settings: str, management: bool = False, joins: Rabbit | No
 
 
 @contextmanager
-def rabbitmq_cluster(nodes: int = 3) -> Iterator[list[Rabbit]]:
-    """Run a cluster of Debian's RabbitMQ.  The nodes start one after the other.  Raises ChildError, PeerMissing."""
+def rabbitmq_cluster(nodes: int = 3, script: Path | None = None) -> Iterator[list[Rabbit]]:
+    """Run a cluster of RabbitMQ.  The nodes start one after the other.  Raises ChildError, PeerMissing."""
     with ExitStack() as stack:
-        first = stack.enter_context(rabbitmq_server())
-        others = [stack.enter_context(rabbitmq_server(joins=first)) for _ in range(nodes - 1)]
+        first = stack.enter_context(rabbitmq_server(script=script))
+        others = [stack.enter_context(rabbitmq_server(joins=first, script=script)) for _ in range(nodes - 1)]
         # A node that cannot reach its peer starts alone, so the first node must have seen the others.
         lines = [f"rabbit on node {other.environment['RABBITMQ_NODENAME']} up" for other in others]
         first.child.wait_ready(lambda: all(line in first.child.log.read_text() for line in lines))
         yield [first, *others]
 
 
-def planned(settings: tuple[str, ...], management: bool, folder: Path, joins: Rabbit | None = None) -> Rabbit:
+def planned(
+    settings: tuple[str, ...], management: bool, folder: Path, joins: Rabbit | None = None, script: Path | None = None
+) -> Rabbit:
     """Choose ports and write the files of a broker, without starting it."""
+    script = script or server_script()
     folder.mkdir(parents=True)
     ports = [free_port() for _ in range(5)]
     port, distribution_port, epmd_port, management_port, metrics_port = ports
@@ -193,7 +206,7 @@ def planned(settings: tuple[str, ...], management: bool, folder: Path, joins: Ra
 
     # Point every path and port into this folder and to the loopback, so that /etc/rabbitmq has no effect.
     environment = {
-        "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
+        "PATH": f"{script.parent}:{os.environ.get('PATH', '/usr/bin:/bin')}",  # its own Erlang comes first
         "LANG": "C.UTF-8",
         "HOME": str(folder),
         "ERL_EPMD_PORT": joins.environment["ERL_EPMD_PORT"] if joins else str(epmd_port),  # where it finds its peers
@@ -215,7 +228,7 @@ def planned(settings: tuple[str, ...], management: bool, folder: Path, joins: Ra
         port,
         management_port if management else 0,
         metrics_port if management else 0,
-        Child("rabbitmq-server", [str(server_script())], folder / "server.log", environment),
+        Child("rabbitmq-server", [str(script)], folder / "server.log", environment),
         Child("epmd", ["epmd", "-address", "127.0.0.1", "-port", str(epmd_port)], folder / "epmd.log", environment),
         folder,
         environment,

@@ -19,11 +19,11 @@ from pathlib import Path
 
 from lab.bench.machine import cpu_seconds, peak_mb, with_cpu
 from lab.bench.printer import MINI, Aim, by_server, compared, heading, judged, medians, table
-from lab.bench.rabbit.load import Preparing, binary, drive
+from lab.bench.rabbit.load import Preparing, binary, drive, version_at
 from lab.bench.rabbit.rows import KEPT, REAL, Broker, fill, floor, start_seconds
 from lab.bench.runner import Note, collect, may_be_absent
 from lab.processes.child import Child, ChildError
-from lab.processes.rabbit import rabbitmq_cluster
+from lab.processes.rabbit import newest_script, rabbitmq_cluster
 from lab.processes.rabbit_cluster import Cluster
 
 QUORUM = {"x-queue-type": "quorum"}
@@ -77,7 +77,7 @@ def one_floor() -> Iterator[list[Broker]]:
 
 
 CONTESTANTS: dict[str, Callable[[], AbstractContextManager[Sequence[Broker]]]] = {
-    REAL.name: rabbitmq_cluster,
+    REAL.name: lambda: rabbitmq_cluster(script=newest_script()),
     MINI: ours,
     "floor": one_floor,
 }
@@ -144,6 +144,7 @@ def run(size: Size, names: Sequence[str], note: Note = lambda _: None) -> list[s
             note(f"starting {name}")
             with may_be_absent(name, absent):
                 clusters[name] = stack.enter_context(CONTESTANTS[name]())
+        version = version_at(clusters[REAL.name][0].port) if REAL.name in clusters else ""
         found = collect(size.rounds, ROWS, clusters, lambda nodes, row: measure_rate(nodes, *row, size), note, True)
     rates = {
         title: compared(measured, "rates", REAL.name) | medians(measured, "cpu_us", "µs") | judged(measured, *AIMS)
@@ -167,7 +168,7 @@ def run(size: Size, names: Sequence[str], note: Note = lambda _: None) -> list[s
         f"acknowledges each of {size.drained:,} messages."
     )
     return [
-        *heading(method, absent),
+        *heading(method + version, absent),
         *table("Messages a second with one quorum queue, and the CPU time of all nodes together for each.", rates),
         *table("The cores that three idle nodes use together.", idle),
         *table("A cluster is filled to its backlog limit. Then a follower is killed and started.", backlogs),

@@ -75,6 +75,12 @@ def through_pika(port: int, queue: str, seconds: float) -> Measured:
         return Measured(count, count, 0, count, time.perf_counter() - began, 0, 0, time.process_time() - cpu_s)
 
 
+def version_at(port: int) -> str:
+    """Return a sentence for the report that names the version of the RabbitMQ on this port."""
+    with Preparing(port) as client:
+        return f" RabbitMQ has version {client.version}."
+
+
 class Preparing:
     """A connection with one channel that declares, binds and deletes.  Each method waits for its reply."""
 
@@ -82,7 +88,7 @@ class Preparing:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
         self.stream = self.socket.makefile("rb")
         self.socket.sendall(b"AMQP\0\0\x09\x01")
-        self._expect("connection.start")
+        self.version: str = self._expect("connection.start")[2].get("version", "")
         self._ask(
             "connection.start-ok", PROPERTIES, "PLAIN", "\0guest\0guest", "en_US", channel=0, reply="connection.tune"
         )

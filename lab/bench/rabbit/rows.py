@@ -22,11 +22,11 @@ from typing import Any, Protocol
 
 from lab.bench.machine import facts, resident_mb, with_cpu
 from lab.bench.printer import MINI, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
-from lab.bench.rabbit.load import Measured, Preparing, binary, drive, through_pika
+from lab.bench.rabbit.load import Measured, Preparing, binary, drive, through_pika, version_at
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
 from lab.processes.peer import Peer, PeerMissing, running
-from lab.processes.rabbit import Rabbit, mini_rabbit, rabbit_answers, rabbitmq_server
+from lab.processes.rabbit import Rabbit, mini_rabbit, newest_script, rabbit_answers, rabbitmq_server
 from mini_former import keep_former_names
 
 REST_S = 1.0  # after a start, before memory is read
@@ -63,7 +63,7 @@ def floor() -> AbstractContextManager[Peer]:
     return running("floor", command, rabbit_answers)
 
 
-REAL = Contestant("RabbitMQ", rabbitmq_server)
+REAL = Contestant("RabbitMQ", lambda: rabbitmq_server(script=newest_script()))
 OURS = Contestant(MINI, mini_rabbit)
 FLOOR = Contestant("floor", floor)
 CONTESTANTS = (REAL, OURS, FLOOR)
@@ -158,6 +158,7 @@ class Results:
     warm_up: dict[tuple[str, str], Figures] = field(default_factory=dict)
     absent: dict[str, str] = field(default_factory=dict)
     faults: list[str] = field(default_factory=list)
+    version: str = ""  # see `version_at`
 
 
 def run(
@@ -182,6 +183,8 @@ def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contesta
         for contestant in contestants:
             with may_be_absent(contestant.name, results.absent):
                 fleet.append((contestant.name, stack.enter_context(contestant.start())))
+        if real := dict(fleet).get(REAL.name):
+            results.version = version_at(real.port)
         titles = {row.text: row for row in rows}
         for number, row, (name, broker) in turns(results.size.rounds, titles, fleet, note, warm_up=True):
             if row.kind == "client" and name == FLOOR.name:
@@ -261,6 +264,8 @@ def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ..
         note(f"{row.text}: {contestant.name}")
         figures = results.figures.setdefault((row.key, contestant.name), Figures())
         with may_be_absent(contestant.name, results.absent), contestant.start() as broker:
+            if contestant.name == REAL.name:
+                results.version = version_at(broker.port)
             if row.kind == "restart":
                 with Preparing(broker.port) as client:
                     client.queue("q0", durable=True)
@@ -305,7 +310,9 @@ def lines(results: Results) -> list[str]:
         else:
             rates[row.text] = compared(measured, "rates", REAL.name) | medians(measured, "cpu_us", "µs")
             rates[row.text] |= judged(measured, Aim("rates", row.aim, True, REAL.name))
-    method = f"Medians of {size.rounds} interleaved rounds after a warm-up, of {size.seconds:g} s a row."
+    method = (
+        f"Medians of {size.rounds} interleaved rounds after a warm-up, of {size.seconds:g} s a row.{results.version}"
+    )
     return [
         *heading(f"{method} A long queue has {size.drained:,} messages.", results.absent, results.faults),
         *table("Messages a second, and the broker's CPU time for each.", rates),
