@@ -13,7 +13,7 @@ Source: RabbitMQ, `rabbit_channel.erl` (handle_method), `rabbit_amqqueue.erl`, `
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from minirabbit.definitions.deprecated import MASTER_LOCATOR, TRANSIENT_QUEUES, refuse_if_denied
@@ -274,6 +274,11 @@ class VirtualHost:
         queue = self.queue(session, name)
         refuse_deletion(queue, if_unused, if_empty, self.name)
         return self._drop(queue)
+
+    def remove_exclusive_queues(self, queues: Iterable[Queue]) -> None:
+        """Delete queues whose connection has ended."""
+        for queue in queues:
+            self.remove_queue(queue, "exclusive")
 
     def _drop(self, queue: Queue) -> int:
         del self.queues[queue.name]

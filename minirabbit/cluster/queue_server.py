@@ -247,4 +247,4 @@ class QueueServer:
         """Return the numbers of ready messages and of consumers.  This counts as a use of the queue."""
         queue = self._queue(number)
         queue.touch()
-        return queue.ready, len(queue.consumers)
+        return queue.ready, len(queue.subscribers.consumers)

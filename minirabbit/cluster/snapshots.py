@@ -253,7 +253,7 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
     line, subscribers = cast(Line, queue.waiting), queue.subscribers
     line.returned += [_entry(queue, row) for row in islice(rows, returned)]  # a sorted list is a heap
     line.near += [_entry(queue, row) for row in islice(rows, queue.ready - returned)]
-    subscribers.consumers += [consumers[key] for key in all_of_them]
+    subscribers.consumers = {consumers[key]: None for key in all_of_them}
     for key in in_turn:
         subscribers.join(consumers[key])
     subscribers.active = consumers[active[0]] if active else None

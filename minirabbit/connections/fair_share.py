@@ -5,6 +5,7 @@ The socket hands a session only a slice of its input at a time.  But a few bytes
     a publish to a wide fanout, a declaration    the method is postponed if the share is used up, and so are all later ones
     one ack for many deliveries, or a channel    the deliveries are settled in pieces, one piece in each turn.  Replies and
     that ends with many of them                  later methods wait, so the client sees the same as if it were done at once
+    the end of many exclusive queues             they are deleted in pieces, in the same way
 
 One publish enters all its queues in one turn, and so does a whole transaction, because a crash must not keep a part of it.
 RabbitMQ has a process for each channel and each queue, and Erlang's scheduler makes them take turns.

@@ -26,7 +26,7 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from minirabbit.connections.fair_share import METHOD_WORK, REQUEUE_WORK, Postponed, Share, Waiting
+from minirabbit.connections.fair_share import METHOD_WORK, REQUEUE_WORK, SHARE, Postponed, Share, Waiting
 from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
 from minirabbit.connections.subscription import wake
 from minirabbit.definitions.access import check_right
@@ -504,8 +504,10 @@ class Session:
         if self.broker.forwarder is not None:
             self.released = self.broker.forwarder.end_connection(self)
         elif self.vhost is not None:
-            for queue in tuple(self.exclusive_queues.values()):
-                self.vhost.remove_queue(queue, "exclusive")
+            # The first piece does not wait for a long requeue, because the client may reconnect and declare them again.
+            queues, piece = tuple(self.exclusive_queues.values()), SHARE // METHOD_WORK
+            self.vhost.remove_exclusive_queues(queues[:piece])
+            self.in_pieces(queues[piece:], METHOD_WORK, self.vhost.remove_exclusive_queues)
         self.to_wake.clear()
 
     def lost(self) -> None:

@@ -7,7 +7,7 @@ prefetch of its own; with global=1 all consumers of the channel share one `Budge
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -117,33 +117,33 @@ class Subscribers:
     __slots__ = ("_lines", "_priorities", "active", "by_priority", "consumers", "single_active")
 
     def __init__(self, single_active: bool = False, by_priority: bool = True) -> None:
-        self.consumers: list[Consumer] = []
+        self.consumers: dict[Consumer, None] = {}
         self.single_active = single_active
         self.active: Consumer | None = None
         self.by_priority = by_priority
-        self._lines: list[deque[Consumer]] = []  # consumers that wait for their turn, the highest priority first
+        self._lines: list[
+            OrderedDict[Consumer, None]
+        ] = []  # those that wait for their turn, the highest priority first
         self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
     def refuses(self, consumer: Consumer) -> bool:
         """Whether the consumer must be refused, because it or an existing consumer is exclusive."""
         if consumer.exclusive and (self.consumers or self.single_active):
             return True
-        return bool(self.consumers) and self.consumers[0].exclusive
+        return len(self.consumers) == 1 and next(iter(self.consumers)).exclusive
 
     def add(self, consumer: Consumer) -> None:
         """Add a consumer."""
-        self.consumers.append(consumer)
+        self.consumers[consumer] = None
         if not self.single_active:
             self.join(consumer)
         elif self.active is None:
             self._activate(consumer)
 
     def remove(self, consumer: Consumer) -> None:
-        """Remove a consumer, in O(consumers)."""
-        self.consumers.remove(consumer)
-        line = self._line(consumer.priority)
-        if consumer in line:
-            line.remove(consumer)
+        """Remove a consumer, in O(1).  Only the search for the next single active consumer looks at all of them."""
+        del self.consumers[consumer]
+        self._line(consumer.priority).pop(consumer, None)
         if consumer is self.active:
             self.active = None
             if self.consumers:
@@ -157,27 +157,26 @@ class Subscribers:
     def join(self, consumer: Consumer) -> None:
         """Put a consumer at the end of the line of its priority: it is new, or it has room again."""
         consumer.stalled = False
-        self._line(consumer.priority).append(consumer)
+        self._line(consumer.priority)[consumer] = None
 
-    def _line(self, priority: int) -> deque[Consumer]:
+    def _line(self, priority: int) -> OrderedDict[Consumer, None]:
         """The line of that priority; a new one if there is none."""
         index = bisect_left(self._priorities, -priority)
         if index == len(self._lines) or self._priorities[index] != -priority:
             self._priorities.insert(index, -priority)
-            self._lines.insert(index, deque())
+            self._lines.insert(index, OrderedDict())
         return self._lines[index]
 
     def next(self) -> Consumer | None:
         """The consumer whose turn it is, or None if nobody has room."""
         for line in self._lines:
             while line:
-                consumer = line[0]
+                consumer = next(iter(line))
                 if consumer.has_room():
-                    if len(line) > 1:
-                        line.rotate(-1)
+                    line.move_to_end(consumer)
                     return consumer
                 consumer.stalled = True
-                line.popleft()
+                del line[consumer]
         return None
 
 

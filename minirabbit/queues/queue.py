@@ -311,7 +311,7 @@ class Queue(DeclaredQueue):
         consumer.queue = None
         self.subscribers.remove(consumer)
         self.deliver_ready()  # another one may have become the single active consumer
-        if not self.consumers:
+        if not self.subscribers.consumers:
             self.touch()
             if self.auto_delete:
                 self.host.remove_queue(self, "auto_delete")
@@ -320,8 +320,8 @@ class Queue(DeclaredQueue):
 
     @property
     def consumers(self) -> list[Consumer]:
-        """All consumers, in the order in which they came."""
-        return self.subscribers.consumers
+        """A new list of all consumers, in the order in which they came."""
+        return list(self.subscribers.consumers)
 
     @property
     def active(self) -> Consumer | None:

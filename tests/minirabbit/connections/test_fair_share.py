@@ -87,3 +87,13 @@ def test_postponed_publishes_keep_their_order_and_are_counted_once(client):
     assert turns_until_idle(client.broker) > 2
     assert [client.call(BasicGet(queue="b"))[0][1] for _ in BODIES] == BODIES
     assert client.broker.counts.received - received == len(BODIES)
+
+
+def test_many_exclusive_queues_are_deleted_in_pieces_and_the_first_at_once(client):
+    queues = client.broker.virtual_hosts["/"].queues
+    client.call(*(QueueDeclare(queue=f"q{number}", exclusive=True) for number in range(150)))
+    turns_until_idle(client.broker)
+    client.session.lost()
+    assert "q0" not in queues and "q149" in queues
+    turns_until_idle(client.broker)
+    assert list(queues) == ["q"]

@@ -171,3 +171,21 @@ def test_a_lost_channel_gives_back_what_it_held_on_all_queues(host):
     jobs.add_consumer(other)
     end_subscriptions([client], [*client.holds.values(), taken])
     assert (other.seen, jobs.consumers, drain(mails)) == (["a*", "b*"], [other], ["c*"])
+
+
+def test_a_consumer_leaves_without_a_search_among_the_others(host):
+    compared = []
+
+    class Counting(Client):
+        __hash__ = Client.__hash__
+
+        def __eq__(self, other):
+            compared.append(other)
+            return self is other
+
+    queue, clients = host.queue(), [Counting() for _ in range(100)]
+    for client in clients:
+        queue.add_consumer(client)
+    for client in reversed(clients):
+        queue.remove_consumer(client)
+    assert (len(compared), queue.consumers) == (0, [])
