@@ -383,10 +383,13 @@ class Broker:
             if names := effective.without_effect(resource, name):
                 logger.info("Without effect here, for the %s %r: %r", resource.name.lower(), name, ", ".join(names))
             await turns.give()
-        topics = {name for kind, name in delta.configs if kind == ResourceType.TOPIC}
-        of_brokers = any(kind == ResourceType.BROKER for kind, _ in delta.configs)
-        for partition in list(self.partitions.values()):
-            if of_brokers or partition.topic in topics:
+        if any(kind == ResourceType.BROKER for kind, _ in delta.configs):
+            keys = list(self.partitions)
+        else:
+            topics = [self.image.topic(name) for kind, name in sorted(delta.configs) if kind == ResourceType.TOPIC]
+            keys = [(topic.id, index) for topic in topics if topic for index in range(len(topic.partitions))]
+        for key in keys:
+            if (partition := self.partitions.get(key)) is not None:
                 partition.log.configure(settings.of_log(partition.topic))
                 partition.configure(settings.of_partition(partition.topic))
                 if partition.leading:

@@ -29,6 +29,11 @@ def check_name(name: str) -> None:
         raise refused(f"'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
 
 
+def folded(name: str) -> str:
+    """Return a name without the differences that metrics or a disk may ignore: "." or "_", and the case."""
+    return name.replace(".", "_").lower()
+
+
 def some_of(partitions: list[str]) -> str:
     """Return up to three partitions and the number of the others, for a line of the log.  Internal ones are only counted."""
     named = sorted(name for name in partitions if not name.startswith("__"))[:3]

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, Protocol, cast
 
 from durable.reserve import is_disk_full
@@ -112,7 +112,7 @@ class Driver:
         self.snapshot_is_postponed = False  # the last snapshot has found the disk full
         self._send, self._on_failed = send, on_failed
         self._tick_s, self._read_ticks, self._slow_disk_ticks = tick_s, read_ticks, slow_disk_ticks
-        self._snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
+        self.snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
         self._loop = asyncio.get_running_loop()
         # The saving and the snapshots that are in progress.
         self._scheduled = self._saving = False
@@ -354,7 +354,7 @@ class Driver:
             self._due = [(index, waiting) for index, waiting in self._due if index > applied]
         self._compact_late()
         may_snapshot = self._snapshotting is None and self._ticks >= self._snapshot_retry_at
-        if applied > self._snapshot_at and may_snapshot and self._snapshot_due():
+        if applied > self._snapshot_at and may_snapshot and self.snapshot_due():
             self._take_snapshot(applied)
 
     def _apply(self, entry: Entry) -> None:
@@ -395,6 +395,8 @@ class Driver:
             self._compact(applied, taken)
         else:
             self._snapshotting = self._loop.create_task(self._await_snapshot(applied, taken))
+            if isinstance(taken, Coroutine):  # `stop` may cancel the task before it has begun to await this
+                self._snapshotting.add_done_callback(lambda _: taken.close())
 
     async def _await_snapshot(self, applied: int, taken: Awaitable[bytes | bytearray]) -> None:
         """Wait for the machine's snapshot, then compact the log.  If a Ready is being saved, compaction comes later."""

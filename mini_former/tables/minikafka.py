@@ -45,6 +45,7 @@ NAMES: dict[str, dict[str, str]] = {
     "minikafka.client.producer": {"minikafka.client.producer": "Place=TopicPartition"},
     "minikafka.cluster.registration": {"mini_infra.former.kafka_names": "PLAINTEXT"},
     "minikafka.controller.image": {"minikafka.controller.image": "Partition=PartitionRegistration"},
+    "minikafka.controller.quorum": {"mini_infra.former.kafka_names": "SNAPSHOT_ENTRIES"},
     "minikafka.groups.consumer_protocol.topic_patterns": {"mini_infra.former.kafka_names": "LOOKAROUND WIDE_ESCAPE"},
     "minikafka.groups.offsets": {
         "minikafka.groups.offset_store": "SLICE Deletion",

@@ -13,6 +13,7 @@ NO_ENCRYPTION = f"a PLAINTEXT listener has neither TLS nor logins; {TRUSTED}"
 PLAINTEXT = 0  # the number of that security protocol
 LISTENERS_NAMED_SO = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"
 LOOKAROUND = re.compile(r"(?<!\\)\(\?<?[=!]")
+SNAPSHOT_ENTRIES = 10_000
 WIDE_ESCAPE = re.compile(r"\\[uUN]")
 
 

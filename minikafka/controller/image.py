@@ -43,6 +43,7 @@ from minikafka.records.metadata import (
     UnregisterBrokerRecord,
     UserScramCredentialRecord,
 )
+from minikafka.topic_names import folded
 
 NO_LEADER = -1
 NO_LEADER_CHANGE, NO_RECOVERY_CHANGE = -2, -1  # in a PartitionChangeRecord
@@ -219,10 +220,15 @@ class MetadataImage:
     configs: dict[tuple[int, str], dict[str, str]] = field(default_factory=dict)
     next_producer_id: int = 0
     credentials: dict[tuple[str, int], UserScramCredentialRecord] = field(default_factory=dict)  # by user and mechanism
+    similar_names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False)  # of topics, by `folded`
 
     def topic(self, name: str) -> Topic | None:
         topic_id = self.topic_ids.get(name)
         return None if topic_id is None else self.topics[topic_id]
+
+    def names_like(self, name: str) -> tuple[str, ...]:
+        """Return the names of the topics that might collide with `name`."""
+        return self.similar_names.get(folded(name), ())
 
     def partition(self, topic_id: bytes, index: int) -> PartitionRegistration | None:
         topic = self.topics.get(topic_id)
@@ -248,6 +254,7 @@ class MetadataImage:
             configs={resource: dict(settings) for resource, settings in self.configs.items()},
             next_producer_id=self.next_producer_id,
             credentials=dict(self.credentials),
+            similar_names=dict(self.similar_names),
         )
 
     def apply(self, records: Iterable[MetadataRecord], offset: int, epoch: int) -> Delta:
@@ -400,6 +407,7 @@ def _set_broker(image: MetadataImage, broker: Broker, delta: Delta) -> None:
 def create_topic(image: MetadataImage, record: TopicRecord, offset: int, delta: Delta) -> None:
     image.topics[record.topic_id] = Topic(record.name, record.topic_id)
     image.topic_ids[record.name] = record.topic_id
+    image.similar_names[folded(record.name)] = (*image.names_like(record.name), record.name)
     delta.created.append(record.topic_id)
 
 
@@ -447,6 +455,8 @@ def clear_elr(image: MetadataImage, record: ClearElrRecord, offset: int, delta: 
 def remove_topic(image: MetadataImage, record: RemoveTopicRecord, offset: int, delta: Delta) -> None:
     topic = image.topics.pop(record.topic_id)
     del image.topic_ids[topic.name]
+    if others := tuple(name for name in image.similar_names.pop(folded(topic.name), ()) if name != topic.name):
+        image.similar_names[folded(topic.name)] = others
     image.configs.pop((ResourceType.TOPIC, topic.name), None)
     for index in range(len(topic.partitions)):
         delta.partitions.pop((topic.id, index), None)

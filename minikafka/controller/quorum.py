@@ -24,11 +24,13 @@ import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from random import Random
 from typing import Any
 
 from durable.disk import Disk
 from durable.folder_names import ignores_case
+from mini_former import keep_former_names
 from minikafka.controller.controller import Controller
 from minikafka.controller.describe_quorum import describe_quorum
 from minikafka.controller.events import tell
@@ -64,7 +66,8 @@ ELECTION_TICKS = 5
 
 The leader sends a heartbeat at each tick.  These heartbeats are most of the work of an idle cluster.
 """
-SNAPSHOT_ENTRIES = 10_000
+REPLAY_BYTES_MIN = 32 * 1024
+"""So many bytes of records are replayed within milliseconds, and are not worth a snapshot."""
 METADATA_GROUP = 0
 HAND_OVER_S = 1.0
 REFILL_LOG_S = 3.0
@@ -126,6 +129,7 @@ class Quorum:
         self.recent_bytes = 0
         self.begins_after = -1
         """The offset before the first entry in `recent`.  A broker that is behind it gets a snapshot."""
+        self._snapshot_bytes = self._bytes_since_snapshot = 0
         # What this node needs as the active controller.
         self._overheard: dict[int, Overheard] = {}
         """Each broker's last heartbeat.  Every controller gets heartbeats, because any may become the active one."""
@@ -152,9 +156,8 @@ class Quorum:
     def start(self) -> None:
         """Take part in the quorum; the listener is open by now, so that the others can speak to us."""
         self.host.dial({voter: address for voter, address in self.voters.items() if voter != self.me})
-        self.driver = self.host.join(
-            METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)), snapshot_entries=SNAPSHOT_ENTRIES
-        )
+        self.driver = self.host.join(METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)))
+        self.driver.snapshot_due = self._snapshot_due
         if self.waits_for():
             self.background.start(self._log_refill(), "refill")
 
@@ -224,6 +227,7 @@ class Quorum:
             tell(delta, self.image)
         self.recent.append(Written(index, epoch, records))
         self.recent_bytes += len(records)
+        self._bytes_since_snapshot += len(records)
         while self.recent_bytes > self.settings.metadata_log_max_record_bytes_between_snapshots:
             oldest = self.recent.popleft()
             self.recent_bytes -= len(oldest.records)
@@ -233,13 +237,29 @@ class Quorum:
         for fetch in list(self._fetching):
             fetch.attempt()
 
+    @property
+    def replay_bytes_max(self) -> int:
+        """The most bytes of records that a start should replay.
+
+        This is the size of the last snapshot.  So the cost of a start depends on the image, and not on its history, and
+        writing snapshots costs about as much as writing the log.
+        """
+        limit = self.settings.metadata_log_max_record_bytes_between_snapshots
+        return min(limit, max(self._snapshot_bytes, REPLAY_BYTES_MIN))
+
+    def _snapshot_due(self) -> bool:
+        return self._bytes_since_snapshot > self.replay_bytes_max or self.driver.snapshot_is_postponed
+
     def snapshot(self) -> Coroutine[Any, Any, bytes]:
         """Return a coroutine that encodes the current image as the shortest log that produces it."""
+        self._bytes_since_snapshot = 0
         return self._encoded_snapshot(self.image.copy())
 
     async def _encoded_snapshot(self, image: MetadataImage) -> bytes:
         head = image.offset.to_bytes(8, "big", signed=True) + image.epoch.to_bytes(EPOCH_BYTES, "big")
-        return head + await encoded(image)
+        snapshot = head + await encoded(image)
+        self._snapshot_bytes = len(snapshot)
+        return snapshot
 
     def restore(self, snapshot: bytes) -> None:
         """Replace the image with a snapshot: our own at the start, or the leader's if we fell behind its log."""
@@ -250,6 +270,7 @@ class Quorum:
         self.recent.clear()
         self.recent_bytes = 0
         self.begins_after = offset
+        self._snapshot_bytes, self._bytes_since_snapshot = len(snapshot), 0
 
     def leadership(self, term: int, leader: int | None) -> None:
         """Handle a new term or leader.  If this node leads, all entries of earlier terms have been applied."""
@@ -385,7 +406,8 @@ class MetadataFetch:
         quorum, request = self.quorum, self.request
         if self._preparing:
             return
-        if request.offset < quorum.begins_after:
+        is_starting = request.offset < 0
+        if request.offset < quorum.begins_after or (is_starting and quorum.recent_bytes > quorum.replay_bytes_max):
             self._preparing = True
             quorum._fetching[self] = None
             quorum.background.start(self._send_snapshot(quorum.image.copy()), "snapshot for a broker")
@@ -414,14 +436,15 @@ class MetadataFetch:
     def _respond(self, response: MetadataFetchResponse) -> None:
         quorum, request = self.quorum, self.request
         size = 0
-        for written in quorum.recent:
-            if written.offset > request.offset:
-                response.entries.append(
-                    MetadataFetchResponse.Entry(offset=written.offset, epoch=written.epoch, records=written.records)
-                )
-                size += len(written.records)
-                if size >= request.max_bytes:
-                    return
+        # Search from the end, because a broker usually lacks only the last entry.
+        missing = list(takewhile(lambda written: written.offset > request.offset, reversed(quorum.recent)))
+        for written in reversed(missing):
+            response.entries.append(
+                MetadataFetchResponse.Entry(offset=written.offset, epoch=written.epoch, records=written.records)
+            )
+            size += len(written.records)
+            if size >= request.max_bytes:
+                return
 
     def refuse(self) -> None:
         """Tell the broker to ask another controller."""
@@ -432,3 +455,6 @@ class MetadataFetch:
             self._timer.cancel()
         self.quorum._fetching.pop(self, None)
         self.respond(response)
+
+
+keep_former_names(globals())

@@ -51,11 +51,9 @@ TopicResponse = CreateTopicsResponse.Topic
 
 def check_collision(image: MetadataImage, name: str) -> None:
     """Raise INVALID_TOPIC_EXCEPTION if the name collides in metrics, which write both a.b and a_b as a_b."""
-    if "." not in name and "_" not in name:
-        return
     unified = name.replace(".", "_")
-    for existing in image.topic_ids:
-        if existing != name and len(existing) == len(name) and existing.replace(".", "_") == unified:
+    for existing in image.names_like(name):
+        if existing != name and existing.replace(".", "_") == unified:
             raise KafkaError(
                 ErrorCode.INVALID_TOPIC_EXCEPTION, f"Topic '{name}' collides with existing topic: {existing}"
             )
@@ -83,7 +81,7 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
     records: list[MetadataRecord] = []
     responses = []
     partitions = 0
-    taken = {name.lower(): name for name in state.image.topic_ids} if state.settings.ignores_case else {}
+    taken = {name.lower(): name for wanted in asked for name in state.image.names_like(wanted)}
     for topic in request.topics:
         if asked[topic.name] > 1:
             continue

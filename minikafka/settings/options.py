@@ -234,7 +234,13 @@ CONTROLLER = [
     fixed("initial.broker.registration.timeout.ms", Int, 60_000, "How long a start may wait for a controller."),
     fixed("controlled.shutdown.enable", Boolean, "true", "Whether a graceful shutdown moves leaders first."),
     fixed("controller.quorum.election.timeout.ms", Int, 500, "Silence after which an election begins.", minimum=0),
-    fixed("metadata.log.max.record.bytes.between.snapshots", Long, 20_971_520, "Bytes between snapshots.", minimum=1),
+    fixed(
+        "metadata.log.max.record.bytes.between.snapshots",
+        Long,
+        20_971_520,
+        "The most bytes between snapshots.",
+        minimum=1,
+    ),
     fixed("request.timeout.ms", Int, 30_000, "How long an admin call waits for its effect."),
 ]
 

@@ -373,6 +373,24 @@ def test_the_owner_may_say_when_a_snapshot_is_due(monkeypatch):
     run(scenario)
 
 
+def test_a_stop_in_the_turn_of_a_snapshot_closes_its_coroutine():
+    class Stopping(LateTable):
+        def snapshot(self):
+            asyncio.get_running_loop().call_soon(self.stop)
+            self.coroutine = super().snapshot()
+            return self.coroutine
+
+    async def scenario(world):
+        cluster = Cluster(world, initial_voters=1, table=Stopping)
+        driver = cluster.driver(await cluster.leader())
+        driver.machine.stop, driver.snapshot_due = driver.stop, lambda: True
+        driver.append(encode_command(OPEN))
+        await asyncio.sleep(1)
+        assert driver.machine.coroutine.cr_frame is None  # otherwise Python warns that it was never awaited
+
+    run(scenario)
+
+
 def test_a_snapshot_that_cannot_be_written_down_ends_the_node():
     async def scenario(world):
         cluster = Cluster(world, initial_voters=1, table=BrokenTable, snapshot_entries=5)

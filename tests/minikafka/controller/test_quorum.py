@@ -538,6 +538,17 @@ def test_a_snapshot_of_a_controller_that_resigned_meanwhile_is_not_given():
     assert with_harness(story, metadata_log_max_record_bytes_between_snapshots=500) == ([None], [])
 
 
+def test_a_starting_broker_gets_a_snapshot_instead_of_a_long_history(monkeypatch):
+    async def story(harness: Harness) -> Any:
+        await behind(harness)
+        harness.fetch(1)  # a running broker
+        await asyncio.sleep(1)
+        return [(bool(answer.entries), bool(answer.snapshot)) for answer in harness.take()]
+
+    monkeypatch.setattr("minikafka.controller.quorum.REPLAY_BYTES_MIN", 500)
+    assert with_harness(story) == [(True, False), (False, True)]
+
+
 def test_what_is_kept_for_brokers_is_bounded():
     async def story(harness: Harness) -> Any:
         harness.active().register()

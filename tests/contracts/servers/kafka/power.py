@@ -137,7 +137,7 @@ async def delete_and_create_the_topic(subject):
 async def take_metadata_snapshots(subject):
     quorum = subject.servers["n1"].quorum
     journal = quorum.host.store.journal
-    quorum.driver._snapshot_due, journal.segment_bytes = lambda: True, 1
+    quorum.driver.snapshot_due, journal.segment_bytes = lambda: True, 1
     await subject.put([0])
     await subject.until(lambda: journal.start)
 
