@@ -161,9 +161,9 @@ DIMENSIONS = (
     Dimension("bindings", "bind n patterns, use each, and delete their queue", 1500, bindings),
     Dimension("consumers", "n consumers of a queue get a message, and cancel", 1000, consumers),
     Dimension("channels", "n channels get ten messages each", 200, channels),
-    Dimension("connections", "n connections get a message, and close", 200, connections),
+    Dimension("connections", "n connections get a message, and close", 100, connections),
     Dimension("restarts", "the nth restart with 200 queues of 100 messages", 2, restarts, CONSTANT),
     Dimension("cluster-backlog", "as backlog, with a quorum queue", 3000, partial(backlog, in_cluster=True)),
-    Dimension("cluster-queues", "as queues, on three nodes", 60, partial(queues, in_cluster=True)),
-    Dimension("cluster-consumers", "as consumers, with a quorum queue", 100, partial(consumers, in_cluster=True)),
+    Dimension("cluster-queues", "as queues, on three nodes", 25, partial(queues, in_cluster=True)),
+    Dimension("cluster-consumers", "as consumers, with a quorum queue", 40, partial(consumers, in_cluster=True)),
 )
