@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Protocol, TypeVar
 
 from miniredis.environment import Environment
-from miniredis.keyspace.glob import CompiledPatterns
+from miniredis.keyspace.glob import CompiledPatterns, compiled
 from miniredis.wire.replies import Push
 
 Member = TypeVar("Member")
@@ -49,6 +49,12 @@ class PubSub:
     def publish_shard(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
         return _send(self.shard_channels.get(channel, {}), Push([b"smessage", channel, message]))
+
+    def subscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
+        """Add a subscription to one of the three tables."""
+        if table is self.patterns and name not in table:
+            self._compiled[name] = compiled(name)  # or the next PUBLISH would compile all new patterns in one step
+        self.add(table, name, session)
 
     def unsubscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
         """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""

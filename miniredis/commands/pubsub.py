@@ -37,7 +37,7 @@ def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     for name in names:
         if name not in mine:
             mine[name] = None
-            session.engine.pubsub.add(all_, name, session)
+            session.engine.pubsub.subscribe(all_, name, session)
         session.confirm(Push([f"{kind}subscribe".encode(), name, _count(session, kind)]))
     session.state_changed()
     return NO_REPLY

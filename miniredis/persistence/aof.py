@@ -30,6 +30,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from io import BytesIO
 
 from durable.appender import Appender
 from durable.disk import File
@@ -64,7 +65,10 @@ def encode(request: Request) -> bytes:
             lines.append(BULK_HEADERS[len(word)])
             lines.append(word)
     except IndexError:  # the tables have no header for so long a word, or for so many words
-        return b"*%d\r\n%b" % (len(request), b"".join([ARGUMENT % (len(word), word) for word in request]))
+        encoded = BytesIO()  # a list of pieces and their `join` would take much more memory
+        encoded.write(b"*%d\r\n" % len(request))
+        encoded.writelines(ARGUMENT % (len(word), word) for word in request)
+        return encoded.getvalue()
     lines.append(b"")
     return b"\r\n".join(lines)
 

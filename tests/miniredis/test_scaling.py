@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from miniredis.keyspace import buckets, lazy_free
-from miniredis.persistence import listpack, rdb
+from miniredis.keyspace import buckets, glob, lazy_free
+from miniredis.persistence import aof, listpack, rdb
 from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.values import indexing
 from miniredis.wire import requests
@@ -23,12 +23,12 @@ def spy(monkeypatch, owner, name):
     return mock
 
 
-def peak_bytes(redis, line):
-    """Return the most memory that a command takes when it runs for the second time."""
-    redis(*line.split())
+def peak_bytes(function, *arguments):
+    """Return the most memory that a function takes when it is called for the second time."""
+    function(*arguments)
     tracemalloc.start()
     try:
-        redis(*line.split())
+        function(*arguments)
         return tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
@@ -124,14 +124,14 @@ def test_a_command_that_can_stop_early_does_not_copy_the_collection(line):
     redis = Redis()
     redis("RPUSH", "list", "head", "head", *range(5000), "tail", "tail")
     redis("SADD", "set", *range(5000))
-    assert peak_bytes(redis, line) < 8 * 5000 / 2
+    assert peak_bytes(redis, *line.split()) < 8 * 5000 / 2
 
 
 def test_a_push_does_not_copy_the_line_of_blocked_clients():
     redis = Redis()
     for _ in range(2000):
         redis("BLPOP", "k", 0, client=redis.connect())
-    assert peak_bytes(redis, "RPUSH k v") < 8 * 2000 / 2
+    assert peak_bytes(redis, "RPUSH", "k", "v") < 8 * 2000 / 2
 
 
 def test_a_capped_list_is_not_measured_again_at_each_trim(monkeypatch):
@@ -148,3 +148,16 @@ def test_watch_does_not_compare_a_key_with_all_watched_keys():
 
     Redis()("WATCH", *(Key(b"%d" % number) for number in range(100)))
     assert Key.__eq__.call_count < 100
+
+
+def test_a_long_request_is_encoded_for_the_log_without_a_second_copy():
+    words = [bytes(100)] * 5000
+    assert aof.encode(words) == request(words)
+    assert peak_bytes(aof.encode, words) < 2 * len(request(words))
+
+
+def test_the_first_publish_compiles_no_pattern(monkeypatch):
+    redis = Redis()
+    redis("PSUBSCRIBE", "a*", "b*", client=redis.connect())
+    compiled = spy(monkeypatch, glob, "compiled")
+    assert (redis.ask("PUBLISH a m"), compiled.call_count) == (1, 0)
