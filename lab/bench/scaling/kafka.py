@@ -197,12 +197,12 @@ def groups(n: int, meter: Meter) -> None:
 def classic_members(n: int, meter: Meter) -> None:
     join = JoinGroupRequest(group_id="g", session_timeout_ms=TIMEOUT_MS, rebalance_timeout_ms=TIMEOUT_MS)
     join.protocol_type, join.protocols = "consumer", [JoinGroupRequest.Protocol(name="range")]
-    with measured(meter, n + 1) as [first, *clients]:
+    with measured(meter, n) as clients:
         members = {client.ask(join).member_id: client for client in clients}
         # The first generation does not wait for everybody who has got an id, but the second one does.
-        join.member_id = first.ask(join).member_id
-        first.succeed(join)
-        first.succeed(LeaveGroupRequest(group_id="g", member_id=join.member_id))
+        join.member_id = next(iter(members))
+        clients[0].succeed(join)
+        join.protocols[0].metadata = b"changed"
         for member_id, client in members.items():
             join.member_id = member_id
             client.send(join)
@@ -240,7 +240,7 @@ DIMENSIONS = (
     Dimension("value", "produce and fetch records of n bytes", 3_000_000, value),
     Dimension("records", "batches of n records for a compacted topic", 8000, records),
     Dimension("partitions", "create, write, read and delete n partitions", 100, partitions),
-    Dimension("topics", "create and delete n topics, one by one", 100, topics),
+    Dimension("topics", "create and delete n topics, one by one", 50, topics),
     Dimension("segments", "write n segments, and fetch from each", 50, segments),
     Dimension("connections", "n consumers wait for one record", 300, connections),
     Dimension("producers", "n idempotent producers write to a partition", 250, producers),
