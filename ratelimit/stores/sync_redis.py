@@ -9,6 +9,7 @@ It uses the same keys and scripts, so that both kinds of callers share their lim
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from types import MethodType
 from typing import TYPE_CHECKING, Any
 
 from ..decision import Ask, Decision
@@ -96,7 +97,7 @@ class SyncRedisStore:
 
     def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
-        if len(asks) == 1 and self.client is self._plain_client and asks[0].limit.rate:
+        if len(asks) == 1 and self.client is self._plain_client and asks[0].limit.rate and _is_unpatched(self.client):
             return self._hit_one(asks[0], now_ms)
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
@@ -168,7 +169,7 @@ class SyncRedisStore:
     def _hit_one(self, ask: Ask, now_ms: int | None) -> list[Decision]:
         """Send the same command as `_decide`, but from cached bytes, and directly on a connection of the client's pool.
 
-        That skips redis-py's encoding, retries and tracing.  So a client that the caller has made never comes here.
+        That skips redis-py's encoding and retries.  So a client that the caller has made or patched never comes here.
         """
         if now_ms is None and self._now_ms is not None:
             now_ms = self._now_ms()
@@ -186,3 +187,11 @@ class SyncRedisStore:
             return self._decide([ask], now_ms, "hit")
         except self._errors.RedisError as error:
             raise self._unavailable(error) from error
+
+
+def _is_unpatched(client: Any) -> bool:
+    """Return whether no tracer and no test has replaced a method that the fast path skips."""
+    return all(
+        type(method) is MethodType and getattr(method, "__globals__", {}).get("__name__", "").startswith("redis.")
+        for method in (client.evalsha, client.execute_command)
+    )

@@ -349,13 +349,19 @@ def test_the_sync_fast_path_shares_its_count_and_survives_lost_scripts_and_conne
     fast = SyncRedisStore.from_url(f"redis://127.0.0.1:{redis_port}", timeout_ms=10_000, now_ms=lambda: START_MS)
     plain = SyncRedisStore(fast.client, now_ms=lambda: START_MS)
     asks = [Ask(Limit(9, 60_000, algorithm="fixed_window"), "zoë")]
-    with fast.client as client, patch.object(client, "evalsha", wraps=client.evalsha) as evalsha:
-        assert [store.hit(asks)[0].remaining for store in (plain, fast, fast, plain)] == [8, 7, 6, 5]
-        assert evalsha.call_count == 2
+    with fast.client as client, patch.object(client, "parse_response", wraps=client.parse_response) as parsed:
+        plain.hit(asks)  # this loads the script
+        parsed.reset_mock()
+        assert [store.hit(asks)[0].remaining for store in (fast, fast, plain)] == [7, 6, 5]
+        assert parsed.call_count == 1
         client.script_flush()
         assert fast.hit(asks)[0].remaining == 4
         client.connection_pool.disconnect()
         assert fast.hit(asks)[0].remaining == 3
+        with patch.object(
+            redis.Redis, "execute_command", autospec=True, side_effect=redis.Redis.execute_command
+        ) as traced:
+            assert (fast.hit(asks)[0].remaining, traced.call_count) == (2, 1)
 
 
 def test_the_sync_store_says_that_redis_is_gone():
