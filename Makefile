@@ -176,7 +176,8 @@ bench: setup peers  ## benchmark miniredis against redis-server
 bench-kafka: setup peers real-kafka  ## one broker and three, beside Apache Kafka and a baseline; about an hour
 	$(BIN)/mini bench kafka
 
-bench-rabbit: setup peers real-rabbit-4  ## minirabbit beside RabbitMQ 4 and a baseline; ten minutes
+bench-rabbit: setup peers  ## minirabbit beside RabbitMQ and a baseline; ten minutes
+	@$(MAKE) --no-print-directory $$(command -v micromamba >/dev/null && echo real-rabbit-4 || echo real-rabbit)
 	$(BIN)/mini bench rabbit
 
 bench-kv: setup peers  ## the key-value store beside miniredis and a baseline; four minutes

@@ -121,9 +121,7 @@ class Subscribers:
         self.single_active = single_active
         self.active: Consumer | None = None
         self.by_priority = by_priority
-        self._lines: list[
-            OrderedDict[Consumer, None]
-        ] = []  # those that wait for their turn, the highest priority first
+        self._lines: list[OrderedDict[Consumer, None]] = []  # of waiting consumers, the highest priority first
         self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
     def refuses(self, consumer: Consumer) -> bool:
