@@ -11,7 +11,7 @@ from mini_infra.testing.servers import Kafka
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from minikafka.wire.apis import APIS
-from minikafka.wire.errors import ErrorCode
+from minikafka.wire.errors import error_named
 from minikafka.wire.frame import read_response, request_frame
 from minikafka.wire.messages.fetch import FetchRequest
 from minikafka.wire.messages.groups import (
@@ -66,7 +66,7 @@ class Client:
         deadline = time.monotonic() + TIMEOUT_MS / 1000
         while True:
             found = results(self.ask(request))
-            errors = {ErrorCode(each.error_code) for each in found if each.error_code}
+            errors = {error_named(each.error_code) for each in found if each.error_code}
             if not errors:
                 return found
             assert all(error.retriable for error in errors) and time.monotonic() < deadline, errors
