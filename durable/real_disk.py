@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import mmap
 import os
 import stat
 from collections.abc import Awaitable
@@ -25,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
 from durable.disk import Disk, FsyncFailed
+from durable.mapped_file import view_of
 from durable.reserve import ReservingDisk
 from durable.system import force_out, full_fsync, lock_both_ways
 
@@ -238,17 +238,7 @@ class RealDisk:
             raise type(error)(error.errno, error.strerror, path) from None
 
     def view(self, path: str, position: int, length: int) -> memoryview:
-        """Map `length` bytes from `position`, or fewer if the file ends.  The mapping lives as long as the view."""
-        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            end = min(position + length, os.fstat(fd).st_size)
-            if end <= position:
-                return memoryview(b"")
-            page = position - position % mmap.ALLOCATIONGRANULARITY
-            mapped = mmap.mmap(fd, end - page, access=mmap.ACCESS_READ, offset=page)
-        finally:
-            os.close(fd)
-        return memoryview(mapped)[position - page :]
+        return view_of(path, position, length)
 
 
 def make_private(disk: Disk, folder: str) -> bool:

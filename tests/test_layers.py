@@ -96,6 +96,7 @@ SERVING_SEEN_IN_LB = {"lb/fast/acceptor.py", "lb/legs/leg.py", "lb/frontend.py",
 """The balancer's connections, and what they are handed."""
 CONNECTIONS = {
     "minikafka/network/client_connection.py",
+    "minikafka/network/zero_copy.py",
     "minirabbit/client_socket.py",
     "minirabbit/cluster/links.py",
     "minirabbit/cluster/port.py",
@@ -112,10 +113,12 @@ ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
+    "durable/mapped_file.py",  # its views
     "durable/system.py",  # its syncs and locks
     "lb/fast/acceptor.py",  # real sockets only; a simulated one stays with the loop
     "lb/machine.py",  # the files that lb.toml names, the access log, the real clocks
     "minikafka/compaction/child.py",  # the process that compacts large logs
+    "minikafka/network/zero_copy.py",  # real files only; a simulated disk has no mappings
     "minikafka/security/tls.py",  # key stores, and the pipe through which `ssl` reads a key
     "miniredis/process/file_claims.py",  # a lock on the data folder
     "miniredis/process/machine.py",  # INFO about the process, CONFIG REWRITE

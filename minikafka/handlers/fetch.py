@@ -4,7 +4,8 @@
                 since version 11 it may read from any replica
     follower    reads up to the log end; its offsets acknowledge what it has; uses a session (replication/sessions.py)
 
-Records are never decoded.  The data of a rolled segment goes from the page cache to the socket as a view of the file.
+Records are never decoded.  They go from the page cache to the socket as a view of the file, and to a consumer with zero
+copy (network/zero_copy.py).  A follower's records may yet be truncated, which is expensive after zero copy (log/segment.py).
 
 Source: Kafka `KafkaApis.handleFetchRequest`, `ReplicaManager.fetchMessages`; KIP-74, KIP-227, KIP-392, KIP-516.
 """
@@ -98,6 +99,8 @@ class Consume:
         if request.isolation_level not in ISOLATION_LEVELS and any(map(self._is_known, self.wanted)):
             self.reply(self._refused(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
+        if self.replica.replica_id < 0 and broker.settings.mini_fast_paths:
+            self.context.use_zero_copy()
         if self.attempt(request.max_wait_ms <= 0 or self.replica.replica_id >= 0):
             return
         watched = [found for found in map(self._find, self.wanted) if found is not None]

@@ -10,7 +10,8 @@
 Only the last segment of a log, the active one, is written.  A read returns a view of the page cache without a copy,
 unless it is so small that copying is faster.  A view stays valid if its file is renamed or unlinked, but not if the
 file is truncated: reading a mapping past the end of its file kills the process.  So while a view exists, truncation
-copies the remaining bytes to a new file, which takes over the name.
+copies the remaining bytes to a new file, which takes over the name.  It also does so if it removes bytes that were
+sent with sendfile, because a socket may still refer to them.
 
 Source: Kafka's `LogSegment.java`, `FileRecords.java`.  Next: segmented_log.py puts segments in order.
 """
@@ -29,6 +30,7 @@ from weakref import WeakSet
 from zlib import crc32
 
 from durable.disk import Disk, DiskError
+from durable.mapped_file import MappedFile
 from durable.reserve import FULL
 from minikafka.log.index import TIME_ENTRY, BadIndex, OffsetIndex, TimeIndex
 from minikafka.log.open_files import OpenFiles
@@ -108,6 +110,7 @@ class Segment:
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
+        self._sent_until = 0  # sendfile has read no further than this position
 
     @property
     def disk(self) -> Disk:
@@ -269,7 +272,12 @@ class Segment:
         view = self.disk.view(self.path, position, size)
         if isinstance(view.obj, mmap):
             self._views.add(view.obj)  # every slice of the view keeps this mapping alive
+        if isinstance(view.obj, MappedFile):
+            view.obj.on_send = self._note_sent
         return view
+
+    def _note_sent(self, end: int) -> None:
+        self._sent_until = max(self._sent_until, end)
 
     def batches(self, position: int = 0) -> Iterator[tuple[int, Batch]]:
         """Yield (position, header) for each batch, starting with the batch at `position`.  Raises BadBatch."""
@@ -347,13 +355,14 @@ class Segment:
 
         The change is durable at once.  Otherwise a power failure could mix the removed bytes with later appends.
         """
-        if self._views:
+        if self._views or size < self._sent_until:
             aside = self.path + ".cut"
             self.copy_to(aside, 0, size)
             self.files.close(self.path)
             self.disk.rename(aside, self.path)
             self.disk.fsync_dir(self.folder)
             self._views.clear()
+            self._sent_until = 0
         else:
             file = self.files.get(self.path)
             file.truncate(size)

@@ -25,6 +25,7 @@ from typing import Any
 from minikafka.network.connection_limit import Places
 from minikafka.network.request_memory import RequestMemory
 from minikafka.network.request_order import rule_of, waits_for
+from minikafka.network.zero_copy import send_directly
 from minikafka.security.login import unsupported_version
 from minikafka.settings.typed_settings import KafkaSettings
 from minikafka.wire.apis import API_VERSIONS, Api
@@ -73,6 +74,7 @@ class Client(FrameConnection):
         self.kept_for: frozenset[int] = frozenset()
         self.verifying = False  # a produce waits for its transaction coordinator, and keeps its memory
         self.ended = False  # the client sends no more
+        self.zero_copy = False
 
     def made(self) -> None:
         peer = self.transport.get_extra_info("peername")
@@ -199,6 +201,12 @@ class Client(FrameConnection):
         logger.info("Closing the connection of %s: API %d version %d is not served", self.host, *header[:2])
         self.abort("unsupported API or version")
 
+    def flush(self) -> None:
+        if self.zero_copy:
+            self._queued = send_directly(self.transport, self._queued)
+            self._update_write_path()
+        super().flush()
+
     def lost(self, why: Exception | str | None) -> None:
         self.replies.discard()
         self.kept = None
@@ -222,6 +230,10 @@ class RequestContext:
     def disconnect(self, why: str) -> None:
         """End the connection: some mistakes get no response."""
         self._client.close(why)
+
+    def use_zero_copy(self) -> None:
+        """Send the records of this connection with sendfile from now on: see zero_copy.py."""
+        self._client.zero_copy = True
 
     def hold_connection(self) -> None:
         """Begin no later request of this connection until `resume_connection` is called."""

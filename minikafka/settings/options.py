@@ -114,7 +114,7 @@ NETWORK = [
         -1,
         "Memory for large requests while they are read, over all connections; -1 means 512 MiB.",
     ),
-    fixed("mini.fast.paths", Boolean, "true", "Whether the usual Produce takes the fast path.", ours=True),
+    fixed("mini.fast.paths", Boolean, "true", "Whether Produce and Fetch take their fast paths.", ours=True),
 ]
 
 TOPICS = [

@@ -1,0 +1,47 @@
+"""A part of a file in memory (mmap), which the kernel can also send straight to a socket (sendfile)."""
+
+import os
+from collections.abc import Callable
+from mmap import ACCESS_READ, ALLOCATIONGRANULARITY, mmap
+
+
+class MappedFile(mmap):
+    """The mapping behind a view of `length` bytes from `position`.
+
+    on_send   called with the end of the view before a sendfile.  The socket then refers to the page cache until the peer
+              has read, which may be long after the view has gone.  So those bytes must never be changed in place.
+    """
+
+    path: str
+    status: os.stat_result
+    position: int
+    length: int
+    on_send: Callable[[int], None] | None = None
+
+    def send_to(self, socket_fd: int) -> int:
+        """Send as much of the view as the socket takes at once, and return how much that was.  Raises OSError."""
+        fd = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            if not os.path.samestat(os.fstat(fd), self.status):
+                return 0  # another file has taken over the name
+            if self.on_send:
+                self.on_send(self.position + self.length)
+            return os.sendfile(socket_fd, fd, self.position, self.length)
+        finally:
+            os.close(fd)
+
+
+def view_of(path: str, position: int, length: int) -> memoryview:
+    """Map `length` bytes from `position`, or fewer if the file ends.  The mapping lives as long as the view."""
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        status = os.fstat(fd)
+        end = min(position + length, status.st_size)
+        if end <= position:
+            return memoryview(b"")
+        page = position - position % ALLOCATIONGRANULARITY
+        mapped = MappedFile(fd, end - page, access=ACCESS_READ, offset=page)
+    finally:
+        os.close(fd)
+    mapped.path, mapped.status, mapped.position, mapped.length = path, status, position, end - position
+    return memoryview(mapped)[position - page :]
