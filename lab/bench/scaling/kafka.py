@@ -229,7 +229,7 @@ def members(n: int, meter: Meter) -> None:
 def restarts(n: int, meter: Meter) -> None:
     with Kafka() as server:
         with closing(Client(server)) as client:
-            client.create(partitions=200)
+            client.create(partitions=2000)
         for _ in range(n):
             server.stop()
             with meter(server):  # the last one counts
@@ -248,5 +248,5 @@ DIMENSIONS = (
     Dimension("groups", "n groups commit an offset", 300, groups),
     Dimension("classic-members", "n members join a classic group, and leave", 200, classic_members),
     Dimension("members", "the same with the consumer protocol", 100, members),
-    Dimension("restarts", "the nth restart with 200 partitions", 2, restarts, bound=1.3),
+    Dimension("restarts", "the nth restart with 2,000 partitions", 2, restarts, bound=1.3),
 )
