@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import compress, count
+from itertools import compress, count, islice
 from typing import NamedTuple
 
 from . import versions
@@ -31,6 +31,8 @@ logger = logging.getLogger("kvstore")
 VALUE_BYTES_MAX = 16 * 1024 * 1024
 COPY_BYTES_MAX = 50 * 1024 * 1024
 """The most bytes of all siblings together at which a write is accepted.  It is Riak's object.size.maximum."""
+LOAD_KEYS = 500
+"""A start passes over the keys several times.  It takes so few at once that they stay in the processor's caches."""
 PROGRESS_KEYS = 1_000_000
 """A start logs its progress after this many keys."""
 
@@ -93,13 +95,19 @@ class Replica:
 
     def _load_partition(self, partition: int, entries: dict[bytes, bytes]) -> None:
         """Build one tree for each N that the keys of a partition have, and note their tombstones."""
-        keys, joined = list(entries), b"".join(entries.values())
+        keys_left, entries_left = iter(entries), iter(entries.values())
+        while keys := list(islice(keys_left, LOAD_KEYS)):
+            self._load_keys(partition, keys, list(islice(entries_left, LOAD_KEYS)))
+
+    def _load_keys(self, partition: int, keys: list[bytes], entries: list[bytes]) -> None:
+        joined = b"".join(entries)
         n_values = list(map(self._n_of, keys))
         for n in (distinct := sorted(set(n_values))):
             copies = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
             self.trees[partition, n].add_all(compress(copies, map(n.__eq__, n_values)) if len(distinct) > 1 else copies)
         if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
-            self.tombstones |= {key: digest_in(entry) for key, entry in entries.items() if entry[0] == TOMBSTONE}
+            pairs = zip(keys, entries, strict=True)
+            self.tombstones |= {key: digest_in(entry) for key, entry in pairs if entry[0] == TOMBSTONE}
 
     def read(self, key: bytes) -> bytes:
         """Return the encoded copy of `key`, or no bytes.  A corrupt copy is forgotten, so that repair brings it back."""

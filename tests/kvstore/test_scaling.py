@@ -25,6 +25,7 @@ def test_a_start_builds_the_same_trees_as_the_writes_without_a_call_for_each_key
         first.make_version(b"%d" % (number % 2500), Change(b"value" if number % 7 else None, {}, True), number)
     first.drop(b"1", first.digest(b"1"))
     monkeypatch.setattr("kvstore.replica.PROGRESS_KEYS", 1000)
+    monkeypatch.setattr("kvstore.replica.LOAD_KEYS", 3)
     with caplog.at_level(logging.INFO, "kvstore"), patch.object(Tree, "replace") as replace:
         assert state_of(started(disk)) == state_of(first)
     assert (replace.call_count, caplog.text.count("of 2499 keys")) == (0, 2)
