@@ -86,7 +86,7 @@ AMQP = Protocol(
     amqp_connection,
 )
 
-BROKERS: dict[str, Start] = {"minirabbit": rabbit.mini_rabbit, "RabbitMQ": rabbit.rabbitmq_server}
+BROKERS: dict[str, Start] = {"minirabbit": rabbit.mini_rabbit, "RabbitMQ": rabbit.newest_rabbitmq}
 FLOODED: dict[str, tuple[Start, Protocol]] = {
     "miniredis": (redis.mini_redis, RESP),
     "redis-server": (redis.redis_server, RESP),

@@ -24,7 +24,7 @@ COMMANDS: dict[str, Start] = {
     "mini kafka start": kafka.mini_kafka_cluster,
     "Apache Kafka, with formatting": kafka.kafka_broker,
     "mini rabbit start": rabbit.mini_rabbit,
-    "RabbitMQ": rabbit.rabbitmq_server,
+    "RabbitMQ": rabbit.newest_rabbitmq,
 }
 
 

@@ -28,7 +28,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import token_hex
@@ -154,6 +154,11 @@ def rabbitmq_server(
             yield rabbit
         finally:
             rabbit.stop()
+
+
+def newest_rabbitmq() -> AbstractContextManager[Rabbit]:
+    """Run the RabbitMQ that the benchmarks compare with."""
+    return rabbitmq_server(script=newest_script())
 
 
 @contextmanager
