@@ -12,18 +12,26 @@ LOWER_IS_BETTER = re.compile(r"\bms\b|memory|MB|seconds")
 # For each page: the columns whose ratios count, the usual row and the weakest row.  A row is named by the
 # beginning of its table's caption and by its title.  If a new measurement has another weakest row, reword the README too.
 PAGES = {
-    "redis.md": (["mini / redis-server"], ("-P 1, persistence everysec", "SET"), ("1,000,000 SETs", "SETs a second")),
+    "redis.md": (
+        ["mini / redis-server"],
+        ("-P 1, persistence everysec", "SET"),
+        ("-P 16, persistence everysec", "INCR"),
+    ),
     "kafka.md": (
         ["mini / kafka"],
         ("With one broker", "1 KB, produced and consumed by librdkafka"),
-        ("One broker", "compacted records/s"),
+        ("With two brokers", "1 KB, a move to the other broker"),
     ),
     "rabbit.md": (["mini / RabbitMQ"], ("Messages", "a work queue with pika, 1 KB"), ("Messages", "the same, 10 KB")),
-    "lb.md": (["mini / haproxy"], ("Requests", "browsers, no two heads alike"), ("Requests", "browsers over HTTP/2")),
+    "lb.md": (
+        ["mini / haproxy"],
+        ("Requests", "browsers, no two heads alike"),
+        ("Requests", "small responses over HTTP/2"),
+    ),
     "kv.md": (
         ["mini / miniredis", "mini / batching floor"],
         ("Operations of one node", "SET, a second"),
-        ("Operations of five nodes", "50 connections, a CPU-second"),
+        ("Operations of five nodes", "250 connections, a CPU-second"),
     ),
     "ratelimit.md": (
         ["mini / fastest"],
