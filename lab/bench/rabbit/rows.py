@@ -26,7 +26,7 @@ from lab.bench.rabbit.load import Measured, Preparing, binary, drive, through_pi
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
 from lab.processes.peer import Peer, PeerMissing, running
-from lab.processes.rabbit import Rabbit, mini_rabbit, newest_rabbitmq, rabbit_answers
+from lab.processes.rabbit import Rabbit, mini_rabbit, newest_script, rabbit_answers, rabbitmq_server
 from mini_former import keep_former_names
 
 REST_S = 1.0  # after a start, before memory is read
@@ -63,7 +63,7 @@ def floor() -> AbstractContextManager[Peer]:
     return running("floor", command, rabbit_answers)
 
 
-REAL = Contestant("RabbitMQ", newest_rabbitmq)
+REAL = Contestant("RabbitMQ", lambda: rabbitmq_server(script=newest_script()))
 OURS = Contestant(MINI, mini_rabbit)
 FLOOR = Contestant("floor", floor)
 CONTESTANTS = (REAL, OURS, FLOOR)
