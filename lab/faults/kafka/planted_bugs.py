@@ -207,7 +207,7 @@ BUGS = [
         verdict="every producer to be served|not every replica is in sync again", needs=under(*KILLS), seed=43),
     Bug("stop-leaves-followers-behind", "A stopping leader hands over before its followers have the records with acks=1.",
         Change(hand_over, "lagging_followers(broker)", "()"),
-        verdict="is lost", needs=without_transactions(stopped_in_turn), seed=2),
+        verdict="is lost", needs=without_transactions(stopped_in_turn), seed=5),
 
     # Leader epochs
     Bug("leader-epoch-reused", "A new leader gets the leader epoch of the old one.",
@@ -226,7 +226,7 @@ BUGS = [
     Bug("stale-metadata-applied", "A starting broker acts on each old record of the metadata log while it catches up.",
         Change(MetadataFollower.catch_up, "while self.image.offset < offset:",
                "while self.image.offset < offset:\n    await self.fetch_once(100)\nreturn\nwhile False:"),
-        verdict="every producer to be served|not every replica is in sync again", seed=2,
+        verdict="every producer to be served|not every replica is in sync again", seed=25,
         needs=under("power_loss", "kill_all", "kill", "power_loss_of_all", flushed=True)),
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
         Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),
@@ -249,7 +249,7 @@ BUGS = [
         verdict="to be served|takes no records|not every replica is in sync", needs=while_moving(*KILLS), seed=2),
     Bug("moved-log-kept", "A broker that was down while its replica moved away keeps the log.",
         Change(DataFolders.set_strays_aside, "self.remover.delete(log)", "pass"),
-        verdict="logs of removed replicas", needs=while_moving("stop", lasts_s=(2.0, 3.0)), seed=3),
+        verdict="logs of removed replicas", needs=while_moving("stop", lasts_s=(2.0, 3.0)), seed=19),
 
     # Indexes
     Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",

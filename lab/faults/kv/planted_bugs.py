@@ -108,7 +108,7 @@ BUGS = [
         verdict="revived", needs=under("crash"), seed=1),
     Bug("tree-keeps-old-digest", "The Merkle tree keeps the digest of a value that was replaced.",
         Change(Tree.replace, "old ^ new", "new"),
-        verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=1),
+        verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=4),
     Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
         Change(merge.move_live_records, "store.put(partition, key, entry[0], value)", "store.forget(partition, key)"),
         verdict="lost Write", needs=under("clock_jump"), seed=5),

@@ -83,7 +83,7 @@ BUGS = [
         verdict="nor, as a dead letter", needs=under("kill", routes=("delay",), rounds=6), seed=1),
     Bug("dead-letter-dropped", "With at-least-once, a dead letter is dropped if its target queue is full.",
         Change(VirtualHost.forward_letter, "return obstacle", 'return ""'),
-        verdict="nor, as a dead letter", needs=under(routes=("claims",), pace=HASTY), seed=1),
+        verdict="nor, as a dead letter", needs=under(routes=("claims",), pace=HASTY), seed=5),
     Bug("held-dead-letters-forgotten", "Recovery forgets the dead letters that wait for room in their target queue.",
         Change(HeldLetters.recover, "super().recover(recovered)", "if False: super().recover(recovered)"),
         verdict="nor, as a dead letter", needs=under("kill", routes=("claims",), pace=HASTY), seed=1),

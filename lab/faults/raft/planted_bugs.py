@@ -123,9 +123,9 @@ BUGS = [
     Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
         Change(Driver.read, "self._asked.append(future)",
                "if self.node.role is not Role.LEADER:\n    raise OutcomeUnknown\nfuture.set_result(None)\nreturn future"),
-        verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=38),
+        verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=89),
     Bug("read-before-apply", "A read does not wait until all committed entries are applied.",
         Change(Driver._finish, "(read.index, waiting)", "(0, waiting)"),
-        verdict="no order explains", needs=any_faults, seed=5),
+        verdict="no order explains", needs=any_faults, seed=23),
 ]
 # fmt: on

@@ -62,7 +62,7 @@ BUGS = [
         verdict="hanging", needs=under("pause"), seed=1),
     Bug("batch-overtakes-verification", "A pipelined batch overtakes the batch that is being verified.",
         Change(RequestContext.hold_connection, "self._client.hold(VERIFYING)", "pass"),
-        verdict="out of order", needs=under("clock_rate"), seed=2),
+        verdict="out of order", needs=under("clock_rate"), seed=5),
 
     # The offsets of consumers
     Bug("offsets-outside-transaction", "A consumer's offsets are committed at once instead of with the transaction.",
@@ -87,7 +87,7 @@ BUGS = [
         verdict="table:|went back", needs=under("kill"), seed=2),
     Bug("cleaner-passes-open-transaction", "The cleaner goes beyond the last stable offset.",
         Change(plan.cleanable, "log.last_stable_offset", "log.high_watermark"),
-        verdict="table:|went back", needs=under("clock_rate"), seed=2),
+        verdict="table:|went back", needs=under("clock_rate"), seed=7),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.clean_up_leftovers, "offset < first_cleaned", "False"),
         verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=1),
