@@ -29,6 +29,10 @@ settings.load_profile("untimed")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# `nohup` does the same with SIGHUP.  A handler that does nothing still protects this process, and a new program does not inherit it.
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
+
 # The variables of the `make` that runs these tests must not reach a `make` that a test starts.
 os.environ.pop("MAKEFLAGS", None)
 
