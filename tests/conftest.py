@@ -29,7 +29,7 @@ settings.load_profile("untimed")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# `nohup` does the same with SIGHUP.  A handler that does nothing still protects this process, and a new program does not inherit it.
+# `nohup` does the same with SIGHUP.  An empty handler still protects this process, and no new program inherits it.
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
