@@ -34,7 +34,7 @@ from minikafka.settings.java_values import trimmed
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, ListInText, Long, OneOf, Or, Roles, Short, told
 from minikafka.settings.listener_settings import dotted, overridden
 from minikafka.settings.refusals import Refusals
-from minikafka.settings.security_options import SECURITY_OPTIONS
+from minikafka.settings.security_options import SECURITY_OPTIONS, without_open_authorizer
 from minikafka.settings.setting_rules import check_rules
 from minikafka.settings.silent_options import DOUBLE_MAX, SILENT_OPTIONS, with_classic
 from minikafka.settings.topic_options import as_of_topics
@@ -115,6 +115,13 @@ NETWORK = [
         "Memory for large requests while they are read, over all connections; -1 means 512 MiB.",
     ),
     fixed("mini.fast.paths", Boolean, "true", "Whether Produce and Fetch take their fast paths.", ours=True),
+    fixed(
+        "mini.ipv6.loopback",
+        Boolean,
+        "false",
+        "Whether a listener on 127.0.0.1 also takes ::1, if that is free.",
+        ours=True,
+    ),
 ]
 
 TOPICS = [
@@ -304,7 +311,7 @@ class KafkaTable(Table[KafkaSettings]):
 
         Raises SettingError with all refusals if further checks would only show the consequences of these.
         """
-        lines, is_readable = [without_blanks(line) for line in lines], True
+        lines, is_readable = [without_blanks(line) for line in without_open_authorizer(lines)], True
         general = [line for line in lines if not overridden(line.name)]
         while True:
             try:
