@@ -17,8 +17,6 @@ ERRORS = {
     b"module|loadex": NO_MODULES,
     b"module|unload": NO_MODULES,
     b"failover": MISSING.format("FAILOVER", "SENTINEL FAILOVER, or CLIENT PAUSE WRITE, WAIT and REPLICAOF"),
-    b"migrate": MISSING.format("MIGRATE", "DUMP and RESTORE"),
-    b"restore-asking": MISSING.format("RESTORE-ASKING", "RESTORE"),
 }
 """The missing commands of Redis 7.4."""
 

@@ -46,6 +46,7 @@ class Flag(enum.IntFlag):
     NO_ASYNC_LOADING = enum.auto()
     NO_MANDATORY_KEYS = enum.auto()
     TOUCHES_ARBITRARY_KEYS = enum.auto()
+    ASKING = enum.auto()  # runs as if the client had said ASKING
 
 
 WRITE, READONLY, DENYOOM, ADMIN = Flag.WRITE, Flag.READONLY, Flag.DENYOOM, Flag.ADMIN
@@ -78,6 +79,7 @@ class Command:
         "flags",
         "group",
         "handler",
+        "has_one_key",
         "key_step",
         "last_key",
         "most",
@@ -106,6 +108,7 @@ class Command:
         self.fewest, self.most = 1, 0  # the arity as a range, for the hot path; empty for a container
         self.first_key = self.last_key = self.key_step = 0
         self.find_keys: KeyFinder | None = None
+        self.has_one_key = False  # at `first_key`, and never another; for the hot path of a cluster node
         self.handler: Handler | None = None
         self.takes_session = False
         self.docstring = ""
@@ -190,6 +193,7 @@ def command(
         counted = usage.find(" numkeys ")  # the keys after `numkeys` have no fixed positions
         row.first_key, row.last_key, row.key_step = key_range_of(usage if counted < 0 else usage[:counted])
         row.find_keys = keys
+        row.has_one_key = keys is None and row.first_key == row.last_key > 0
         if keys is not None:
             row.flags |= Flag.MOVABLEKEYS
         row.handler, row.redact = handler, redact

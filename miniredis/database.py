@@ -22,6 +22,7 @@ from miniredis.errors import WrongType
 from miniredis.keyspace.buckets import Buckets
 from miniredis.keyspace.rules import is_expired
 from miniredis.keyspace.shards import SHARDS, SPLIT_KEYS, Shard, ShardedDict, hash_bytes
+from miniredis.keyspace.slots import KeysBySlot
 from miniredis.values.deadlines import Deadlines
 from miniredis.values.hashes import Hash
 from miniredis.values.streams import Stream
@@ -67,12 +68,15 @@ class Database:
         self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see keyspace/rules.py
         self.weights: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
         self.shards: list[Shard] | None = None  # once it is large; the four mappings above are then views of these
-        self.keys = Buckets(engine.bucket_seed)  # the keys of `values`, for scans and random picks
+        self.keys = self._new_index()  # the keys of `values`, for scans and random picks
         self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
         self.expiring_hashes = Deadlines()  # each hash with fields that expire, and the earliest of their deadlines
         self.expiry_cursor = 0  # where the active cycle goes on
         self.watchers: dict[bytes, dict[Session, bool]] = {}  # True if the key had already expired at WATCH
         self.blocked: dict[bytes, dict[Session, None]] = {}  # in order of arrival; see clients/blocking.py
+
+    def _new_index(self) -> Buckets:
+        return (KeysBySlot if self.engine.settings.cluster_enabled else Buckets)(self.engine.bucket_seed)
 
     def __len__(self) -> int:
         return self.keys.count
@@ -420,7 +424,7 @@ class Database:
         self.engine.eviction.memory.booked -= sum(sum(shard.weights.values()) for shard in self.all_shards)
         self.values, self.expires, self.touched, self.weights = {}, {}, {}, {}  # lazy_free.py may keep the old ones
         self.shards = None
-        self.keys, self.expiring = Buckets(self.engine.bucket_seed), Buckets(self.engine.bucket_seed)
+        self.keys, self.expiring = self._new_index(), Buckets(self.engine.bucket_seed)
         self.expiring_hashes = Deadlines()
         self.expiry_cursor = 0
 

@@ -27,6 +27,7 @@ from miniredis.clients.blocking import Waiting
 from miniredis.clients.pausing import Pause
 from miniredis.clients.pubsub import PubSub
 from miniredis.clients.tracking import Tracking
+from miniredis.cluster.migration import Migration
 from miniredis.command import Command, Flag, commands_of
 from miniredis.database import Database
 from miniredis.errors import RedisError
@@ -243,6 +244,16 @@ class Engine(Modes):
         return REPORTED_VERSIONS[self.settings.redis_version]
 
     @property
+    def mode(self) -> str:
+        """What kind of server clients are told that this is."""
+        return "cluster" if self.cluster else "standalone"
+
+    def refuse_in_cluster(self, what: str) -> None:
+        """Raise RedisError if this is a node of a cluster, which has only one database."""
+        if self.cluster is not None:
+            raise RedisError(f"ERR {what} is not allowed in cluster mode")
+
+    @property
     def is_7_4(self) -> bool:
         """Whether to answer as Redis 7.4 where it differs from 7.2.  The new commands of 7.4 work in any case."""
         return self.settings.redis_version == "7.4"
@@ -353,6 +364,7 @@ class Engine(Modes):
         # Data.
         self.replication = Replication(self)
         self.shutdown = Shutdown(self)
+        self.migration = Migration(self)
         self.functions = Functions(self)
         self.eviction = Eviction(self)
         self.expiry = ExpiryCycle(self)
@@ -395,10 +407,10 @@ class Engine(Modes):
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
         "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "databases", "dirty", "eviction",
-        "expiry", "functions", "host", "latency", "lazy_free", "monitors", "next_session_id", "notifications", "now_ms",
-        "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready", "replaced", "replicate_to",
-        "replication", "request", "restricted", "run_id", "secret_random", "serve_while_busy", "session", "sessions",
-        "settings", "shutdown", "slowlog", "started_ms", "stats", "to_flush", "tracking", "waiting",
+        "expiry", "functions", "host", "latency", "lazy_free", "migration", "monitors", "next_session_id", "notifications",
+        "now_ms", "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready", "replaced",
+        "replicate_to", "replication", "request", "restricted", "run_id", "secret_random", "serve_while_busy", "session",
+        "sessions", "settings", "shutdown", "slowlog", "started_ms", "stats", "to_flush", "tracking", "waiting",
     )  # fmt: skip
 
     # Former names

@@ -29,6 +29,7 @@ import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
 from mini_former import keep_former_names
 from miniredis.client import UNAUTHENTICATED, UNAUTHENTICATED_LIMIT, Client
+from miniredis.cluster.sockets import Bus, dial
 from miniredis.engine import Engine
 from miniredis.keyspace.shrinking import shrink_tables
 from miniredis.persistence.durability import kept_by
@@ -86,6 +87,9 @@ class Server:
         engine.persistence = self.persistence = FilePersistence(
             engine, disk, snapshotter, on_durable=self._open_gate, on_fatal=partial(stopping.fail, self)
         )
+
+        engine.migration.dial = partial(dial, self)
+        self.bus = Bus(self, disk) if settings.cluster_enabled else None
 
         self.answering: dict[Client, None] = {}  # the clients whose replies are sent at the end of this turn
         self.gate: deque[tuple[int, Client, bytes]] = deque()  # (log position, client, replies), until the fsync
@@ -224,6 +228,8 @@ class Server:
                 raise StartError(str(error)) from None
         self.persistence.begin_loading()  # the first socket has clients while the others are still being opened
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
+        if self.bus is not None:
+            await self.bus.listen()
         if self.admin is not None:
             await self.admin.start(self.settings.admin_bind, self.settings.admin_port)
         try:
@@ -232,6 +238,8 @@ class Server:
             raise StartError(str(error)) from error
         self.engine.replication.dial = lambda replica: self.background.start(connect(self, replica), "connect")
         self.background.every(lambda: 1 / self.settings.hz, self._cron, "cron")
+        if self.bus is not None:
+            self.bus.start()
         logger.info("%s", kept_by(self.settings))
         if self.settings.masterauth and not self.engine.acl.login_required:
             logger.warning("Anybody can pose as a replica here, and read what masterauth protects: set requirepass too")
@@ -253,6 +261,13 @@ class Server:
         await self.connections.stop(self.settings.drain_seconds)
         if self.admin is not None:
             await self.admin.stop()
+
+    def stop_talking_to_peers(self) -> None:
+        """Hang up on the master, the other nodes and the target of MIGRATE, so that none of them changes the data."""
+        self.engine.replication.stop()
+        self.engine.migration.stop()
+        if self.bus is not None:
+            self.bus.stop()
 
     def shut_down(self, wish: ShutdownOptions) -> bool:
         """Carry out a SHUTDOWN.  Return False if a save failed and the server continues."""

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from miniredis.cluster import routing
 from miniredis.command import Command
 from miniredis.errors import RedisError
 from miniredis.numbers import parse_float
@@ -209,10 +210,12 @@ class Waiting:
         started = engine.clock.monotonic_us()
         try:
             engine.acl.check(session, blocked.command, blocked.request)
+            if engine.cluster is not None:
+                routing.check(engine.cluster, session, blocked.command, blocked.request)
             if engine.guards:
                 engine.check_memory_and_disk(session, blocked.command)
                 engine.replication.check(blocked.command.flags)
-                if engine.pause.holds(session, blocked.command):
+                if engine.pause.holds(session, blocked.command, blocked.request):
                     self._hold(session)
                     return
         except RedisError as error:

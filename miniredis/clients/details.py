@@ -35,6 +35,10 @@ class ClientDetails:
     monitoring: bool = False
     paused: bool = False  # a request waits at the head of the session's queue until CLIENT PAUSE is over
 
+    # The modes of a cluster's client.
+    asking: bool = field(default=False, kw_only=True)  # its next command may use a slot that is being imported
+    reads_replica: bool = field(default=False, kw_only=True)  # it has said READONLY
+
     # Output that must follow the reply of the running command.
     held_pushes: list[bytes] | None = None
     shown_to_itself: list[bytes] = field(default_factory=list)  # a monitor's own commands

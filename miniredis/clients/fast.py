@@ -6,7 +6,8 @@ For most requests no check can fail.  This loop runs them without the checks, an
 
   - the client is in a transaction, subscribed, tracking keys or not yet authenticated (see `Session.state_changed`),
   - the server is loading, has `maxmemory` set or is watched by MONITOR (see `Engine.guards`),
-  - the server is a replica and the command may write, or
+  - the server is a replica and the command may write,
+  - the server is a node of a cluster, and the request's slot is not simply its own, or
   - the user's permissions depend on the arguments of the request.
 """
 
@@ -43,12 +44,17 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         engine.refresh_time()
     look_at_ns = 1000 * engine.refresh_at_us  # a copy, because a command may refresh the time by itself
     remaining = iter(requests)
-    command = None
+    command, cluster = None, engine.cluster
     for request in remaining:
         # Choose the fast or the plain path.
         count = len(request)
         command = session.fast_commands.get(request[0])
-        if engine.guards or command is None or not command.fewest <= count <= command.most:
+        if (
+            engine.guards
+            or command is None
+            or not command.fewest <= count <= command.most
+            or (cluster is not None and not cluster.fast.serves(command, request))
+        ):
             run_checked(session, request)
             if session.stop_before(remaining, began_us):
                 break

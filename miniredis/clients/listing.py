@@ -68,6 +68,7 @@ def flags_of(session: Session) -> str:
         ("d", session.transaction_broken),
         ("c", session.closing),
         ("U", session.address.endswith(":0")),
+        ("r", session.reads_replica),
         ("e", session.no_evict),
         ("T", session.no_touch),
     )

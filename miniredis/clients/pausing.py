@@ -4,7 +4,8 @@ A held request stays at the head of its client's queue, and the client is blocke
 continue in order of arrival.  The data must not change by itself during a pause, so expired keys are hidden but not
 removed.
 
-A shutdown that waits for replicas pauses writes too.  That pause and CLIENT PAUSE end independently of each other.
+A shutdown that waits for replicas pauses writes too, and so does a manual failover in a cluster.  Each of these pauses ends
+independently of the others.  MIGRATE holds single commands back in the same way.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from miniredis.command import Command, Flag
+from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine, Timer
@@ -28,7 +30,7 @@ class Pause:
         self.engine = engine
         self.what: str | None = None  # WRITES, ALL, or None: nothing is held
         self._asked: str | None = None  # what CLIENT PAUSE holds
-        self._for_shutdown = False
+        self._for_shutdown = self._for_failover = False
         self.until_ms = 0  # on the monotonic clock
         self.timer: Timer | None = None
         self.held: dict[Session, None] = {}  # in the order in which they came
@@ -49,22 +51,29 @@ class Pause:
             self.timer.cancel()
             self.timer = None
         self._combine()
-        self._release()
+        self.release()
 
     def set_for_shutdown(self, paused: bool) -> None:
         """Begin or end the pause of a shutdown."""
         self._for_shutdown = paused
         self._combine()
         if not paused:
-            self._release()
+            self.release()
+
+    def set_for_failover(self, paused: bool) -> None:
+        """Begin or end the pause of a manual failover."""
+        self._for_failover = paused
+        self._combine()
+        if not paused:
+            self.release()
 
     def _combine(self) -> None:
         guards = self.engine.guards
-        self.what = self._asked or (WRITES if self._for_shutdown else None)
+        self.what = self._asked or (WRITES if self._for_shutdown or self._for_failover else None)
         (guards.add if self.what else guards.discard)("paused")
 
-    def _release(self) -> None:
-        """Let the held clients try again.  If the other pause still lasts, it holds them once more."""
+    def release(self) -> None:
+        """Let the held clients try again.  If another pause still lasts, it holds them once more."""
         held, self.held = self.held, {}
         for session in held:
             session.paused = session.blocked = False
@@ -76,8 +85,10 @@ class Pause:
         session.paused = True
         session.block()
 
-    def holds(self, session: Session, command: Command) -> bool:
+    def holds(self, session: Session, command: Command, request: Request = ()) -> bool:
         """Return whether `command` of `session` has to wait."""
+        if self.engine.migration.flight and self.engine.migration.holds(session, command, request):
+            return True
         if self.what is None or session.peer:
             return False
         return self.what == ALL or bool(session.flags_of(command) & (Flag.WRITE | Flag.MAY_REPLICATE))

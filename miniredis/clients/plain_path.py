@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.absent_commands import absent_error
 from miniredis.clients.blocking import Wait
+from miniredis.cluster import routing
 from miniredis.command import Command, Flag, find
 from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.wire.replies import NO_REPLY, QUEUED
@@ -41,11 +42,13 @@ def run_checked(session: Session, request: Request) -> None:
     try:
         command = _check_request(command, request)
         _check_permission(session, command, request)
+        if engine.cluster is not None:
+            routing.check(engine.cluster, session, command, request)
         _check_state(session, command)
     except RedisError as error:
         _refuse(session, command, request, error)
         return
-    if engine.pause.holds(session, command):
+    if engine.pause.holds(session, command, request):
         session.queue.append(request)
         engine.pause.hold(session)
         return
@@ -87,7 +90,8 @@ def _refuse(session: Session, command: Command | None, request: Request, error: 
     if command is not None and command.name == "exec":
         session.end_transaction()
         session.engine.feed_monitors(session, request)  # so that monitors see the transaction end
-        error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
+        if not isinstance(error, routing.Redirection):
+            error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
     elif session.in_transaction:
         session.transaction_failed = True
     session.engine.stats.count_error(error.code)

@@ -22,6 +22,7 @@ CHAPTERS = (
     "keys",
     "sorting",
     "dump",
+    "migrate",
     "transactions",
     "pubsub",
     "scripting",

@@ -46,6 +46,8 @@ def select(session: Session, index: bytes) -> Status:
     number = integer(index)
     if not INT_MIN <= number <= INT_MAX:
         raise RedisError(f"ERR value is out of range, value must between {INT_MIN} and {INT_MAX}")
+    if number:
+        session.engine.refuse_in_cluster("SELECT")
     if not 0 <= number < len(session.engine.databases):
         raise RedisError("ERR DB index is out of range")
     session.select(number)
@@ -161,7 +163,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
         b"version": session.engine.version.encode(),
         b"proto": session.protocol,
         b"id": session.id,
-        b"mode": b"standalone",
+        b"mode": session.engine.mode.encode(),
         b"role": b"master" if session.engine.replication.is_master else b"replica",
         b"modules": [],
     }

@@ -71,6 +71,7 @@ def swapdb(session: Session, index1: bytes, index2: bytes) -> Status:
     """Exchange two databases: clients that work on one see the other's keys at once.  O(1) for the keys, O(N) for
     clients that watch or wait."""
     engine = session.engine
+    engine.refuse_in_cluster("SWAPDB")
     first, second = _index(index1, "first"), _index(index2, "second")
     if not (0 <= first < len(engine.databases) and 0 <= second < len(engine.databases)):
         raise RedisError("ERR DB index is out of range")

@@ -1,7 +1,7 @@
 """INFO: everything a server knows about itself, as `name:value` lines in sections.
 
 Monitoring tools read these lines, so names and order are Redis's.  A field that has no meaning here (an allocator's
-arenas, clusters) is 0.  Some values are measured differently than in Redis: see `keyspace/memory.py` for
+arenas) is 0.  Some values are measured differently than in Redis: see `keyspace/memory.py` for
 memory and `monitoring/stats.py` for durations.
 
 A section is a function that yields fields.  SECTIONS lists all of them, and DEFAULT those that a plain INFO shows.
@@ -62,7 +62,7 @@ def server(engine: Engine) -> Fields:
     yield "redis_git_sha1", "00000000"
     yield "redis_git_dirty", 0
     yield "redis_build_id", "0000000000000000"
-    yield "redis_mode", "standalone"
+    yield "redis_mode", engine.mode
     yield "os", facts.system
     yield "arch_bits", 64
     yield "monotonic_clock", "POSIX clock_gettime"
@@ -102,7 +102,7 @@ def clients(engine: Engine) -> Fields:
     measured = [session.measure() for session in engine.sessions.values()]
     waiting = {key for database in engine.databases for key in database.blocked}
     yield "connected_clients", len(engine.sessions) - len(engine.replication.master.replicas)
-    yield "cluster_connections", 0
+    yield "cluster_connections", len(engine.cluster.links) if engine.cluster else 0
     yield "maxclients", engine.settings.maxclients
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
     yield "client_recent_max_output_buffer", max((unsent for _, unsent in measured), default=0)
@@ -268,7 +268,7 @@ def stats(engine: Engine) -> Fields:
     yield "pubsubshard_channels", len(pubsub.shard_channels)
     yield "latest_fork_usec", engine.persistence.state.last_fork_us
     yield "total_forks", engine.persistence.state.forks
-    yield "migrate_cached_sockets", 0
+    yield "migrate_cached_sockets", int(engine.migration.wire is not None)
     yield "slave_expires_tracked_keys", len(engine.replication.own_keys)
     for field in NOT_HERE:
         yield field, 0
@@ -398,7 +398,7 @@ def latencystats(engine: Engine) -> Fields:
 
 
 def cluster(engine: Engine) -> Fields:
-    yield "cluster_enabled", 0
+    yield "cluster_enabled", int(engine.cluster is not None)
 
 
 def keyspace(engine: Engine) -> Fields:

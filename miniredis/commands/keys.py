@@ -174,6 +174,7 @@ def copy(db: Database, source: bytes, destination: bytes, *options: bytes) -> in
 @command("MOVE key db", WRITE | FAST)
 def move(db: Database, key: bytes, index: bytes) -> int:
     """Put a key into another database if its name is free there.  Return 1 if it was moved.  O(1)."""
+    db.engine.refuse_in_cluster("MOVE")
     target = _database(db, integer(index))
     if target is db:
         raise RedisError("ERR source and destination objects are the same")

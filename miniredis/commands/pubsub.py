@@ -102,7 +102,9 @@ def sunsubscribe(session: Session, *channels: bytes) -> Any:
 @command("PUBLISH channel message", PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, since="2.0.0")
 def publish(session: Session, channel: bytes, message: bytes) -> int:
     """Send a message to a channel, and return how many listeners got it.  O(N+M) in listeners and patterns."""
-    if session.engine.replicate_to is not None:
+    if session.engine.cluster is not None:
+        session.engine.cluster.publish(channel, message, to_shard=False)
+    elif session.engine.replicate_to is not None:
         session.engine.propagate_to_replicas(session.database.index, (b"PUBLISH", channel, message))
     return session.engine.pubsub.publish(channel, message)
 
@@ -110,7 +112,9 @@ def publish(session: Session, channel: bytes, message: bytes) -> int:
 @command("SPUBLISH shardchannel message", PUBSUB | LOADING | STALE | FAST | MAY_REPLICATE, since="7.0.0")
 def spublish(session: Session, channel: bytes, message: bytes) -> int:
     """Send a message to a shard channel, and return how many listeners got it.  O(N) in the listeners."""
-    if session.engine.replicate_to is not None:
+    if session.engine.cluster is not None:
+        session.engine.cluster.publish(channel, message, to_shard=True)
+    elif session.engine.replicate_to is not None:
         session.engine.propagate_to_replicas(session.database.index, (b"SPUBLISH", channel, message))
     return session.engine.pubsub.publish_shard(channel, message)
 

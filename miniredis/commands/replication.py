@@ -28,6 +28,8 @@ COPYING = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
 def replicaof(session: Session, host: bytes, port: bytes) -> Status:
     """Make this server a replica of another one, or with NO ONE a master.  O(1)."""
     replication = session.engine.replication
+    if session.engine.cluster is not None:
+        raise RedisError("ERR REPLICAOF not allowed in cluster mode.")
     if (host.upper(), port.upper()) == (b"NO", b"ONE"):
         if not replication.is_master:
             replication.promote()

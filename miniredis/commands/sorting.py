@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import COMMANDS, DENYOOM, READONLY, WRITE, command
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.keyspace.field_expiry import live_value
+from miniredis.keyspace.slots import hash_tag, key_slot
 from miniredis.numbers import float_number, integer
 from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
@@ -45,7 +46,8 @@ class _Options:
         self.by: bytes | None = None
         self.get: list[bytes] = []
         self.destination: bytes | None = None
-        self.reading_keys: list[str] = []  # the options that name other keys, even a BY that a later one replaces
+        # Each option that names other keys, with its pattern.  A BY counts even if a later one replaces it.
+        self.reading_keys: list[tuple[str, bytes]] = []
         remaining = iter(words)
         left = len(words)
         for word in remaining:
@@ -66,11 +68,11 @@ class _Options:
                 case b"BY" if left:
                     self.by = next(remaining)
                     if b"*" in self.by:
-                        self.reading_keys.append("BY")
+                        self.reading_keys.append(("BY", self.by))
                     left -= 1
                 case b"GET" if left:
                     self.get.append(next(remaining))
-                    self.reading_keys.append("GET")
+                    self.reading_keys.append(("GET", self.get[-1]))
                     left -= 1
                 case _:
                     raise SyntaxFault
@@ -126,11 +128,16 @@ def sort_ro(session: Session, key: bytes, *words: bytes) -> list[bytes | None]:
 
 
 def _check_patterns(session: Session, options: _Options, request: Request) -> None:
-    """Raise RedisError if BY or GET would read keys that `request` does not name, and the user may not read every key."""
+    """Raise RedisError if BY or GET would read keys that may be on another node, or that the user may not read."""
     if not options.reading_keys or session.engine.replaying:  # a command in the log was allowed when it was written
         return
+    for option, pattern in options.reading_keys if session.engine.cluster else ():
+        fixed = pattern.partition(b"*")[0]  # a hash tag in this part gives all such keys the slot of this part
+        if pattern != b"#" and not (hash_tag(fixed) and key_slot(fixed) == key_slot(request[1])):
+            reason = " when keys formed by the pattern may be in different slots" if session.engine.is_7_4 else ""
+            raise RedisError(f"ERR {option} option of SORT denied in Cluster mode{reason}.")
     if not session.account.may_read_any_key(COMMANDS[request[0]], request):
-        raise RedisError(f"ERR {options.reading_keys[0]} option of SORT denied due to insufficient ACL permissions.")
+        raise RedisError(f"ERR {options.reading_keys[0][0]} option of SORT denied due to insufficient ACL permissions.")
 
 
 def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:

@@ -41,7 +41,7 @@ CATEGORIES = (
 """All categories, in the order in which COMMAND INFO lists them."""
 
 OWN_CATEGORIES = {
-    "keyspace dangerous": "flushall flushdb keys migrate restore swapdb",
+    "keyspace dangerous": "flushall flushdb keys migrate restore restore-asking swapdb",
     "keyspace": "dbsize",
     "dangerous": "info",
     "admin dangerous": "lastsave role",
@@ -94,7 +94,7 @@ def flag_names(row: Command) -> list[str]:
 
 TIPS = {
     "nondeterministic_output":
-        "client|info client|list dump hrandfield hscan lastsave object|encoding object|freq object|idletime "
+        "client|info client|list dump hrandfield hscan lastsave migrate object|encoding object|freq object|idletime "
         "object|refcount pttl spop srandmember sscan time ttl zrandmember zscan "
         "xadd xautoclaim xclaim xinfo|consumers xpending xtrim "
         "cluster|bumpepoch cluster|count-failure-reports cluster|getkeysinslot cluster|info cluster|links "
@@ -154,7 +154,7 @@ KEY_SPECS = {
     "1..-2 RW access delete": "blpop brpop bzpopmax bzpopmin",
     "1..-1 RO access": "mget sdiff sinter sunion",
     "1..-1 RO": "exists touch watch",
-    "1 OW update": "psetex restore setex",
+    "1 OW update": "psetex restore restore-asking setex",
     "1 OW update; 2# RO access": "zdiffstore zinterstore zunionstore",
     "1 RW access update variable_flags !options decide between reading and writing": "bitfield set",
     "2# RW access delete": "blmpop bzmpop",
@@ -166,6 +166,7 @@ KEY_SPECS = {
     "1 not_key": "spublish",
     "2 OW update; 3..-1 RO access": "bitop",
     "1 RO access; 2 OW update": "copy",
+    "3 RW access delete; KEYS>-2/0 RW access delete incomplete": "migrate",
     "2# RW access update !a script may do anything": "eval fcall",
     "2# RO access !a script may read anything": "eval_ro fcall_ro",
     "2# RW access update": "evalsha",
@@ -200,7 +201,7 @@ KEY_SPECS = {
 
     1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
     2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
-    STREAMS>1/2  the first half of the words after STREAMS
+    STREAMS>1/2  the first half of the words after STREAMS; /0 is all of them
     ?            the position cannot be described in this way
     RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
     !            a remark                      ""       the command reads or writes, but names no key
@@ -330,7 +331,7 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     specs = key_specs(row)
     if len(specs) == 1 and specs[0].is_first_argument and row.name not in VARIABLE:  # most commands
         return [(request[1], specs[0].flags)]
-    if specs and specs[0].limit:  # the keyword may also occur as a name, so the command must find the keys
+    if specs and specs[-1].keyword and specs[-1].last:  # the keyword may also be a name, so the command finds the keys
         return [(key, specs[0].flags) for key in row.keys(request)]
     try:
         found = {position: spec.flags for spec in specs for position in spec.positions(request)}

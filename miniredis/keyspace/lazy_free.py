@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from typing import Any, NamedTuple
 
+from miniredis.keyspace.slots import KeysBySlot
 from miniredis.keyspace.weights import weight_of
 from miniredis.monitoring.stats import Stats
 from miniredis.values.hashes import Hash
@@ -126,6 +127,8 @@ def _empty(parts: Iterable[Any]) -> Iterator[int]:
 def _empty_database(database: Database) -> Iterator[int]:
     """Free the keys and values of `database`, some at each `next`, and yield the number of freed elements."""
     yield from _empty([database.keys.lists, database.expiring.lists, *database.expiring_hashes.parts])
+    if isinstance(database.keys, KeysBySlot):
+        yield from _empty(database.keys.by_slot.values())
     for shard in database.all_shards:
         yield from _empty([shard.expires, shard.touched, shard.weights])
         while shard.values:

@@ -21,6 +21,8 @@ def claim_files(settings: RedisSettings) -> str | None:
     names = [settings.dbfilename] if settings.save else []
     if settings.appendonly:
         names.append(f"{settings.appenddirname}/{settings.appendfilename}")
+    if settings.cluster_enabled:  # two nodes with one file would have one id
+        names.append(settings.cluster_config_file)
     with suppress(OSError):  # a file system without such locks gets no protection
         folder = os.open(settings.dir, os.O_RDONLY | os.O_DIRECTORY)
         os.register_at_fork(after_in_child=lambda: os.close(folder))  # a snapshot's child must not keep the claim

@@ -47,7 +47,7 @@ def _stop_serving(server: Server) -> None:
     """Run no further request.  The data is saved, but the event loop still runs for some turns, and a write that is
     acknowledged in them would be lost."""
     server.ending = True
-    server.engine.replication.stop()
+    server.stop_talking_to_peers()
     server.engine.replication.master.flush()
     server.listener.stop_accepting()
     for connection in server.connections:
@@ -61,7 +61,7 @@ def fail(server: Server, reason: str) -> None:
     logger.critical("%s: exiting", reason)
     server.failed = True
     server.engine.shutdown.finish()
-    server.engine.replication.stop()
+    server.stop_talking_to_peers()
     server.gate.clear()
     server.answering.clear()
     if server.rescuing:

@@ -329,7 +329,15 @@ class Master:
         for replica in list(self.replicas):
             if reason := self._reason_to_drop(replica, self.engine.replication.running_s()):
                 self.drop(replica, reason)
-        if is_master and self.replicas and now_s - self._pinged_s >= settings.repl_ping_replica_period:
+        stands_still = (
+            self.engine.cluster and self.engine.cluster.failover.manual
+        )  # a replica waits for this very offset
+        if (
+            is_master
+            and self.replicas
+            and not stands_still
+            and now_s - self._pinged_s >= settings.repl_ping_replica_period
+        ):
             self._pinged_s = now_s
             self._feed_control_message(b"PING")
         if now_s - self._kept_alive_s >= 1:

@@ -4,7 +4,7 @@
     REPLICAOF NO ONE       a replica is promoted: it keeps the data that it has, however old, and takes writes
 
 No server changes its role by itself, and no other server is asked.  So two masters can exist at the same time.  Deciding
-who is the master is the job of an operator, or of Sentinel.
+who is the master is the job of an operator, of Sentinel, or of the other nodes of a cluster.
 
 Source: Redis 7.2 `replication.c`, replicationSetMaster and replicationUnsetMaster; `server.c`, processCommand.
 """
@@ -101,7 +101,8 @@ class Replication:
                 replica.down_since_s = self.replica.down_since_s
         self.replica = replica
         self.own_keys.clear()
-        self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
+        if not self.settings.cluster_enabled:  # a node of a cluster keeps its master in nodes.conf
+            self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
         self.engine.acl.choose_paths()
         self.update_guard()
 
@@ -109,8 +110,11 @@ class Replication:
         """Take the role that the setting `replicaof` names.  This happens before the data is loaded."""
         if self.settings.replicaof:
             host, port = self.settings.replicaof
-            self._take_role(Replica(self.engine, host, int(port)))
+            self.start_as_replica(host, int(port))
         self.update_guard()
+
+    def start_as_replica(self, host: str, port: int) -> None:
+        self._take_role(Replica(self.engine, host, port))
 
     def stop(self) -> None:
         """Hang up on the master for good, because the server is stopping."""

@@ -25,13 +25,15 @@ from typing import TYPE_CHECKING, Any
 from mini_former import keep_former_names
 from miniredis.absent_commands import absent_error
 from miniredis.clients.blocking import Wait
+from miniredis.cluster import routing
 from miniredis.command import Command, Flag, find
 from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
+from miniredis.keyspace.slots import key_slot
 from miniredis.numbers import format_float
 from miniredis.scripting.functions import Function
 from miniredis.scripting.random48 import Random48
 from miniredis.scripting.sandbox import Sandbox
-from miniredis.scripting.shebang import ALLOW_OOM, NO_WRITES, with_flags, without_shebang
+from miniredis.scripting.shebang import ALLOW_CROSS_SLOT, ALLOW_OOM, NO_CLUSTER, NO_WRITES, with_flags, without_shebang
 from miniredis.session import Session
 from miniredis.wire.replies import Encoded, encode_error
 from miniredis.wire.requests import Request
@@ -91,6 +93,7 @@ class Scripts:
         self.may_debug = False  # DEBUG SET-DISABLE-DENY-SCRIPTS
         self.memory_full = False  # when the script began
         self.wrote = False
+        self.slot: int | None = None  # in a cluster: the slot of the keys that the script has named or used
         self.old_errors = self.new_errors = 0  # in the reply: those of commands, and those of the script itself
         self.kill_asked = False
         self.busy = False
@@ -179,7 +182,7 @@ class Scripts:
             self._check_declared(script.declared, read_only)
         elif engine.replication.may_refuse and not engine.replaying:
             engine.replication.check(Flag(0))
-        self.caller = caller
+        self.caller, self.slot = caller, key_slot(keys[0]) if keys and engine.cluster else None
         session.database, session.account = caller.database, caller.account
         self.running = script
         self.wrote = self.kill_asked = self.busy = False
@@ -202,6 +205,8 @@ class Scripts:
 
     def _check_declared(self, flags: frozenset[bytes], read_only: bool) -> None:
         """Check whether a script that declares `flags` may begin.  Raises RedisError if not."""
+        if NO_CLUSTER in flags and self.engine.cluster is not None:
+            raise RedisError("ERR Can not run script on cluster, 'no-cluster' flag is set.")
         if NO_WRITES in flags:
             self.read_only = True
             return
@@ -336,7 +341,17 @@ class Scripts:
                 role.check_write()
             if self.memory_full and grows:
                 raise OutOfMemory
-            self.wrote = command.writes
+        if self.engine.cluster is not None and not self.engine.replaying:
+            self._check_slot(routing.check_in_script(self.engine.cluster, self.caller, command, request))
+        self.wrote |= command.writes
+
+    def _check_slot(self, slot: int | None) -> None:
+        """Raise RedisError if a script with a `#!lua` line, or a function, uses a second slot without saying so."""
+        flags = self.running.declared if self.running else None
+        if slot is not None and flags is not None and ALLOW_CROSS_SLOT not in flags:
+            if self.slot not in (None, slot):
+                raise RedisError("ERR Script attempted to access keys that do not hash to the same slot")
+            self.slot = slot
 
     def _may_call(self, *words: Any) -> Any:
         """Return whether the caller may run a request, or (None, error text).  This serves redis.acl_check_cmd."""

@@ -13,6 +13,7 @@ FLAGS = (b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cros
 """What a function or a script may declare about itself, in the order of FUNCTION LIST."""
 
 NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
+NO_CLUSTER, ALLOW_CROSS_SLOT = b"no-cluster", b"allow-cross-slot-keys"
 DECLARABLE = set(FLAGS)
 
 

@@ -53,14 +53,17 @@ def endpoints_of(settings: RedisSettings) -> list[Endpoint]:
     return endpoints
 
 
-def outgoing_options(settings: RedisSettings) -> dict[str, Any]:
-    """Return the keywords of `create_connection` for a replica.  Raises OSError if the files of TLS cannot be used."""
+def outgoing_options(settings: RedisSettings, with_tls: bool | None = None) -> dict[str, Any]:
+    """Return the keywords of `create_connection`.  Raises OSError if the files of TLS cannot be used.
+
+    with_tls   whether the connection speaks TLS; by default as `tls-replication` says for a replica
+    """
     options: dict[str, Any] = {}
     if settings.bind_source_addr:
         options["local_addr"] = settings.bind_source_addr, 0
-    if settings.tls_replication:
+    if settings.tls_replication if with_tls is None else with_tls:
         if not (settings.tls_ca_cert_file or settings.tls_ca_cert_dir):
-            raise OSError("tls-replication needs tls-ca-cert-file or tls-ca-cert-dir")
+            raise OSError(f"tls-{'cluster' if with_tls else 'replication'} needs tls-ca-cert-file or tls-ca-cert-dir")
         has_client_files = bool(settings.tls_client_cert_file)
         options["ssl"] = context = dialling_context(
             checks="authority",  # as in Redis, the name in the master's certificate does not matter

@@ -34,6 +34,7 @@ from miniredis.settings.option_kinds import (
     Renames,
     SavePoints,
     ScoreAdjustments,
+    announced_address,
     few_enough,
     host_name,
     known_variables,
@@ -43,7 +44,7 @@ from miniredis.settings.option_kinds import (
     possible_shutdown,
 )
 from miniredis.settings.typed_settings import RedisSettings
-from serving.config import Option, Table
+from serving.config import Option, SettingError, Table
 from serving.kinds import (
     Choice,
     Choices,
@@ -134,7 +135,7 @@ TLS = [
     Unused("tls-session-cache-size", Integer, 20480, "How many TLS sessions are cached.", minimum=0, maximum=INT_MAX),
     Unused("tls-session-cache-timeout", Seconds, 300, "How long a TLS session is cached.", minimum=0, maximum=INT_MAX),
     Option("tls-replication", Flag, False, "TLS between master and replica."),
-    Unused("tls-cluster", Flag, False, "TLS on the cluster bus."),
+    Option("tls-cluster", Flag, False, "TLS for MIGRATE.  A node of a cluster refuses it, because its bus has no TLS here."),
 ]  # fmt: skip
 
 GENERAL = [
@@ -333,29 +334,28 @@ REPLICATION = [
 ]  # fmt: skip
 
 CLUSTER = [
-    Fixed("cluster-enabled", Flag, False, "Be a node of a cluster.",
-          lacking="this server is a single node, and would take keys that belong to other nodes: leave it at no"),
-    FixedUnused("cluster-config-file", Text, "nodes.conf", "What the node knows of the others."),
-    FixedUnused("cluster-port", Integer, 0, "Port of the bus; 0 is the port plus 10000.", minimum=0, maximum=65535),
-    Unused("cluster-node-timeout", Milliseconds, 15000, "Silence that makes a node suspect.", minimum=0,
+    Fixed("cluster-enabled", Flag, False, "Be a node of a cluster."),
+    Fixed("cluster-config-file", Text, "nodes.conf", "What the node knows of the others."),
+    Fixed("cluster-port", Integer, 0, "Port of the bus; 0 is the port plus 10000.", minimum=0, maximum=65535),
+    Option("cluster-node-timeout", Milliseconds, 15000, "Silence that makes a node suspect.", minimum=0,
            maximum=LONG_MAX),
-    Unused("cluster-replica-validity-factor", Integer, 10, "How stale a replica may be to take over.", minimum=0,
+    Option("cluster-replica-validity-factor", Integer, 10, "How stale a replica may be to take over.", minimum=0,
            maximum=INT_MAX, aliases=("cluster-slave-validity-factor",)),
-    Unused("cluster-replica-no-failover", Flag, False, "Never take over.", aliases=("cluster-slave-no-failover",)),
+    Option("cluster-replica-no-failover", Flag, False, "Never take over.", aliases=("cluster-slave-no-failover",)),
     Unused("cluster-migration-barrier", Integer, 1, "Replicas a master keeps before one may move.", minimum=0,
            maximum=INT_MAX),
-    Unused("cluster-allow-replica-migration", Flag, True, "Let replicas move to orphaned masters."),
-    Unused("cluster-require-full-coverage", Flag, True, "Serve nothing while a slot is uncovered."),
-    Unused("cluster-allow-reads-when-down", Flag, False, "Serve reads while the cluster is down."),
-    Unused("cluster-allow-pubsubshard-when-down", Flag, True, "Serve shard channels while the cluster is down."),
-    Unused("cluster-link-sendbuf-limit", Memory, 0, "Bytes unsent to a node before its link is closed."),
-    Unused("cluster-announce-ip", Text, "", "Address to tell other nodes."),
-    Unused("cluster-announce-hostname", Text, "", "Name to tell clients.", check=host_name),
+    Option("cluster-allow-replica-migration", Flag, True, "A master that loses its last slot follows the new owner."),
+    Option("cluster-require-full-coverage", Flag, True, "Serve nothing while a slot is uncovered."),
+    Option("cluster-allow-reads-when-down", Flag, False, "Serve reads while the cluster is down."),
+    Option("cluster-allow-pubsubshard-when-down", Flag, True, "Serve shard channels while the cluster is down."),
+    Option("cluster-link-sendbuf-limit", Memory, 0, "Bytes unsent to a node before its link is closed."),
+    Option("cluster-announce-ip", Text, "", "Address to tell other nodes.", check=announced_address),
+    Option("cluster-announce-hostname", Text, "", "Name to tell clients.", check=host_name),
     Unused("cluster-announce-human-nodename", Text, "", "Name to show in logs."),
-    Unused("cluster-announce-port", Integer, 0, "Port to tell other nodes.", minimum=0, maximum=65535),
+    Option("cluster-announce-port", Integer, 0, "Port to tell other nodes.", minimum=0, maximum=65535),
     Unused("cluster-announce-tls-port", Integer, 0, "TLS port to tell other nodes.", minimum=0, maximum=65535),
-    Unused("cluster-announce-bus-port", Integer, 0, "Bus port to tell other nodes.", minimum=0, maximum=65535),
-    Unused("cluster-preferred-endpoint-type", Choice, "ip", "The kind of address in redirections.",
+    Option("cluster-announce-bus-port", Integer, 0, "Bus port to tell other nodes.", minimum=0, maximum=65535),
+    Option("cluster-preferred-endpoint-type", Choice, "ip", "The kind of address in redirections.",
            choices=("ip", "hostname", "unknown-endpoint")),
 ]  # fmt: skip
 
@@ -386,9 +386,33 @@ OURS = [
 ]  # fmt: skip
 
 
+def settle(settings: RedisSettings) -> None:
+    """Decide what several directives mean together.  Raises SettingError."""
+    check_users(settings)
+    if settings.cluster_enabled:
+        settings.databases = 1
+        check_cluster(settings)
+
+
+def check_cluster(settings: RedisSettings) -> None:
+    """Raise SettingError if a directive does not suit a node of a cluster."""
+    no_tls = "a cluster has no TLS here: its bus, and the addresses that it tells clients, are plain.  Leave it out"
+    mistakes = {
+        "tls-cluster": settings.tls_cluster and no_tls,
+        "tls-port": settings.tls_port and no_tls,
+        "replicaof": settings.replicaof and "replicaof directive not allowed in cluster mode",
+        "port": not settings.port and "a node of a cluster needs a TCP port",
+        "cluster-enabled": not settings.cluster_port and settings.port > 55535
+        and "the bus would listen on the port plus 10000, which is too high: set cluster-port",
+    }  # fmt: skip
+    for name, reason in mistakes.items():
+        if reason:
+            raise SettingError(name, "", settings.where[name], reason)
+
+
 OPTIONS = Table(
     [*NETWORK, *TLS, *GENERAL, *MEMORY, *ENCODINGS, *PERSISTENCE, *REPLICATION, *CLUSTER, *OBSERVATION, *NEWER, *OURS],
-    settle=check_users,
+    settle=settle,
     view=RedisSettings,
 )
 

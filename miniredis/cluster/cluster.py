@@ -1,0 +1,312 @@
+"""One node of a cluster.  It opens no socket and no file, and has three entrances:
+
+    tick       ten times a second: dial, ping, suspect, and go on with a failover
+    receive    a message has come over the bus
+    a command  CLUSTER ... changes the view (commands/cluster.py)
+
+Each of them ends with `settle`, which draws all consequences of the changed view.  So the code that changes the view need
+not know what follows from that.
+
+Next: gossip.py.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, cast
+
+from miniredis.cluster import messages, nodes_file, routing
+from miniredis.cluster.failover import Failover
+from miniredis.cluster.failures import Failures
+from miniredis.cluster.fast import FastRouting
+from miniredis.cluster.gossip import Gossiping
+from miniredis.cluster.link import Dial, Link
+from miniredis.cluster.messages import Message, Type
+from miniredis.cluster.view import NEVER, Node, View
+from miniredis.errors import RedisError
+from miniredis.keyspace.slots import ALL_SLOTS, KeysBySlot, key_slot
+from miniredis.wire.replies import Push
+from serving.clock import RunningTime
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
+    from miniredis.session import Session
+
+logger = logging.getLogger("miniredis")
+
+TICK_MS = 100
+RESTART_DELAY_MS = 2000
+REJOIN_DELAY_MS = (500, 5000)
+"""After a restart or a partition, a master waits before it serves, so that it hears of a successor first.
+
+The second delay is the node timeout, within these bounds.
+"""
+SILENT_LINK_MS = 60_000  # added to the node timeout; then an inbound link is closed
+
+
+class Cluster:
+    """The view of one node, and the parts that act on it.
+
+    dial    begins a connection to another node
+    store   makes the content of nodes.conf durable.  If that fails, it ends the server and calls `stop`
+    """
+
+    def __init__(self, engine: Engine, view: View, bus_port: int, dial: Dial, store: Callable[[str], None]) -> None:
+        self.engine, self.settings, self.view = engine, engine.settings, view
+        self.bus_port, self.dial, self.store = bus_port, dial, store
+        self._running = RunningTime(engine.monotonic_ms, step_max=2 * TICK_MS)
+        self.links: dict[Link, None] = {}
+        self.gossip, self.failures, self.failover = Gossiping(self), Failures(self), Failover(self)
+        self.fast = FastRouting()
+        self.is_running = False  # the data is loaded, and the server is not stopping
+        self.is_up = False  # `cluster_state` is ok
+        self._down_until = NEVER
+
+        # What `settle` has last acted on.
+        self._stored = ""
+        self._announced: Any = None
+        self._routes: Any = None
+
+        # Counters for CLUSTER INFO.
+        self.sent, self.received = Counter[int](), Counter[int]()
+        self.overfull_links = 0
+        self._bad_peer_logged_at = NEVER
+
+        self._describe_myself()
+        if (master := view.myself.master) is not None:
+            engine.replication.start_as_replica(master.ip, master.port)
+
+    def running_ms(self) -> int:
+        """Return a time that leaves out this process's own pauses, which must not count as the silence of others."""
+        return int(self._running.read())
+
+    def wall_ms(self, at: int | None) -> int:
+        """Convert a time of `running_ms` to milliseconds since 1970.  What has not happened gets 0."""
+        return 0 if at is None or at == NEVER else max(0, self.engine.clock.now_ms() - (self.running_ms() - at))
+
+    @property
+    def timeout_ms(self) -> int:
+        return int(self.settings.cluster_node_timeout)
+
+    @property
+    def keys(self) -> KeysBySlot:
+        return cast(KeysBySlot, self.engine.databases[0].keys)
+
+    def endpoint(self, node: Node) -> str | None:
+        """Return the host under which clients reach `node`.  None tells them to use the host that they have asked."""
+        return {"ip": node.ip, "hostname": node.hostname or "?"}.get(self.settings.cluster_preferred_endpoint_type)
+
+    # -- the entrances ----------------------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Begin to take part, because the data is loaded."""
+        view = self.view
+        if view.myself.is_master:
+            self._account_for_keys()
+        if view.others:
+            self._down_until = self.running_ms() + RESTART_DELAY_MS
+        self.is_running = True
+        self.tick()
+
+    def _account_for_keys(self) -> None:
+        """Make sure that no loaded key is out of sight.  Its slot is taken if it is free, and else left open for `fix`."""
+        view = self.view
+        for slot in self.keys.by_slot:
+            if (owner := view.owner_of(slot)) is None:
+                view.assign(1 << slot, view.myself)
+            elif owner is not view.myself:
+                view.importing.setdefault(slot, owner)
+
+    def stop(self) -> None:
+        self.is_running = False
+        for link in list(self.links):
+            link.close()
+
+    def tick(self) -> None:
+        if not self.is_running:
+            return
+        self._describe_myself()
+        self.gossip.tick()
+        self.failures.tick()
+        self.failover.tick()
+        oldest = self.running_ms() - self.timeout_ms - SILENT_LINK_MS
+        for link in [link for link in self.links if link.is_inbound and link.heard_at < oldest]:
+            link.close()
+        self.settle()
+        self.save()
+
+    def receive(self, link: Link, message: Message) -> None:
+        """Act on a message.  A stranger is heard only if it says PING, PONG or MEET."""
+        self.received[message.type] += 1
+        sender = self.gossip.identify(link, message)
+        if message.type in messages.GOSSIPING:
+            self.gossip.receive(link, sender, message)
+        elif sender is None:
+            return
+        elif message.type in messages.PUBLISHING:
+            pubsub = self.engine.pubsub
+            (pubsub.publish if message.type == Type.PUBLISH else pubsub.publish_shard)(message.channel, message.payload)
+            return
+        elif message.type == Type.UPDATE:
+            self.gossip.receive_update(message)
+        elif message.type == Type.FAIL:
+            self.failures.receive_fail(sender, message)
+        self.failover.receive(sender, message)
+        self.settle()
+
+    # -- sending ----------------------------------------------------------------------------------------------------
+
+    def message(self, type_: Type, **body: Any) -> Message:
+        """Return a message whose header describes this node."""
+        myself, master = self.view.myself, self.view.shard_master
+        return Message(
+            type_, myself.id, self.view.current_epoch, master.config_epoch, self.engine.replication_offset, master.slots,
+            master="" if master is myself else master.id,
+            ip=self.settings.cluster_announce_ip, port=myself.port, bus_port=myself.bus_port,
+            flags=myself.flags | messages.MYSELF, is_down=not self.is_up,
+            message_flags=messages.KNOWS_EXTENSIONS | self.failover.message_flags,
+            **body,
+        )  # fmt: skip
+
+    def send(self, nodes: Iterable[Node], type_: Type, **body: Any) -> None:
+        """Send a message to each of `nodes` that has a link.  Nothing is sent again if it gets lost."""
+        message = self.message(type_, **body)
+        encoded = messages.encode(message)
+        for node in nodes:
+            if node.link is not None:
+                node.link.send(message, encoded)
+
+    def publish(self, channel: bytes, payload: bytes, *, to_shard: bool) -> None:
+        """Pass a published message to all other nodes, or only to the master and the replicas of this shard."""
+        master = self.view.shard_master
+        nodes = [node for node in self.view.others if not to_shard or master in (node, node.master)]
+        self.send(nodes, Type.PUBLISHSHARD if to_shard else Type.PUBLISH, channel=channel, payload=payload)
+
+    def log_bad_peer(self, ip: str, reason: str) -> None:
+        """Log why a link is closed, but at most once a minute, or a stranger could fill the disk."""
+        if self.running_ms() - self._bad_peer_logged_at > 60_000:
+            self._bad_peer_logged_at = self.running_ms()
+            logger.warning("A connection of the cluster bus with %s is closed: %s", ip, reason)
+
+    # -- changing this node's role ----------------------------------------------------------------------------------
+
+    def follow(self, master: Node) -> None:
+        """Become a replica of `master`."""
+        view, myself, replication = self.view, self.view.myself, self.engine.replication
+        view.assign(myself.slots, None)
+        view.migrating.clear()
+        view.importing.clear()
+        myself.is_master, myself.master = False, master
+        replication.follow(master.ip, master.port)
+        if myself.shard_id != master.shard_id and replication.replica is not None:
+            replication.replica.down_since_s = None  # its data is another shard's, so it must not win an election
+        self.failover.reset()
+
+    def lead(self) -> None:
+        """Become a master, at first without slots."""
+        self.view.myself.is_master, self.view.myself.master = True, None
+        if not self.engine.replication.is_master:
+            self.engine.replication.promote()
+        self.failover.reset()
+
+    def forget(self, node: Node) -> None:
+        for link in [link for link in self.links if link.node is node]:
+            link.close()
+        self.view.remove(node)
+
+    def delete_keys(self, slots: int) -> None:
+        """Delete the keys of `slots`, which belong to another master."""
+        engine, database = self.engine, self.engine.databases[0]
+        lost = [key for slot, keys in self.keys.by_slot.items() if slots >> slot & 1 for key in keys]
+        for key in lost:
+            database.displace(key)
+            database.invalidate(key)
+            engine.dirty += 1
+            engine.propagate(0, (b"DEL", key))
+        if lost:
+            text = "The node on port %d deletes the keys of slots that another master owns (keys: %d)"
+            logger.warning(text, self.settings.port, len(lost), extra={"event": "data-discarded"})
+
+    # -- the consequences of a change -------------------------------------------------------------------------------
+
+    def settle(self) -> None:
+        """Bring replication, the cluster's state, the clients and the other nodes in line with the view."""
+        view, myself = self.view, self.view.myself
+        self._follow_master()
+        for node in view.nodes.values():
+            node.shard_id = (node.master or node).shard_id
+        self._update_state()
+
+        moving = sum(1 << slot for slot in {*view.migrating, *view.importing})
+        self.fast.use(myself.slots & ~moving if self.is_up else 0)
+        if (routes := (self.is_up, view.shard_master.slots, moving)) != self._routes:
+            self._routes = routes
+            self._redirect_waiting_clients()
+
+        # News need not wait for the next PING.  But it must be durable first, or a restart could take it back.
+        suspects = [node for node in view.nodes.values() if node.is_suspected]
+        has_offset = self.engine.replication_offset > 0
+        news = (myself.master, myself.config_epoch, myself.slots, len(view.others), suspects, has_offset)
+        if news != self._announced:
+            self._announced = news
+            self.save()
+            self.gossip.announce()
+
+    def save(self, *, always: bool = False) -> None:
+        """Make the view durable, if it has changed."""
+        if (text := nodes_file.file_text(self.view)) != self._stored or always:
+            self.store(text)
+            self._stored = text
+
+    def _describe_myself(self) -> None:
+        settings, myself = self.settings, self.view.myself
+        myself.ip = settings.cluster_announce_ip or myself.ip
+        myself.port = settings.cluster_announce_port or settings.port
+        myself.bus_port = settings.cluster_announce_bus_port or self.bus_port
+        myself.hostname, myself.no_failover = settings.cluster_announce_hostname, settings.cluster_replica_no_failover
+
+    def _follow_master(self) -> None:
+        """Follow this replica's master to a new address.  If that has become a replica itself, follow its master."""
+        master, replica = self.view.myself.master, self.engine.replication.replica
+        if master is None or replica is None:
+            return
+        if master.master is not None and master.master.is_master:
+            self.follow(master.master)
+        elif master.ip and (master.ip, master.port) != (replica.host, replica.port):
+            self.engine.replication.follow(master.ip, master.port)
+
+    def _update_state(self) -> None:
+        """Decide whether this node serves.  It does not in a minority, where its writes would be lost in the end."""
+        view, now = self.view, self.running_ms()
+        reachable = [node for node in view.voters if not node.is_suspected and not node.has_failed]
+        in_majority = len(reachable) >= view.majority
+        is_covered = sum(node.slots for node in view.voters if not node.has_failed) == ALL_SLOTS
+        if view.voters and not in_majority:
+            self._down_until = now + min(max(self.timeout_ms, REJOIN_DELAY_MS[0]), REJOIN_DELAY_MS[1])
+        must_wait = view.myself.is_master and not self.is_up and now < self._down_until
+        is_up = in_majority and (is_covered or not self.settings.cluster_require_full_coverage) and not must_wait
+        if is_up != self.is_up:
+            self.is_up = is_up
+            text, event = "Cluster state changed: %s (port %d)", "cluster-up" if is_up else "cluster-down"
+            level = logging.INFO if is_up else logging.WARNING
+            logger.log(level, text, "ok" if is_up else "fail", self.settings.port, extra={"event": event})
+
+    def _redirect_waiting_clients(self) -> None:
+        """Tell the blocked clients and the shard subscribers whose slot is not served here any more.
+
+        A client that waits for a key of a moving slot goes on waiting, on both nodes, until the move has ended.
+        """
+        engine, view = self.engine, self.view
+        for session, blocked in list(engine.waiting.sessions.items()):
+            text = routing.refusal(self, session, blocked.command, blocked.wait.keys) if blocked.wait.keys else None
+            if text and not text.startswith(("ASK", "TRYAGAIN")):
+                engine.waiting.interrupt(session, RedisError(text))
+        channels = engine.pubsub.shard_channels
+        for channel in [channel for channel in channels if not view.shard_master.slots >> key_slot(channel) & 1]:
+            for session in cast("list[Session]", list(channels[channel])):
+                del session.shard_channels[channel]
+                engine.pubsub.unsubscribe(channels, channel, session)
+                session.push(Push([b"sunsubscribe", channel, len(session.shard_channels)]))
+                session.state_changed()

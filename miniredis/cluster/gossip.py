@@ -1,0 +1,260 @@
+"""Gossip: how the nodes find each other, and come to agree on the owners of the slots.
+
+Nodes ping each other all the time.  A PING and its PONG say what the sender is and which slots it claims, and tell of some
+other nodes.  A node trusts only the nodes that it knows.  It gets to know one by CLUSTER MEET, or when a known node tells of
+it.  So an operator introduces a new node to one member, and two clusters never merge by accident.
+
+One rule settles all conflicts: a slot belongs to the claim with the highest config epoch.
+
+Source: Redis 7.2 `cluster.c`, clusterProcessPacket and clusterUpdateSlotsConfigWith.  Next: failures.py.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from miniredis.cluster import messages
+from miniredis.cluster.link import Link
+from miniredis.cluster.messages import Gossip, Message, Type
+from miniredis.cluster.view import NEVER, Node, new_id
+
+if TYPE_CHECKING:
+    from miniredis.cluster.cluster import Cluster
+
+logger = logging.getLogger("miniredis")
+
+GOSSIP_MIN = 10  # nodes in one message; in a large cluster it tells of a tenth of them
+RANDOM_PING_MS = 1000
+HANDSHAKE_MS_MIN = 1000
+BAN_S = 60
+NODES_MAX = 1000  # the largest cluster that Redis is designed for; further nodes are not admitted
+
+
+class Gossiping:
+    """The PING, PONG, MEET and UPDATE of one node."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.view, self.random = cluster, cluster.view, cluster.engine.random
+        self.bans: dict[str, int] = {}  # the forgotten ids, and until when gossip may not bring them back
+        self._random_ping_at = NEVER
+
+    # -- sending ----------------------------------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        """Dial the nodes without a link, and ping those that have not answered lately."""
+        cluster, view = self.cluster, self.view
+        now, timeout = cluster.running_ms(), cluster.timeout_ms
+        self.bans = {id_: until for id_, until in self.bans.items() if until > now}
+        for node in list(view.nodes.values()):
+            if node is view.myself or node.has_no_address:
+                continue
+            if node.handshake_since is not None and now - node.handshake_since > max(timeout, HANDSHAKE_MS_MIN):
+                cluster.forget(node)
+            elif node.link is None:
+                self._dial(node)
+            elif node.ping_sent_at is None:
+                if now - node.pong_at > timeout / 2:
+                    self.ping(node)
+            elif now - max(node.ping_sent_at, node.heard_at) > timeout / 2 and now - node.link.created_at > timeout:
+                node.link.close()  # perhaps only the connection is broken, so try another before suspecting the node
+        # With a long timeout, news would travel slowly.  So each second one more node is pinged.
+        idle = [node for node in view.others if node.link is not None and node.ping_sent_at is None]
+        if idle and now - self._random_ping_at >= RANDOM_PING_MS:
+            self._random_ping_at = now
+            self.ping(min(idle, key=lambda node: node.pong_at))
+
+    def _dial(self, node: Node) -> None:
+        node.link = link = Link(self.cluster, node)
+        link.wire = self.cluster.dial(node.ip, node.bus_port, link)
+        self.ping(node)
+
+    def ping(self, node: Node) -> None:
+        if node.ping_sent_at is None:
+            node.ping_sent_at = self.cluster.running_ms()
+        if node.link is not None:
+            self._send(node.link, Type.MEET if node.must_meet else Type.PING)
+
+    def announce(self) -> None:
+        """Send all nodes a PONG that nobody has asked for."""
+        for node in self.view.others:
+            if node.link is not None:
+                self._send(node.link, Type.PONG)
+
+    def _send(self, link: Link, type_: Type) -> None:
+        """Send a message that tells of some random nodes, and of all suspected ones."""
+        cluster, myself = self.cluster, self.view.myself
+        known = [node for node in self.view.others if not node.has_no_address]
+        chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
+        chosen += [node for node in known if node.is_suspected and node not in chosen]
+        message = cluster.message(type_, gossip=[self._entry(node) for node in chosen], hostname=myself.hostname)
+        if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would log a warning for each of these
+            message.shard_id = myself.shard_id
+            message.bans = {id_: max(0, until - cluster.running_ms()) // 1000 for id_, until in self.bans.items()}
+        link.send(message)
+
+    def _entry(self, node: Node) -> Gossip:
+        sent_s, received_s = (self.cluster.wall_ms(at) // 1000 % 2**32 for at in (node.ping_sent_at, node.pong_at))
+        return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)
+
+    # -- meeting and forgetting -------------------------------------------------------------------------------------
+
+    def begin_handshake(self, ip: str, port: int, bus_port: int, *, must_meet: bool) -> None:
+        """Dial an address.  Until its PONG tells who is there, the node has a made-up id."""
+        nodes, address = self.view.nodes, (ip, port, bus_port)
+        under_way = [(node.ip, node.port, node.bus_port) for node in nodes.values() if node.in_handshake]
+        if address not in under_way and len(nodes) < NODES_MAX:
+            node = Node(new_id(self.random), new_id(self.random), *address, must_meet=must_meet)
+            node.handshake_since = self.cluster.running_ms()
+            nodes[node.id] = node
+            self._dial(node)
+
+    def _end_handshake(self, node: Node, message: Message) -> Node | None:
+        """Give `node` its real id and return it.  If that id is known or is our own, drop `node` and return None."""
+        nodes = self.view.nodes
+        if (known := nodes.get(message.sender)) is not None:
+            if known is not self.view.myself:
+                self._move(known, node.ip, message.port, message.bus_port)
+            self.cluster.forget(node)
+            return None
+        del nodes[node.id]
+        node.id, node.handshake_since, node.must_meet = message.sender, None, False
+        nodes[node.id] = node
+        return node
+
+    def ban(self, node_id: str, seconds: int = BAN_S) -> None:
+        """Forget a node.  The others still tell of it until they have forgotten it too, so its id is banned for a while."""
+        node = self.view.nodes.get(node_id)
+        if node is not None and node not in (self.view.myself, self.view.myself.master):
+            self.bans[node_id] = self.cluster.running_ms() + 1000 * min(seconds, BAN_S)
+            self.cluster.forget(node)
+
+    def _move(self, node: Node, ip: str, port: int, bus_port: int) -> None:
+        """Note the address of `node`.  If it is a new one, the next tick dials it."""
+        if ip and (node.ip, node.port, node.bus_port) != (ip, port, bus_port):
+            node.ip, node.port, node.bus_port, node.has_no_address = ip, port, bus_port, False
+            if node.link is not None:
+                node.link.close()
+
+    # -- receiving --------------------------------------------------------------------------------------------------
+
+    def identify(self, link: Link, message: Message) -> Node | None:
+        """Return the sender of any message, and note its epochs and its offset.  Return None for a stranger."""
+        view, dialled = self.view, None if link.is_inbound else link.node
+        if dialled is not None and dialled.in_handshake:
+            sender = self._end_handshake(dialled, message)
+        elif dialled is not None and dialled.id != message.sender:  # for example, a node that has lost its nodes.conf
+            dialled.ip, dialled.port, dialled.bus_port, dialled.has_no_address = "", 0, 0, True
+            link.close()
+            return None
+        else:
+            sender = view.nodes.get(message.sender)
+        if sender is None or sender is view.myself or sender.in_handshake:
+            return None
+        if link.node is None:  # an earlier inbound link of this node is dead
+            for old in [old for old in self.cluster.links if old.is_inbound and old.node is sender]:
+                old.close()
+            link.node = sender
+        sender.heard_at, sender.offset = self.cluster.running_ms(), message.offset
+        sender.knows_extensions = bool(message.message_flags & messages.KNOWS_EXTENSIONS)
+        view.current_epoch = max(view.current_epoch, message.current_epoch)
+        return sender
+
+    def receive(self, link: Link, sender: Node | None, message: Message) -> None:
+        """Act on a PING, a PONG or a MEET."""
+        cluster, myself = self.cluster, self.view.myself
+        sender_ip = message.ip or link.wire.peer_ip
+        if message.type != Type.PONG:
+            # A node may have many addresses.  Its own is the one at which the others reach it.
+            if (message.type == Type.MEET or not myself.ip) and not cluster.settings.cluster_announce_ip:
+                myself.ip = link.wire.local_ip
+            if message.type == Type.MEET and message.sender not in self.view.nodes:
+                self.begin_handshake(sender_ip, message.port, message.bus_port, must_meet=False)
+            self._send(link, Type.PONG)
+        if sender is None:
+            return
+        if message.type == Type.PING and link.is_inbound:
+            self._move(sender, sender_ip, message.port, message.bus_port)
+        elif message.type == Type.PONG and not link.is_inbound:
+            sender.ping_sent_at, sender.pong_at = None, cluster.running_ms()
+            cluster.failures.note_pong(sender)
+        sender.hostname, sender.no_failover = message.hostname, bool(message.flags & messages.NOFAILOVER)
+        for entry in message.gossip:
+            self._learn_about_third(sender, entry)
+        if not self._is_overtaken(sender, message):
+            self._learn_role(sender, message)
+            if sender.is_master:
+                self._learn_claim(link, sender, message)
+        for node_id, seconds in message.bans.items():
+            self.ban(node_id, seconds)
+
+    def _is_overtaken(self, sender: Node, message: Message) -> bool:
+        """Return whether `message` is older than what is known of `sender`.  Its two links do not keep one order."""
+        epoch = message.current_epoch if message.master else message.config_epoch
+        return bool(sender.slots) and epoch < sender.config_epoch
+
+    def _learn_role(self, sender: Node, message: Message) -> None:
+        sender.is_master, sender.master = not message.master, self.view.nodes.get(message.master)
+        if sender.is_master:
+            sender.config_epoch, sender.shard_id = message.config_epoch, message.shard_id or sender.shard_id
+        elif sender.slots:
+            self.view.assign(sender.slots, None)
+
+    def _learn_about_third(self, sender: Node, entry: Gossip) -> None:
+        view = self.view
+        node = view.nodes.get(entry.id)
+        is_usable = bool(entry.ip) and not entry.flags & (messages.NOADDR | messages.HANDSHAKE)
+        is_down = bool(entry.flags & (messages.PFAIL | messages.FAIL))
+        if node is None:
+            if is_usable and entry.id not in self.bans and len(view.nodes) < NODES_MAX:
+                node = Node(entry.id, new_id(self.random), entry.ip, entry.port, entry.bus_port)
+                node.is_master = not entry.flags & messages.REPLICA
+                view.nodes[node.id] = node
+                self._dial(node)
+        elif node is not view.myself and node is not sender:
+            self.cluster.failures.note_report(sender, node, is_down)
+            if is_usable and not is_down and (node.is_suspected or node.has_failed):  # it may live at another address
+                self._move(node, entry.ip, entry.port, entry.bus_port)
+
+    # -- who owns a slot --------------------------------------------------------------------------------------------
+
+    def _learn_claim(self, link: Link, sender: Node, message: Message) -> None:
+        """Weigh the slots that a master claims against the view."""
+        view, myself = self.view, self.view.myself
+        self._accept_claim(sender, message.slots)
+        # The sender is out of date, perhaps because it was replaced while it was away.
+        if (owner := view.newer_owner(message.slots, sender.config_epoch)) is not None:
+            news = {"subject": owner.id, "subject_epoch": owner.config_epoch, "subject_slots": owner.slots}
+            link.send(self.cluster.message(Type.UPDATE, **news))
+        # Equal epochs could not settle a conflict.  So the master with the smaller id takes a new one.
+        if myself.is_master and myself.config_epoch == sender.config_epoch and myself.id < sender.id:
+            view.take_new_epoch()
+
+    def receive_update(self, message: Message) -> None:
+        """Accept a claim that a third node has passed on."""
+        node = self.view.nodes.get(message.subject)
+        if node is not None and node is not self.view.myself and node.config_epoch < message.subject_epoch:
+            node.is_master, node.master, node.config_epoch = True, None, message.subject_epoch
+            self._accept_claim(node, message.subject_slots)
+
+    def _accept_claim(self, claimant: Node, claimed: int) -> None:
+        """Give `claimant` each claimed slot that is free, or whose owner has an older epoch."""
+        view, shard_master = self.view, self.view.shard_master
+        view.released = view.released & ~claimant.slots | claimant.slots & ~claimed
+        defended = sum(node.slots for node in view.nodes.values() if node.config_epoch >= claimant.config_epoch)
+        imported = sum(1 << slot for slot in view.importing)  # an operator decides about these
+        won = claimed & ~claimant.slots & ~(defended & ~view.released) & ~imported
+        if not won:
+            return
+        lost = won & shard_master.slots
+        view.assign(won, claimant)
+        # A shard that has lost its last slot follows the winner.  After a failover, that is how the old master and the
+        # other replicas find the new master.
+        if (
+            lost
+            and not shard_master.slots
+            and (lost == claimed or self.cluster.settings.cluster_allow_replica_migration)
+        ):
+            self.cluster.follow(claimant)
+        elif lost and shard_master is view.myself:
+            self.cluster.delete_keys(lost)

@@ -1,0 +1,117 @@
+"""Routing: a node never forwards a request.  It runs it, or tells the client where to send it.
+
+    MOVED 12182 127.0.0.1:7002    the slot belongs to that node; the client remembers this
+    ASK 12182 127.0.0.1:7002      the slot is moving there, and this key is not here; the client says ASKING there, once
+
+While a slot moves, each of its keys is on one of two nodes.  The client always asks the old owner first, and the new one
+accepts the request only after ASKING.  So no client creates a key there that still exists on the old owner.
+
+Source: Redis 7.2 `cluster.c`, getNodeByQuery and clusterRedirectClient.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from miniredis.command import Command, Flag
+from miniredis.errors import RedisError
+from miniredis.keyspace.slots import key_slot
+from miniredis.wire.requests import Request
+
+if TYPE_CHECKING:
+    from miniredis.cluster.cluster import Cluster
+    from miniredis.session import Session
+
+NOT_SERVED = "CLUSTERDOWN Hash slot not served"
+CROSSSLOT = "CROSSSLOT Keys in request don't hash to the same slot"
+DOWN = "CLUSTERDOWN The cluster is down"
+ONLY_READS = "CLUSTERDOWN The cluster is down and only accepts read commands"
+TRYAGAIN = "TRYAGAIN Multiple keys request during rehashing of slot"
+
+SHARD_CHANNELS = {"spublish": slice(1, 2), "ssubscribe": slice(1, None), "sunsubscribe": slice(1, None)}
+"""The commands whose channels belong to slots as keys do, and where they name them."""
+
+IN_SCRIPT = {
+    ONLY_READS: "ERR Script attempted to execute a write command while the cluster is down and readonly",
+    DOWN: "ERR Script attempted to access a key while the cluster is down",
+}
+"""A script has begun to run, so it cannot be redirected.  It gets these errors, or else NOT_LOCAL."""
+NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node"
+
+
+def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[bytes]) -> str | None:
+    """Return the error for a request on `keys`, or None if it runs here.  The first rule that applies decides."""
+    view, settings = cluster.view, cluster.settings
+    slot = key_slot(keys[0])
+    owner = view.owner_of(slot)
+    is_channel = command.name in SHARD_CHANNELS
+
+    # No node may run the request.
+    if owner is None:
+        return NOT_SERVED
+    if any(key_slot(key) != slot for key in keys[1:]):
+        return CROSSSLOT
+    if not cluster.is_up:
+        if not (settings.cluster_allow_pubsubshard_when_down if is_channel else settings.cluster_allow_reads_when_down):
+            return DOWN
+        if client.flags_of(command) & Flag.WRITE:
+            return ONLY_READS
+
+    # The slot is moving, so it matters which of the keys are here.
+    target = view.migrating.get(slot) if owner is view.myself else None
+    if target is not None or slot in view.importing:
+        missing = 0 if is_channel else sum(not _is_here(client, key) for key in keys)
+        if command.name == "migrate":
+            return None
+        if target is not None and missing:
+            return TRYAGAIN if missing < len(keys) else f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
+        if target is None and (client.asking or command.flags & Flag.ASKING):
+            return TRYAGAIN if missing and len(set(keys)) > 1 else None
+
+    # The usual case.
+    if owner is view.myself:
+        return None
+    if (
+        owner is view.myself.master
+        and (client.reads_replica or is_channel)
+        and not client.flags_of(command) & Flag.WRITE
+    ):
+        return None
+    return f"MOVED {slot} {cluster.endpoint(owner) or ''}:{owner.port}"
+
+
+def _is_here(client: Session, key: bytes) -> bool:
+    """Return whether `key` exists.  A key in flight counts even if it has expired: its copy may not have arrived yet."""
+    return key in client.engine.migration.keys or client.database.peek(key) is not None
+
+
+def check(cluster: Cluster, session: Session, command: Command, request: Request) -> None:
+    """Raise RedisError unless `request` runs here.  EXEC is judged by the keys of all queued commands together."""
+    requests = session.transaction if command.name == "exec" else [(command, request)]
+    keys = [key for queued in requests for key in keys_of(*queued)]
+    if keys and (text := refusal(cluster, session, command, keys)):
+        raise Redirection(text)
+
+
+def check_in_script(cluster: Cluster, caller: Session, command: Command, request: Request) -> int | None:
+    """Raise RedisError unless a script may run `request` here.  Return its slot, or None if it has no keys."""
+    keys = keys_of(command, request)
+    if keys and not cluster.fast.serves(command, request) and (text := refusal(cluster, caller, command, keys)):
+        raise RedisError(IN_SCRIPT.get(text, NOT_LOCAL))
+    return key_slot(keys[0]) if keys else None
+
+
+class Redirection(RedisError):
+    """The request does not run on this node.  Unlike other errors, this one is the reply of a refused EXEC too."""
+
+
+def keys_of(command: Command, request: Request) -> Sequence[bytes]:
+    """Return the keys or shard channels of `request`.  A malformed one has none, and gets its command's own error."""
+    if command.name in SHARD_CHANNELS:
+        return request[SHARD_CHANNELS[command.name]]
+    try:
+        keys = command.keys(request)
+    except RedisError:
+        return ()
+    return () if command.runs_program and len(keys) < int(request[2]) else keys

@@ -1,0 +1,192 @@
+"""The sockets, the timer and the file around a node of a cluster.  MIGRATE gets its connection here too."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from posixpath import join
+from typing import TYPE_CHECKING
+
+from durable.disk import Disk
+from durable.replace_file import replace_file
+from miniredis.client import LOOPBACK
+from miniredis.cluster import nodes_file
+from miniredis.cluster.cluster import TICK_MS, Cluster
+from miniredis.cluster.gossip import NODES_MAX
+from miniredis.cluster.link import Link, Receiver
+from miniredis.process import stopping
+from miniredis.settings.listening import REFUSALS, outgoing_options
+from miniredis.settings.option_kinds import dialed
+from miniredis.settings.options import check_cluster
+from miniredis.settings.typed_settings import RedisSettings
+from serving.config import SettingError
+from serving.connection import Connection, Limits
+from serving.listener import Listener, ListenError, Tcp
+from serving.open_connections import OpenConnections
+from serving.program import StartError
+from serving.resolver import create_connection
+
+if TYPE_CHECKING:
+    from miniredis.server import Server
+
+logger = logging.getLogger("miniredis")
+
+BUS_PORT_OFFSET = 10_000
+OPEN_BUS = (
+    "The cluster bus on port %d has no authentication%s.  Whoever reaches it can join the cluster, take its slots and read "
+    "what is published.  Let only the other nodes reach that port"
+)
+
+
+class Bus:
+    """The cluster bus of `server`.  Creating it reads nodes.conf, and gives the engine its cluster.  Raises StartError."""
+
+    def __init__(self, server: Server, disk: Disk) -> None:
+        self.server, self.settings, self.disk = server, server.settings, disk
+        self.path = join(self.settings.dir, self.settings.cluster_config_file)
+        self.port = self.settings.cluster_port or self.settings.port + BUS_PORT_OFFSET
+        self.connections = OpenConnections(maximum=2 * NODES_MAX)
+        self.listener = Listener(lambda: Inbound(self), backlog=self.settings.tcp_backlog)
+        try:
+            text = disk.read(self.path).decode() if disk.exists(self.path) else ""
+            view = nodes_file.read_view(text, server.engine.random)
+        except (OSError, ValueError) as error:
+            raise StartError(f"cannot read the cluster config file {self.path}: {error}") from None
+        self.cluster = server.engine.cluster = Cluster(
+            server.engine, view, self.port, partial(dial, server), self._store
+        )
+
+    async def listen(self) -> None:
+        """Open the port, and make this node's id durable.  Other nodes are turned away until `start`."""
+        await self.listener.start(self._endpoints())
+        try:
+            replace_file(self.disk, self.path, nodes_file.file_text(self.cluster.view).encode())
+        except OSError as error:
+            raise StartError(f"a node keeps its state in {self.path}, but cannot write it: {error}") from None
+        self.settings.on_change(lambda _: self._follow_bind(), "bind")
+        self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port")
+        self._warn_if_open()
+
+    def start(self) -> None:
+        self.cluster.start()
+        self.server.background.every(lambda: TICK_MS / 1000, self._tick, "cluster")
+
+    def stop(self) -> None:
+        self.listener.stop_accepting()
+        self.cluster.stop()
+
+    def _tick(self) -> None:
+        self.server.engine.refresh_time()
+        self.cluster.tick()
+        self.server.after_background_work()
+
+    def _store(self, text: str) -> None:
+        try:
+            replace_file(self.disk, self.path, text.encode())
+        except OSError as error:  # a node that cannot keep its votes and claims must not make any
+            stopping.fail(self.server, f"cannot write the cluster config file {self.path} ({error})")
+
+    def _endpoints(self) -> list[Tcp]:
+        return [Tcp(host, self.port) for host in self.settings.bind]
+
+    def _follow_bind(self) -> None:
+        try:
+            self.listener.move(self._endpoints())
+        except ListenError as error:
+            logger.warning("%s", error)
+            raise ValueError(REFUSALS["bind"]) from None
+        self._warn_if_open()
+
+    def _warn_if_open(self) -> None:
+        hosts = [address[0] for address in self.listener.addresses]
+        if self.server.engine.acl.login_required:
+            logger.warning(OPEN_BUS, self.port, ", although clients need a password")
+        elif not all(host.startswith((*LOOPBACK, "localhost")) for host in hosts):
+            logger.warning(OPEN_BUS, self.port, ", and listens beyond loopback")
+
+
+def _refuse_mistakes(settings: RedisSettings) -> None:
+    """Let CONFIG SET refuse what the start would refuse."""
+    try:
+        check_cluster(settings)
+    except SettingError as error:
+        raise ValueError(error.reason) from None
+
+
+class Socket(Connection):
+    """A connection to another server.  It implements `link.Wire`."""
+
+    def __init__(self, server: Server, connections: OpenConnections, receiver: Receiver | None) -> None:
+        super().__init__(connections)
+        self.server, self.receiver = server, receiver
+        self.local_ip = self.peer_ip = ""
+        self.early: list[bytes] = []  # what was written before the connection was open
+        self.stop_connecting: Callable[[], object] = lambda: None
+
+    def made(self) -> None:
+        own_end, other_end = (self.transport.get_extra_info(end) for end in ("sockname", "peername"))
+        if self.receiver is None or not own_end or not other_end:
+            self.abort()
+            return
+        self.local_ip, self.peer_ip = own_end[0], other_end[0]
+        while self.early:
+            self.send(self.early.pop(0))
+
+    def data_received(self, data: bytes) -> None:
+        if self.held or len(data) > self.unsliced_bytes:
+            self.receive_in_slices(data)
+        elif self.receiver is not None:
+            self.server.engine.refresh_time()
+            self.receiver.receive(data)
+            self.server.after_background_work()
+
+    def lost(self, why: Exception | str | None) -> None:
+        receiver, self.receiver = self.receiver, None
+        if receiver is not None:
+            receiver.close()
+            self.server.after_background_work()
+
+    @property
+    def unsent_bytes(self) -> int:
+        return self.unread_bytes if self.peer_ip else sum(map(len, self.early))
+
+    def put(self, data: bytes) -> None:
+        (self.send if self.peer_ip else self.early.append)(data)
+
+    def hang_up(self) -> None:
+        was_in_use, self.receiver = self.receiver is not None, None
+        if was_in_use and self.peer_ip:
+            self.abort()
+        elif was_in_use:
+            self.stop_connecting()
+
+
+class Inbound(Socket):
+    """A connection that another node has made to the bus."""
+
+    def __init__(self, bus: Bus) -> None:
+        super().__init__(bus.server, bus.connections, None)
+        self.cluster = bus.cluster
+
+    def made(self) -> None:
+        if self.cluster.is_running:
+            self.receiver = link = Link(self.cluster, None)
+            link.wire = self
+        super().made()
+
+
+def dial(server: Server, host: str, port: int, receiver: Receiver) -> Socket:
+    """Begin to connect to `host` and `port`.  If that fails, `receiver` is closed."""
+    socket = Socket(server, OpenConnections(limits=Limits(slow_reader_bytes=0)), receiver)
+
+    async def connect() -> None:
+        settings = server.settings
+        try:
+            options = outgoing_options(settings, with_tls=settings.tls_cluster)
+            await create_connection(lambda: socket, *dialed(settings.dial, host, port), **options)
+        except (OSError, ValueError, OverflowError) as error:
+            socket.lost(error)
+
+    socket.stop_connecting = server.background.start(connect(), "connect").cancel
+    return socket
