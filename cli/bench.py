@@ -93,6 +93,18 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
     show(benchmark.run(rounds, requests, keys, note))
 
 
+@bench.command("redis-cluster", context_settings={"show_default": True})
+@rounds_option(3)
+@click.option(
+    "--requests", default=50_000, type=COUNT, help="Requests without a pipeline; five times as many with one."
+)
+def redis_cluster(rounds: int, requests: int) -> None:
+    """Measure what cluster mode costs miniredis and redis-server, and run redis-benchmark on a cluster of each."""
+    from lab.bench.redis import cluster as benchmark
+
+    show(benchmark.run(rounds, requests, note))
+
+
 @bench.command()
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")

@@ -491,7 +491,8 @@ def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
             f"ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
         )
     view.assign(1 << slot, owner)
-    if owner is myself and view.importing.pop(slot, None):
+    if owner is myself and slot in view.importing:
+        del view.importing[slot]
         bumpepoch(cluster)
     elif was_mine and not myself.slots and cluster.settings.cluster_allow_replica_migration:
         cluster.follow(owner)

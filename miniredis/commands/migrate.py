@@ -63,7 +63,8 @@ def migrate(
 ) -> Status | Wait:
     """Move keys to another server, and delete them here when it has them.  O(N) in the size of their values."""
     engine, db = session.engine, session.database
-    options, login = {}, []
+    options: dict[bytes, Sequence[bytes]] = {}
+    login: list[Request] = []
     for option, arguments in _options(words):
         if option == b"KEYS" and key:
             raise RedisError("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string")

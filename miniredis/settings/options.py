@@ -407,7 +407,7 @@ def check_cluster(settings: RedisSettings) -> None:
     }  # fmt: skip
     for name, reason in mistakes.items():
         if reason:
-            raise SettingError(name, "", settings.where[name], reason)
+            raise SettingError(name, "", settings.where.get(name, ""), reason)
 
 
 OPTIONS = Table(

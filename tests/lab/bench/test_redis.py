@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.bench.redis import replication
+from lab.bench.redis import cluster, replication
 from lab.bench.redis import rows as redis
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 from lab.processes.peer import running
@@ -97,6 +97,15 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
     assert [(row["test"], row["requests_per_s"]) for row in json.loads(file.read_text())["rates"]] == [
         ("GET", [5.0])
     ] * 2
+
+
+@pytest.mark.slow
+def test_a_cluster_is_measured_and_judged(monkeypatch):
+    monkeypatch.setattr(cluster, "SERVERS", {"mini": REAL.start})
+    monkeypatch.setattr(cluster, "ROWS", {"SET, -P 16": ("SET", 16)})
+    monkeypatch.setattr(cluster, "TURNS", 2)
+    report = "\n".join(cluster.run(1, 2000, lambda _: None))
+    assert report.count("| SET, -P 16") == 2 and "mini µs" in report
 
 
 @pytest.mark.slow
