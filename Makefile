@@ -192,6 +192,7 @@ bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a baseline
 simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual time; resumes an interrupted run
 	$(BIN)/mini simulate redis --seeds $(SEEDS) --resume .redis.seeds
 	$(BIN)/mini simulate redis-ha --seeds $(SEEDS) --resume .redis-ha.seeds
+	$(BIN)/mini simulate redis-cluster --seeds $(SEEDS) --resume .redis-cluster.seeds
 	$(BIN)/mini simulate raft --seeds $(SEEDS) --resume .raft.seeds
 	$(BIN)/mini simulate kafka --seeds $(SEEDS) --resume .kafka.seeds
 	$(BIN)/mini simulate kafka --transactions --seeds $(SEEDS) --resume .transactions.seeds

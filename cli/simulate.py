@@ -24,6 +24,7 @@ from lab.faults.raft import simulated as simulated_raft
 from lab.faults.ratelimit import simulated as simulated_ratelimit
 from lab.faults.redis import simulated as simulated_redis
 from lab.faults.redis.shapes import STRESSES
+from lab.faults.redis_cluster import simulated as simulated_redis_cluster
 from lab.faults.redis_ha import simulated as simulated_redis_ha
 from lab.terminal import table
 from mini_former import keep_former_names
@@ -148,6 +149,9 @@ redis = command(
 redis_ha = command(
     "redis-ha", simulated_redis_ha.judge_redis_ha, simulated_redis_ha.UNTIL_S,
     help="A master, its replicas and sentinels crash, lose power, freeze and are partitioned, while clients write.")
+redis_cluster = command(
+    "redis-cluster", simulated_redis_cluster.judge_redis_cluster, simulated_redis_cluster.UNTIL_S,
+    help="The nodes of a Redis Cluster crash, lose power, freeze and are partitioned, while slots move and clients write.")
 raft = command(
     "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,
     help="Crashes, power failures, pauses, network partitions, slow disks and clock drift, during membership changes.")

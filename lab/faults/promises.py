@@ -17,6 +17,13 @@ PROMISES = {
         "No sentinel voted twice in an epoch, and every leader had a majority.",
         "Writes resumed during an outage, and one master was left in the end.",
     ),
+    "redis-cluster": (
+        "Without faults, reshardings and manual failovers lost and duplicated nothing.",
+        "A write was lost only in a failover, a restart, or a move that was disturbed.",
+        "No master voted twice in an epoch, and no epoch had two winners.",
+        "A minority stopped serving, and a majority replaced a failed master.",
+        "After the faults and a fix, all nodes agreed and served.",
+    ),
     "raft": (
         "No term had two leaders, and no committed entry changed.",
         "The history of the clients was linearizable.",

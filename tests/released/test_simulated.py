@@ -8,7 +8,7 @@ import pytest
 from cli.simulate import simulate
 from simulation.world import World
 
-NEWER = {"redis-ha", "rabbit-cluster", "cache", "discovery"}
+NEWER = {"redis-ha", "redis-cluster", "rabbit-cluster", "cache", "discovery"}
 
 
 @pytest.mark.parametrize("server", sorted(simulate.commands.keys() - NEWER))

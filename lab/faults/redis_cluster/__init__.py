@@ -1,0 +1,1 @@
+"""Redis Cluster under faults, failovers and reshardings."""
