@@ -53,6 +53,7 @@ class Manual:
 
     ends_at: int
     replica: Node
+    is_forced: bool = False
     offset: int | None = None  # what the replica must reach: the master's offset in its pause
 
 
@@ -195,7 +196,7 @@ class Failover:
     def begin_manual(self, *, force: bool) -> None:
         """Ask the master to pause.  With `force`, do without it, and accept that its last writes are lost."""
         self.reset()
-        self.manual = Manual(self.engine.monotonic_ms() + MANUAL_MS, self.view.myself, offset=0 if force else None)
+        self.manual = Manual(self.engine.monotonic_ms() + MANUAL_MS, self.view.myself, is_forced=force)
         if not force:
             self.cluster.send([self.view.shard_master], Type.MFSTART)
 
@@ -207,8 +208,11 @@ class Failover:
 
     def _has_caught_up(self) -> bool:
         """Return whether this replica has all writes of its master, which has paused for it."""
-        manual = self.manual
-        return manual is not None and manual.offset is not None and self.engine.replication_offset >= manual.offset
+        manual, replica = self.manual, self.engine.replication.replica
+        if manual is None or manual.offset is None or replica is None:
+            return manual is not None and manual.is_forced
+        # Until its first resync has ended, the offset of a replica counts in another history.
+        return manual.is_forced or (replica.state == CONNECTED and self.engine.replication_offset >= manual.offset)
 
     @property
     def message_flags(self) -> int:
