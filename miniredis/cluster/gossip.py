@@ -190,8 +190,11 @@ class Gossiping:
 
     def _is_overtaken(self, sender: Node, message: Message) -> bool:
         """Return whether `message` is older than what is known of `sender`.  Its two links do not keep one order."""
-        epoch = message.current_epoch if message.master else message.config_epoch
-        return bool(sender.slots) and epoch < sender.config_epoch
+        if not sender.slots or message.config_epoch >= sender.config_epoch:
+            return False
+        # A master that has become a replica may name an older epoch.  But not for its own slots, as it did as a candidate.
+        was_candidate = message.current_epoch == sender.config_epoch and bool(message.slots & sender.slots)
+        return not message.master or message.current_epoch < sender.config_epoch or was_candidate
 
     def _learn_role(self, sender: Node, message: Message) -> None:
         sender.is_master, sender.master = not message.master, self.view.nodes.get(message.master)
