@@ -87,15 +87,12 @@ class Gossiping:
         known = [node for node in self.view.others if not node.has_no_address]
         chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
         chosen += [node for node in known if node.is_suspected and node not in chosen]
-        message = cluster.message(type_, gossip=[self._entry(node) for node in chosen], hostname=myself.hostname)
+        ahead_ms = cluster.engine.clock.now_ms() - cluster.running_ms()
+        message = cluster.message(type_, gossip=[_entry(node, ahead_ms) for node in chosen], hostname=myself.hostname)
         if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would log a warning for each of these
             message.shard_id = myself.shard_id
             message.bans = {id_: max(0, until - cluster.running_ms()) // 1000 for id_, until in self.bans.items()}
         link.send(message)
-
-    def _entry(self, node: Node) -> Gossip:
-        sent_s, received_s = (self.cluster.wall_ms(at) // 1000 % 2**32 for at in (node.ping_sent_at, node.pong_at))
-        return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)
 
     # -- meeting and forgetting -------------------------------------------------------------------------------------
 
@@ -261,3 +258,10 @@ class Gossiping:
             self.cluster.follow(claimant)
         elif lost and shard_master is view.myself:
             self.cluster.delete_keys(lost)
+
+
+def _entry(node: Node, ahead_ms: int) -> Gossip:
+    """Return what a message tells of `node`.  The wall clock is `ahead_ms` ahead of the node's times."""
+    sent_s = 0 if node.ping_sent_at is None else (node.ping_sent_at + ahead_ms) // 1000 % 2**32
+    received_s = 0 if node.pong_at == NEVER else (node.pong_at + ahead_ms) // 1000 % 2**32
+    return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)
