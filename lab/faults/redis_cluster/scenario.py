@@ -58,7 +58,7 @@ class Run:
         for slot in TAGS:
             await self.clients.run([slot], think_s=0, count=5)
         for phase in (self._calm, self._outage, self._storm):
-            self.tasks = [asyncio.create_task(self.clients.run(list(TAGS), self.timeout_s / 5)) for _ in range(2)]
+            self.tasks = [asyncio.create_task(self.clients.run(list(TAGS), self.timeout_s / 4)) for _ in range(2)]
             await phase()
             await self._examine()
             self.checker.allows_losses = True
@@ -156,8 +156,11 @@ class Run:
     async def _outage(self) -> None:
         if not (outage := self.plan.outage):
             return
-        layout, slot = await self._agreed(), self.random.choice(list(TAGS))
-        victim = next(name for name, line in layout.items() if line.owns(slot))
+        layout = await self._agreed()
+        owners = {slot: name for slot in TAGS for name, line in layout.items() if line.owns(slot)}
+        followed = [slot for slot in TAGS if any(line.master == owners[slot] for line in layout.values())]
+        slot = self.random.choice(followed or list(TAGS))
+        victim = owners[slot]
         voters = sum(bool(line.ranges) for line in layout.values())
         self.note(f"fault: {outage} of the master {victim}")
         self.stage.begin(outage, [victim])
@@ -166,10 +169,10 @@ class Run:
             with suppress(ReplyError):
                 await self.admin.ask(victim, "SET", f"{{{TAGS[slot]}}}brief", "x", "PX", 50)
                 raise Violated(f"{victim} still takes writes in a minority")
-        if voters > 2 and any(line.master == victim for line in layout.values()):
+        if voters > 2 and followed:
             await self._demand_write(slot, "during the outage of a master with a replica")
         elif voters > 2 and not self.stage.shape.needs_full_coverage:
-            await self._demand_write(next(each for each in TAGS if not layout[victim].owns(each)), "during an outage")
+            await self._demand_write(next(each for each in TAGS if owners[each] != victim), "during an outage")
         self.stage.heal()
 
     async def _storm(self) -> None:
@@ -185,7 +188,7 @@ class Run:
                     await asyncio.gather(*asked, return_exceptions=True)
                 else:
                     stage.begin(fault, side)
-                await asyncio.sleep(random.choice((0.1, 1, 3)) * self.timeout_s)
+                await asyncio.sleep(random.choice((0.1, 1, 2.5)) * self.timeout_s)
                 if random.random() < 0.7:
                     stage.heal()
                     await asyncio.sleep(random.choice((0, 1, 3)))

@@ -23,8 +23,11 @@ from miniredis.server import Server
 from simulation.world import World
 
 UNTIL_S = 3000.0
-ADDRESSES = {f"n{number}": (f"10.0.0.{number}", 7000 + number) for number in range(1, 20)}
+ADDRESSES = {f"10.0.0.{number}": (f"10.0.0.{number}", 7000 + number) for number in range(1, 20)}
+"""CLUSTER MEET takes no names, so each host is called by its IP address."""
 CLOSED_PORT = 1
+REPLICAS = ("0", "1", "1+0", "0+0+0", "1+0+0", "1+0+0", "2+0+0", "1+1+0", "1+1+1", "1+0+0+0+0")
+"""Small clusters are drawn most, because gossip grows with the square of the nodes."""
 EXTRA_SETTINGS = (
     "none",
     "cluster-allow-reads-when-down yes",
@@ -39,8 +42,7 @@ class Shape:
     """The nodes of one run.  Unless it is `tuned`, all settings are the defaults."""
 
     plan: Plan
-    masters: int = 3
-    replicas: int = 3  # they are dealt out to the masters in turn
+    replicas: tuple[int, ...] = (1, 0, 0)  # of each master
     clocks: str = "right"
     fast_paths: bool = True
     tuned: bool = True
@@ -52,17 +54,17 @@ class Shape:
 
 def draw_shape(world: World) -> Shape:
     """Return the shape of one seed."""
-    masters, replicas = world.draw("masters and replicas", ((1, 0), (1, 1), (2, 2), (3, 0), (3, 2), (3, 3), (3, 3), (3, 5), (5, 2)))
-    world.meet("nodes", masters + replicas)
+    replicas = tuple(map(int, world.draw("replicas of each master", REPLICAS).split("+")))
+    world.meet("nodes", len(replicas) + sum(replicas))
     random = world.random("plan")
-    operations, storm = random.choices(OPERATIONS, (3, 2, 1, 1, 2), k=3), random.choices(FAULTS, k=random.randint(2, 5))
+    operations, storm = random.choices(OPERATIONS, (5, 3, 1, 1, 2), k=3), random.choices(FAULTS, k=random.randint(1, 4))
     plan = Plan(tuple(operations), world.draw("outage", OUTAGES), tuple(storm))
-    shape = Shape(plan, masters, replicas, draw_clocks(world), world.draw("fast paths", (True, True, False)))
+    shape = Shape(plan, replicas, draw_clocks(world), world.draw("fast paths", (True, True, False)))
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
-        return replace(shape, plan=replace(plan, storm=plan.storm[:2]), tuned=False, timeout_s=15)
+        return replace(shape, plan=replace(plan, storm=plan.storm[:1]), tuned=False, timeout_s=15)
     return replace(
         shape,
-        timeout_s=world.draw("node timeout", (1, 1, 2)),
+        timeout_s=world.draw("node timeout", (1, 2)),
         persistence=world.draw("persistence", list(PERSISTENCE)),
         needs_full_coverage=world.draw("full coverage", (True, False)),
         extra_setting=world.draw("extra setting", EXTRA_SETTINGS),
@@ -83,22 +85,23 @@ class SimulatedStage(Stage):
         self._firewalled: set[tuple[str, int]] = set()  # a node, and a bus port that it cannot reach
 
     async def form(self, patience_s: float) -> None:
-        masters = [await self.start_new() for _ in range(self.shape.masters)]
-        replicas = {await self.start_new(): masters[index % len(masters)] for index in range(self.shape.replicas)}
+        masters = [await self.start_new() for _ in self.shape.replicas]
+        replicas = {}
+        for master, count in zip(masters, self.shape.replicas, strict=True):
+            for _ in range(count):
+                replicas[await self.start_new()] = master
         await self.admin.create(masters, replicas, patience_s)
 
     async def start_new(self) -> str:
         """Start an empty node, and return its name when it answers."""
         name, shape = next(self._unused), self.shape
-        ip, port = ADDRESSES[name]
-        lines = [f"port {port}", "cluster-enabled yes", f"fast-paths {'yes' if shape.fast_paths else 'no'}"]
+        lines = [f"port {ADDRESSES[name][1]}", "cluster-enabled yes", f"fast-paths {'yes' if shape.fast_paths else 'no'}"]
         if shape.tuned:
-            lines += ["hz 4", "repl-timeout 4", "repl-ping-replica-period 1", "repl-diskless-sync-delay 0"]
+            lines += ["hz 2", "repl-timeout 4", "repl-ping-replica-period 1", "repl-diskless-sync-delay 0"]
             lines += [f"cluster-node-timeout {1000 * shape.timeout_s}", *PERSISTENCE[shape.persistence]]
             lines += [] if shape.extra_setting == "none" else [shape.extra_setting]
             lines += [f"cluster-require-full-coverage {'yes' if shape.needs_full_coverage else 'no'}"]
         replace_file(self.host(name).disk, "redis.conf", "\n".join([*lines, ""]).encode())
-        self.world.network.addresses[name] = ip
         self.world.start(name, partial(configured_miniredis, started=partial(self._started, name)))
         await self.admin.insist(partial(self.admin.ask, name, "DBSIZE"), 10)
         return name
