@@ -11,6 +11,7 @@ docs/testing.md is the manual, and docs/simulating.md is that of `simulated`.
 
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
+from mini_infra.testing.redis_cluster import RedisCluster
 from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
@@ -27,6 +28,7 @@ __all__ = [
     "RabbitCluster",
     "RateLimiter",
     "Redis",
+    "RedisCluster",
     "RedisWithSentinels",
     "Server",
     "ServerError",

@@ -1,7 +1,7 @@
 """What all clusters for tests have in common: nodes, relays between them, and ways to break both.
 
 Each node is a `Server`.  All are forks of one launcher, so a cluster costs the imports of one server.
-clusters.py and redis_ha.py say how each kind of cluster is formed.
+clusters.py, redis_ha.py and redis_cluster.py say how each kind of cluster is formed.
 """
 
 import time

@@ -22,6 +22,7 @@ from mini_infra.testing.chaos.chaos import Chaos
 from mini_infra.testing.clock import Advancing
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
+from mini_infra.testing.redis_cluster import RedisCluster
 from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
@@ -42,6 +43,7 @@ CLUSTERS = {
     "kafka_cluster": KafkaCluster,
     "kv_cluster": KeyValueCluster,
     "rabbit_cluster": RabbitCluster,
+    "redis_cluster": RedisCluster,
     "redis_ha": RedisWithSentinels,
 }
 """The first word of a name is the server whose settings the nodes get."""
@@ -328,6 +330,15 @@ def mini_redis_ha(
     """A new master, two replicas and three sentinels, as a cluster.  A parameter is the number of servers."""
     _mini_servers["redis_ha"].size = getattr(request, "param", None)
     return _mini_start("redis_ha", mini_settings)
+
+
+@_in_both_scopes
+def mini_redis_cluster(
+    request: pytest.FixtureRequest, _mini_start: Start, mini_settings: ByServer, _mini_servers: dict[str, Any]
+) -> Any:
+    """A new Redis Cluster of three masters, each with a replica.  A parameter is the number of nodes."""
+    _mini_servers["redis_cluster"].size = getattr(request, "param", None)
+    return _mini_start("redis_cluster", mini_settings)
 
 
 # -- addresses --------------------------------------------------------------------------------------------------------

@@ -3,13 +3,15 @@
 import json
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 
 from mini_infra.our_packages import our_module
 from mini_infra.testing.clock import ClusterWithClock
 from mini_infra.testing.cluster import DEADLINE_S, Dial
 from mini_infra.testing.server import Settings
 from mini_infra.testing.servers import Redis
+
+AnyRedis = TypeVar("AnyRedis", bound=Redis)
 
 
 class Node(Redis):
@@ -31,7 +33,44 @@ class Sentinel(Node):
         return {"bind": self.host, "port": self._port("clients"), "dir": self.folder}
 
 
-class RedisWithSentinels(ClusterWithClock[Node]):
+class ReplicatedRedis(ClusterWithClock[AnyRedis]):
+    """What Redis with sentinels and Redis Cluster have in common: a password, and replicas."""
+
+    @property
+    def _password(self) -> str:
+        return str(self.settings.get("requirepass", ""))
+
+    def status(self, **options: object) -> Any:
+        return super().status(**{"password": self._password, **options})
+
+    def _rows(self) -> dict[AnyRedis, dict[str, Any]]:
+        """Return the status of each node that answers."""
+        by_address = {node.address: node for node in self.nodes}
+        with suppress(ConnectionError):
+            return {by_address[row["address"]]: row for row in self.status()["nodes"]}
+        return {}
+
+    def _move_clock(self, jump_ms: int) -> None:
+        """Only a master removes expired keys.  So wait until the replicas that it reaches have its removals."""
+        super()._move_clock(jump_ms)
+        sides, read = self._owner._ask_network("sides"), our_module("lab.status.redis_ha").read
+        side_of = {node.address: sides.get(node.name) for node in self._timed_nodes() if node._ask("is_awake")}
+
+        def rows() -> list[dict[str, Any]]:
+            with suppress(ConnectionError):
+                return list(read(list(side_of), password=self._password)["nodes"])
+            return []
+
+        offsets = {row["address"]: row["offset"] for row in rows() if row["role"] == "master"}
+
+        def lags(row: dict[str, Any]) -> bool:
+            is_reached = row.get("connected") and side_of.get(row["master"]) == side_of[row["address"]]
+            return bool(is_reached and row["offset"] < offsets.get(row["master"], 0))
+
+        self._until(lambda: not any(map(lags, rows())), "a replica still has expired keys")
+
+
+class RedisWithSentinels(ReplicatedRedis[Node]):
     """`size` Redis servers named ha-1, ha-2 and so on, and sentinel-1 to sentinel-3.  ha-1 is the first master.
 
     The servers get all `settings`.  The sentinels get only `requirepass`.
@@ -48,9 +87,6 @@ class RedisWithSentinels(ClusterWithClock[Node]):
     def sentinels(self) -> list[tuple[str, int]]:
         """The host and port of each sentinel, as redis-py's `Sentinel` takes them."""
         return [(node.host, node.port) for node in self.nodes if isinstance(node, Sentinel)]
-
-    def status(self, **options: object) -> Any:
-        return super().status(**{"password": str(self.settings.get("requirepass", "")), **options})
 
     def leader_of(self, *, timeout_s: float = DEADLINE_S) -> Node:
         """Return the master that most sentinels name.  Raises ServerError if there is none after `timeout_s`.
@@ -69,34 +105,8 @@ class RedisWithSentinels(ClusterWithClock[Node]):
 
         return self._until(master, "the sentinels name no master that answers", timeout_s)
 
-    def _rows(self) -> dict[Node, dict[str, Any]]:
-        """Return the status of each node that answers."""
-        by_address = {node.address: node for node in self.nodes}
-        with suppress(ConnectionError):
-            return {by_address[row["address"]]: row for row in self.status()["nodes"]}
-        return {}
-
     def _timed_nodes(self) -> Sequence[Node]:
         return [node for node in super()._timed_nodes() if not isinstance(node, Sentinel)]
-
-    def _move_clock(self, jump_ms: int) -> None:
-        """Only a master removes expired keys.  So wait until the replicas that it reaches have its removals."""
-        super()._move_clock(jump_ms)
-        sides, read = self._owner._ask_network("sides"), our_module("lab.status.redis_ha").read
-        side_of = {node.address: sides.get(node.name) for node in self._timed_nodes() if node._ask("is_awake")}
-
-        def rows() -> list[dict[str, Any]]:
-            with suppress(ConnectionError):
-                return list(read(list(side_of), password=str(self.settings.get("requirepass", "")))["nodes"])
-            return []
-
-        offsets = {row["address"]: row["offset"] for row in rows() if row["role"] == "master"}
-
-        def lags(row: dict[str, Any]) -> bool:
-            is_reached = row.get("connected") and side_of.get(row["master"]) == side_of[row["address"]]
-            return bool(is_reached and row["offset"] < offsets.get(row["master"], 0))
-
-        self._until(lambda: not any(map(lags, rows())), "a replica still has expired keys")
 
     def _new_nodes(self, size: int) -> list[Node]:
         login = {name: value for name, value in self.settings.items() if name == "requirepass"}
@@ -115,7 +125,7 @@ class RedisWithSentinels(ClusterWithClock[Node]):
         """Also write the node's file.  What a failover changes must be there, because an argument would win over it."""
         node, lab = self.nodes[number - 1], our_module("lab.processes.redis_ha")
         ports = [each.port for each in self.nodes if not isinstance(each, Sentinel)]
-        password = json.dumps(str(self.settings.get("requirepass", "")), ensure_ascii=False)
+        password = json.dumps(self._password, ensure_ascii=False)
         if isinstance(node, Sentinel):
             lines = [*lab.sentinel_lines(ports), f"sentinel announce-port {node.port}"]
             lines += [f"sentinel auth-pass {self.master_name} {password}"] if "requirepass" in self.settings else []

@@ -1,12 +1,12 @@
-"""Stores over two masters of a real Redis Cluster, each of which holds half of the slots."""
+"""Stores over the masters of a Redis Cluster: of the real one, and of ours."""
 
 import asyncio
-import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import suppress
 
 import pytest
 
+from mini_infra.testing import RedisCluster
 from ratelimit import Ask, Limit
 from ratelimit.idempotency import RedisStore as IdempotencyStore
 from ratelimit.idempotency.record import Claim, Verdict
@@ -15,28 +15,18 @@ from ratelimit.stores.redis import EACH_AT_ONCE, RedisStore
 from ratelimit.stores.redis_cluster import slot_of
 from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
 from ratelimit.stores.sync_redis import SyncRedisStore
-from tests.oracles.real_redis import free_port, real_redis
+from tests.resharding import begin_move, finish_move
+from tests.waiting import until
 
 TWO, HOUR = Limit(2, 3_600_000), Limit(5, 3_600_000)
 CALLERS = [f"user:{number}" for number in range(20)]
-DEADLINE_S = 30
 
 
-@pytest.fixture(scope="module")
-def masters():
-    """Start two masters that form a cluster."""
-    with ExitStack() as stack:
-        nodes, buses = [], [free_port(), free_port()]
-        for bus in buses:
-            nodes.append(stack.enter_context(real_redis("--cluster-enabled", "yes", "--cluster-port", str(bus))))
-        for node, (first, last) in zip(nodes, ((b"0", b"8191"), (b"8192", b"16383")), strict=True):
-            node.call(b"CLUSTER", b"ADDSLOTSRANGE", first, last)
-        nodes[1].call(b"CLUSTER", b"SET-CONFIG-EPOCH", b"2")
-        nodes[0].call(b"CLUSTER", b"MEET", b"127.0.0.1", b"%d" % nodes[1].port, b"%d" % buses[1])
-        until = time.monotonic() + DEADLINE_S
-        while any(b"cluster_state:ok" not in node.call(b"CLUSTER", b"INFO") for node in nodes):
-            assert time.monotonic() < until, "the cluster does not come up"
-        yield nodes
+@pytest.fixture(scope="module", params=["real", "ours"])
+def masters(request):
+    """Start two masters that form a cluster.  On a busy machine, they must not suspect each other."""
+    with RedisCluster(2, {"cluster-node-timeout": 60_000}, real=request.param == "real") as cluster:
+        yield cluster.nodes
 
 
 @pytest.fixture
@@ -129,3 +119,35 @@ def test_threads_wait_for_a_connection_to_a_node(masters):
     store = SyncRedisStore.from_url(url, cluster=True, timeout_ms=60_000, prefix="threads:")
     with store.client, ThreadPoolExecutor(30) as threads:
         assert sum(threads.map(lambda _: store.hit([Ask(HOUR, "user:7")])[0].allowed, range(300))) == 5
+
+
+@pytest.mark.slow
+async def test_a_count_survives_each_step_of_a_resharding_and_a_failover(mini_redis_cluster):
+    cluster, asks = mini_redis_cluster, [Ask(Limit(10, 360_000_000), "user:7")]
+    store = RedisStore(RedisLink(cluster.url, timeout_ms=10_000))
+
+    async def remaining():
+        return (await store.hit(asks))[0].remaining
+
+    source = cluster.leader_of("user:7")
+    target = next(node for node in cluster.nodes[:3] if node is not source)
+    assert await remaining() == 9
+    begin_move(slot_of("user:7"), source, target)  # the source now answers ASK
+    assert await remaining() == 8
+    finish_move(slot_of("user:7"), source, target)
+    assert await remaining() == 7
+
+    until(lambda: len({row["offset"] for row in shard_of(cluster, target)}) == 1)
+    cluster.kill(target)
+    assert cluster.leader_of("user:7") not in (source, target)
+    with suppress(StoreUnavailable):  # only this failure tells the store that the node is gone
+        await store.peek(asks)
+    assert await remaining() == 6
+    await store.close()
+
+
+def shard_of(cluster, master):
+    """Return the status of a master and of its replicas."""
+    rows = cluster.status(patience_s=60)["nodes"]
+    (master_id,) = (row["id"] for row in rows if row["address"] == master.address)
+    return [row for row in rows if master_id in (row["id"], row["master"])]
