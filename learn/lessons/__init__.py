@@ -43,6 +43,7 @@ LESSONS = {
     "siblings": Lesson("kv.siblings", "A shopping cart is changed on both sides of a network partition."),
     "gossip": Lesson("kv.gossip", "How news spreads, and how a dead node is told from a frozen one."),
     "merkle": Lesson("kv.merkle", "How two nodes find the one key of 10,000 in which they differ."),
+    "slots": Lesson("kv.slots", "What Redis Cluster's table of slots can do that a ring cannot, and what neither can."),
     # 5. RabbitMQ
     "exchanges": Lesson("rabbit.exchanges", "Which queues get a message from a direct, a fanout and a topic exchange."),
     "prefetch": Lesson("rabbit.prefetch", "How the prefetch limit shares jobs between a quick and a slow worker."),

@@ -26,6 +26,15 @@ def test_a_ring_moves_one_share_where_modulo_moves_all_others_and_points_even_th
     assert one > some > many and many < 0.22
 
 
+def test_slots_move_only_when_told_and_moving_busy_ones_evens_the_load_unless_one_slot_has_it():
+    table, busiest = pictures_of("slots")
+    before, joined, resharded = table.rows.values()
+    assert before == joined and {resharded.count(node) for node in "abcd"} == {len(resharded) // 4}
+    assert all(new in (old, "d") for old, new in zip(before, resharded, strict=True))
+    ring, equal, moved, tagged = busiest.values.values()
+    assert moved < 0.26 < min(ring, equal) and tagged > 0.4
+
+
 def test_reads_are_stale_only_if_the_quorums_need_not_meet():
     stale, split = pictures_of("quorums")
     assert {label for label, count in stale.values.items() if count} == {
