@@ -20,7 +20,7 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 Nodes = Literal["one", "living", "all"]
 """Which nodes of the lab a command wants.  "all" includes the dead and paused ones."""
 
-CLUSTERS = {"rabbit": "rabbit-cluster"}
+CLUSTERS = {"rabbit": "rabbit-cluster", "redis": "redis-cluster"}
 """The commands of a server also find this cluster: if the lab lacks the server itself, or if a node is named."""
 
 ADDRESS_HELP = "[HOST:]PORT, or a node of the lab.  [default: the lab in this folder or above it]"

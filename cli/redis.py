@@ -57,13 +57,30 @@ def sentinel(argv: tuple[str, ...]) -> None:
 @password_option("--password", envvar="REDISCLI_AUTH")
 @json_option
 def status(port: str, password: str, as_json: bool) -> None:
-    """Show a few figures of a running server."""
-    from lab.status.redis import read
-    from lab.terminal import table
+    """Show a few figures of a running server, and the nodes and slots of its cluster."""
+    from lab.status.redis import info_of, read
+    from lab.status.redis_cluster import node_at
 
     address = f"127.0.0.1:{port}" if port.isdecimal() else port if ":" in port else f"{port}:6379"
-    report(
-        lambda: read([address], PATIENCE_S, password),
-        lambda found: [table(("figure", "value"), found.items())],
-        as_json,
-    )
+
+    def read_status() -> dict[str, Any]:
+        figures = read([address], PATIENCE_S, password)
+        if info_of(address, PATIENCE_S, password).get("cluster_enabled") != "1":
+            return figures
+        node = node_at(address, PATIENCE_S, password)
+        return figures | {"cluster_state": node["state"], "nodes": list(node["view"].values())}
+
+    report(read_status, _tables, as_json)
+
+
+def _tables(status: dict[str, Any]) -> list[str]:
+    """Return the table of figures, and for a cluster that of its nodes."""
+    from lab.terminal import table
+
+    addresses, rows = {node["id"]: node["address"] for node in status.get("nodes", ())}, []
+    for node in sorted(status.get("nodes", ()), key=lambda node: node["address"]):
+        slots = " ".join(f"{first}-{last}" if first < last else str(first) for first, last in node["slots"])
+        role = f"replica of {addresses.get(node['master'], '?')}" if node["master"] else "master"
+        rows.append([node["address"], role, node["health"], node["epoch"], slots])
+    figures = table(("figure", "value"), [each for each in status.items() if each[0] != "nodes"])
+    return [figures, table(("node", "role", "health", "epoch", "slots"), rows)] if rows else [figures]

@@ -124,6 +124,18 @@ TABLE = (
         modules=("cli.redis", "uvloop", "miniredis.main", "miniredis.sentinel.main"),
     ),
     Row(
+        "redis-cluster",
+        "keys in 16,384 slots on three masters, each with a replica",
+        None,
+        port=6500,
+        connect="redis-cli -c -p {port}   -c follows the redirections to other nodes",
+        further=(("bus", 16500),),
+        nodes=6,
+        linked=True,
+        by_default=False,
+        modules=("cli.redis", "uvloop", "miniredis.main"),
+    ),
+    Row(
         "rabbit-cluster",
         "queues on three nodes; if the leader dies, a follower takes over",
         None,

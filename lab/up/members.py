@@ -20,7 +20,8 @@ from lab.up.ports import taken_by_others
 from lab.up.servers import Server
 
 STOP_DEADLINE_S = 10.0
-SCHEMES = {"redis": "redis", "replica": "redis", "sentinel": "redis", "rabbit": "amqp", "kafka": "", "controller": ""}
+SCHEMES = {"rabbit": "amqp", "kafka": "", "controller": ""}
+SCHEMES |= dict.fromkeys(("redis", "replica", "sentinel", "shard"), "redis")
 """How the URL of each role begins, if not with http.  Kafka's clients take an address without a scheme."""
 
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from lab.processes import redis_cluster
 from lab.processes.child import ChildError, our_program
 from lab.up.logins import last_values
 from serving.config import Given
@@ -69,6 +70,10 @@ class Named:
             return "replica"
         return "controller" if self.kind == "kafka" and not _has_role(values, "broker") else self.kind
 
+    def has_bus(self) -> bool:
+        """Return whether this is a node of Redis Cluster."""
+        return self.kind == "redis" and self.values().get("cluster-enabled", "").lower() == "yes"
+
     def votes(self) -> bool:
         return self.kind == "kafka" and _has_role(self.values(), "controller")
 
@@ -93,6 +98,9 @@ def command_of(
     others = {peer.name: peer.filled_in(ports) for peer in peers}
     server = others.pop(name)
     relays = {port: dial(other, purpose) for other in others for purpose, port in ports[other].items()}
+    if server.has_bus():
+        nodes = {folder.with_name(peer.name): ports[peer.name] for peer in peers if peer.has_bus()}
+        redis_cluster.update_addresses(folder, nodes)
     kind = KINDS[server.kind]
     file = folder / kind.file
     file.touch(0o600)
@@ -113,6 +121,12 @@ Overrides = list[tuple[str, Sequence[str]]]
 def _redis_overrides(placed: Placed) -> Overrides:
     settings = {"port": str(placed.ports["port"]), "bind": f"{HOST} -::1", "dir": str(placed.folder)}
     settings |= {"daemonize": "no", "supervised": "no", "logfile": "", "pidfile": "", "unixsocket": ""}
+    if placed.server.has_bus():
+        values = placed.server.values()
+        settings |= {"cluster-port": str(placed.ports["bus"]), "cluster-config-file": redis_cluster.NODES_FILE}
+        settings |= {"cluster-announce-ip": HOST, "cluster-announce-port": "0", "cluster-announce-bus-port": "0"}
+        if "requirepass" in values and "masterauth" not in values:
+            settings["masterauth"] = values["requirepass"]
     if users := placed.server.values().get("aclfile"):  # ACL SAVE writes to it
         settings["aclfile"] = str(shutil.copyfile(users, placed.folder / "users.acl"))
     dials = [("dial", f"{HOST}:{port}={HOST}:{relay}") for port, relay in placed.relays.items()]

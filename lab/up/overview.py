@@ -33,8 +33,6 @@ def unknown_name(name: str, known: Sequence[str]) -> str:
     """Return the sentences that refuse the name of a server, with advice."""
     from difflib import get_close_matches
 
-    if name == "redis-cluster":
-        return "There is no Redis Cluster here.  redis-ha is one master with replicas and sentinels, and has no shards."
     server, dash, _ = name.partition("-")
     forms = [each for each in known if dash and each.startswith(server + dash)]
     near = forms if len(forms) == 1 else get_close_matches(name.lower(), known, n=1)

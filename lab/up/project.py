@@ -12,14 +12,14 @@ import json
 import os
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from lab.processes import redis_ha
+from lab.processes import redis_cluster, redis_ha
 from lab.up import finding, named, seeding
 from lab.up.logins import GUEST, RABBIT_LOGIN, Login, login_of
 from lab.up.named import KINDS, REFERENCE, Named
@@ -63,6 +63,8 @@ SET_BY_THE_LAB = {
     "join",
     "dial",
     "cluster",
+    "cluster-port",
+    "cluster-config-file",
 }
 """The settings without which the lab would not find a node, or its nodes each other."""
 OPTIONS = {
@@ -190,12 +192,17 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     keys: dict[str, Reader] = {"port": PORT} | {f"{purpose}_port": PORT for purpose, _ in server.further}
     keys |= {"nodes": number(1, NODES_MAX)} if server.nodes > 1 and not server.node_names else {}
     keys |= {"settings": _flat} if kind in FIXTURES else {}
+    keys |= {"replicas": number(0, NODES_MAX), "password": text} if name == "redis-cluster" else {}
     found = reading.section((name,), section, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
     forbidden = SET_BY_THE_LAB | ({"node-name"} if server.linked else set())
     settings = dict(_checked(reading, name, kind, forbidden, *each) for each in found.get("settings", {}).items())
     if "nodes" in found:
         server = server.resized(found["nodes"])
+    if name == "redis-cluster":
+        server = replace(server, form=_forming(reading, (name,), server.names(), found.get("replicas")))
+        if password := [found["password"]] if "password" in found else settings.get("requirepass"):
+            settings = {"masterauth": password, **settings, "requirepass": password}
     server = replace(
         server,
         port=found.get("port", server.port),
@@ -203,6 +210,13 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
         options=tuple(word for key, words in settings.items() for word in (f"--{key}", *words)),
     )
     return _completed(reading, server, kind, found, [Given(key, words, key) for key, words in settings.items()])
+
+
+def _forming(reading: _Reading, place: Place, names: Sequence[str], replicas: int | None) -> Callable[..., str]:
+    """Return the function that forms a Redis Cluster of these nodes."""
+    if not redis_cluster.masters_among(len(names), replicas):
+        reading.error((*place, "replicas"), f"a master and its replicas need more nodes than {len(names)}")
+    return partial(redis_cluster.redis_cluster_form, names=names, replicas=replicas)
 
 
 def _completed(
@@ -256,6 +270,10 @@ def _read_named_servers(reading: _Reading, tables: Mapping[str, Mapping[str, Any
                 key = "port" if purpose == "port" else f"{purpose}_port"
                 reading.error((name,), f"{{{other}.{key}}} is no port of a table that has a `kind`")
 
+    for name, members in _read_clusters(reading, tables, read).items():
+        united = families[name].union(*(families[member] for member in members))
+        families |= dict.fromkeys(united, united)
+
     servers = []
     for name, (node, server) in read.items():
         peers = {other: read[other][0] for other in read if other in families[name]}
@@ -267,11 +285,35 @@ def _read_named_servers(reading: _Reading, tables: Mapping[str, Mapping[str, Any
     return servers
 
 
+def _read_clusters(
+    reading: _Reading, tables: Mapping[str, Mapping[str, Any]], read: dict[str, tuple[Named, Server]]
+) -> dict[str, Sequence[str]]:
+    """Return the nodes of each Redis Cluster, by the table that has the key `cluster`.  Change their servers in `read`."""
+    clusters: dict[str, Sequence[str]] = {}
+    for name in (name for name in read if "cluster" in tables[name]):
+        keys = {"nodes": one_or_more(text), "replicas": number(0, NODES_MAX)}
+        found = reading.section((name, "cluster"), tables[name]["cluster"], keys)
+        clusters[name] = members = list(dict.fromkeys([name, *found.get("nodes", ())]))
+        for member in members:
+            if member in read and read[member][0].has_bus() and read[member][1].role != "shard":
+                node, server = read[member]
+                form = _forming(reading, (name, "cluster"), members, found.get("replicas")) if member == name else None
+                stop_rank, connect = redis_cluster.redis_cluster_stop_rank, ROWS["redis-cluster"].connect
+                server = replace(server, group="redis-cluster", role="shard", form=form, stop_rank=stop_rank)
+                read[member] = node, replace(server, connect=_hint_with(server.login, connect))
+            else:
+                reading.error(
+                    (name, "cluster"), f"{member} needs `cluster-enabled yes`, and can be in only one cluster"
+                )
+                clusters[name] = []
+    return clusters
+
+
 def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple[Named, Server] | None:
     """Return one named server, or None if its table has a mistake that leaves too little of it."""
     if not (kind := reading.section((name,), {"kind": table["kind"]}, {"kind": choice(*KINDS)}).get("kind")):
         return None
-    own_ports = (key for key in table if re.fullmatch(r"\w+_port" if kind == "kafka" else "tls_port", key))
+    own_ports = (key for key in table if re.fullmatch(r"\w+_port" if kind == "kafka" else "(tls|bus)_port", key))
     purposes = dict.fromkeys([*KINDS[kind].further, *(key.removesuffix("_port") for key in own_ports)])
     keys: dict[str, Reader] = {
         "kind": anything,
@@ -280,6 +322,7 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
         "settings": _flat,
     }
     keys |= {"port": PORT} | {f"{purpose}_port": PORT for purpose in purposes}
+    keys |= {"cluster": anything} if kind == "redis" else {}
     found = reading.section((name,), table, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
     settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
@@ -291,6 +334,7 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     except (OSError, ValueError, SettingError) as error:
         reading.error((name, "config" if "config" in found else "lines"), str(error))
         return None
+    purposes |= {"bus": None} if node.has_bus() else {}
     server = replace(
         ROWS[KINDS[kind].row],
         name=name,

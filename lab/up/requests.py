@@ -72,6 +72,10 @@ async def carry_out(usual: Start, action: str, names: Sequence[str], details: Ma
     # The lock is free again, because these nodes may need a `start` or a `heal` of others to become ready.
     await _until_ready(start, dead)
     _refuse_if_ending(lab)
+    clusters = {member.links for member in dead}
+    for member in {each.server.name: each for each in lab.members.values() if each.links in clusters}.values():
+        if not member.links.sides and all(node.row()["state"] == "running" for node in lab.cluster_of(member)):
+            await start.form(member)  # its nodes answer CLUSTERDOWN for a moment
     for member in dead:
         obstacle = "" if member.ready else lab.obstacle_of(member)
         lines.append(f"{member.name}: started" + (f", and waits {obstacle}{_advice(lab, member)}" if obstacle else ""))

@@ -50,6 +50,7 @@ class Server:
     )
     needs_majority: bool = False
     stop_rank: Callable[[Path], int] | None = None  # gets a node's folder; nodes of a lower rank stop earlier
+    form: Callable[..., str] | None = None  # makes running nodes a cluster; gets their ports by name, and the password
     login: Login = Login()  # noqa: RUF009  a tuple cannot change
     written_ports: frozenset[str] = frozenset()  # the names of the ports that mini.toml gives, such as "port"
     exact_ports: bool = False  # whether each port is had or the start fails; the kernel chooses those that are 0
@@ -65,7 +66,9 @@ class Server:
         return self.name.removesuffix("-cluster")
 
     def role_of(self, name: str) -> str:
-        """Return what a node is at its first start: the kind of server, or "replica", "sentinel" or "controller"."""
+        """Return what a node is at its first start: its kind of server, "replica", "sentinel", "shard" or "controller"."""
+        if self.name == "redis-cluster" and not self.role:
+            return "shard"
         if self.name == "redis-ha" and not self.role:
             return "redis" if name == "ha-1" else "replica" if name.startswith("ha-") else "sentinel"
         return self.role or self.kind
@@ -118,6 +121,7 @@ def _server_of(row: Row) -> Server:
     processes = vars(import_module(f"lab.processes.{word}"))
     shared = {field.name: getattr(row, field.name) for field in fields(Server) if hasattr(row, field.name)}
     shared["stop_rank"] = processes.get(f"{word}_stop_rank")
+    shared["form"] = processes.get(f"{word}_form")
     return Server(command=processes[f"{word}_command"], answers=processes[f"{word}_answers"], **shared)
 
 

@@ -1,6 +1,6 @@
 """How the servers of a lab start: all at once, except that each waits for those that it needs.
 
-    choose ports ── tell each node where to dial the others ── start the nodes ── wait until they answer ── prepare
+    choose ports ── tell each node where to dial the others ── start the nodes ── wait until they answer ── form, prepare
 
 A port that was free a moment ago can be lost to another program.  The node then ends with PORT_TAKEN, and its server
 starts again on other ports, unless it must have exactly these.
@@ -58,6 +58,7 @@ class Start:
             if not lab.ending.is_set():
                 members = lab.members_of(server.name)
                 await self.until_ready([lab.members[name] for name in server.peers if name not in later])
+                await self.form(members[0])
                 await server.prepare(members[0].ports())
                 for text in dict.fromkeys(IGNORED_SETTING.findall(members[0].child.last_lines(100))):
                     self.say(f"{server.name}: {text}")
@@ -83,6 +84,17 @@ class Start:
     async def until_ready(self, members: Sequence[Member]) -> None:
         """Wait for all members at once, since the nodes of a cluster wait for each other."""
         await _together(map(self._until_ready, members))
+
+    async def form(self, member: Member) -> None:
+        """Form the cluster of a member, and wait until it serves.  Only Redis Cluster needs that."""
+        if form := member.server.form:
+            ports = {node.name: node.ports() for node in self.lab.cluster_of(member)}
+            try:
+                notice = await asyncio.to_thread(form, ports, member.server.login.password)
+            except OSError as error:
+                raise ChildError(f"{member.server.name}: the nodes have formed no cluster: {error}") from None
+            if notice:
+                self.say(f"{member.server.name}: {notice}")
 
     async def remove(self, server: str) -> None:
         """Stop a server whose start has failed, and take it out of the lab."""

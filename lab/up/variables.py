@@ -21,7 +21,10 @@ def variables_of(rows: Iterable[Mapping[str, Any]]) -> dict[str, str]:
 
     found = {"KAFKA_BOOTSTRAP_SERVERS": addresses("kafka"), "KAFKA_BROKERS": addresses("kafka")}
     found["REDIS_SENTINELS"] = addresses("sentinel")
-    for row in by_role.get("redis", ())[:1]:
+    found["REDIS_CLUSTER_NODES"] = addresses("shard")
+    for row in by_role.get("shard", ())[:1]:
+        found |= {"REDIS_CLUSTER_URL": row["url"], "REDIS_CLUSTER_PASSWORD": row["login"]["password"]}
+    for row in [*by_role.get("redis", ()), *by_role.get("shard", ())][:1]:
         found |= {"REDIS_URL": row["url"], "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(row["port"])}
         found |= {"REDIS_USERNAME": row["login"]["user"], "REDIS_PASSWORD": row["login"]["password"]}
     for row in by_role.get("rabbit", ())[:1]:
@@ -31,7 +34,7 @@ def variables_of(rows: Iterable[Mapping[str, Any]]) -> dict[str, str]:
     found |= {f"{role.upper()}_URL": by_role[role][0]["url"] for role in OTHERS if role in by_role}
 
     # Each process has a variable of its own too.
-    prefixes = dict.fromkeys(("redis", "replica", "sentinel"), "REDIS_URL") | {
+    prefixes = dict.fromkeys(("redis", "replica", "sentinel", "shard"), "REDIS_URL") | {
         "rabbit": "AMQP_URL",
         "kafka": "KAFKA_BROKER",
     }

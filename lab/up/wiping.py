@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Callable, Sequence
 from contextlib import closing
 
-from lab.status import kafka, kv, redis_ha
+from lab.status import kafka, kv, redis_cluster, redis_ha
 from lab.terminal import mini
 from lab.up.actions import Refused
 from lab.up.members import Lab, Member
@@ -52,10 +52,23 @@ def _redis_caught_up(nodes: Sequence[Member]) -> list[Member]:
     return [node for node in nodes if len(masters) == 1 and node.address in masters + replicas]
 
 
+def _shards_caught_up(nodes: Sequence[Member]) -> list[Member]:
+    """Return the connected nodes that know a living owner for each slot.  So a dead master must be replaced first."""
+    states = redis_cluster.read([node.address for node in nodes], TIMEOUT_S, nodes[0].server.login.password)["nodes"]
+    living = {state["id"] for state in states}
+    complete = [
+        state["address"]
+        for state in states
+        if state["connected"] and all(each["id"] in living for each in state["view"].values() if each["slots"])
+    ]
+    return [node for node in nodes if node.address in complete]
+
+
 CAUGHT_UP: dict[str, Callable[[Sequence[Member]], list[Member]]] = {
     "kafka": _kafka_caught_up,
     "kv": _kv_caught_up,
     "redis-ha": _redis_caught_up,
+    "redis-cluster": _shards_caught_up,
     "rabbit-cluster": list,  # a node becomes ready only after it has caught up
 }
 """For each replicated cluster, a function that selects from ready nodes.  It blocks, and may raise OSError."""
@@ -81,7 +94,7 @@ async def wipe(lab: Lab, members: Sequence[Member]) -> list[str]:
         raise Refused(f"{name}: cannot be wiped yet; {listed(behind)} must first refill or catch up, {advice}")
 
     aside = lab.set_folder_aside(member, "wiped")
-    for settings in aside.glob("redis.conf"):  # it names the master, and holds no data
+    for settings in [*aside.glob("redis.conf"), *aside.glob("nodes.conf")]:  # they name the master, and hold no data
         shutil.copy(settings, lab.data / name)
     lab.log.info("Wiped the disk of %s", name, extra={"event": "wiped"})
     return [f"{name}: wiped; its old folder is {aside}", f"{name}: `{mini()} start {name}` lets the others refill it"]

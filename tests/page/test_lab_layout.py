@@ -1,12 +1,15 @@
-"""The dashboard with all nine views, on a laptop and on a phone."""
+"""The dashboard with all ten views, on a laptop and on a phone."""
 
 from tests.page.visitor import expect, press, visit
 
 SERVERS = ()  # those of a bare `mini up`
 
 
-def test_buttons_start_the_further_clusters_and_all_nine_views_fit_a_laptop_and_a_phone(page):
+def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a_phone(page):
     press(page, "Start mini start redis-ha")
+    press(page, "Start mini start redis-cluster")
+    visit(page, "Slots")
+    expect(page.locator("[data-owner]")).to_have_count(3)
     visit(page, "Quorum queues")
     expect(page.locator("main")).to_contain_text("three RabbitMQ nodes")
     press(page, "Start mini start rabbit-cluster")
@@ -15,7 +18,7 @@ def test_buttons_start_the_further_clusters_and_all_nine_views_fit_a_laptop_and_
     expect(page.get_by_text("hears its master")).to_have_count(3)
 
     tabs = page.get_by_role("navigation").get_by_role("link")
-    expect(tabs).to_have_count(9)
+    expect(tabs).to_have_count(10)
     smallest_letters_px = """() => Math.min(...[...document.querySelectorAll(".picture text")].map(
         (text) => parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a))"""
     for width in (1280, 390):

@@ -15,7 +15,12 @@ from tests.page.visitor import expect, node, visit
 
 SERVERS = ("redis",)
 PROGRAM = (str(Path(sys.executable).with_name("mini")),)  # as `make up` calls it
-FILE_OF_VIEW = {"redis-ha": "sentinel", "ratelimit": "redis", "rabbit-cluster": "rabbit_cluster"}
+FILE_OF_VIEW = {
+    "redis-ha": "sentinel",
+    "ratelimit": "redis",
+    "rabbit-cluster": "rabbit_cluster",
+    "redis-cluster": "slots",
+}
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
     yaml_file.py, variables.py, files.py     the files, as Compose reads them
     images.py, commands.py, mounts.py        what each container would start, and which files it would see
     redis.py, kafka.py, rabbit.py            its settings, for our server; service.py has what these three share
+    redis_cluster.py                         which of them form a Redis Cluster
     translating.py                           all services together
 
 No command of a file is run, and nothing is written.

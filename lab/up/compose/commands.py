@@ -2,9 +2,11 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from posixpath import basename
 
-from lab.up.compose.variables import interpolate
+from lab.up.compose.mounts import Mounts
+from lab.up.compose.variables import ComposeError, interpolate
 
 SERVERS = re.compile(
     r"(redis|valkey)-(server|sentinel)|rabbitmq-server|kafka-server-start(\.sh)?"
@@ -41,6 +43,15 @@ def arguments_of(words: Sequence[str]) -> list[str] | None:
     if not words or words[0].startswith("-") or words[0].endswith(".conf"):
         return list(words)
     return list(words[1:]) if SERVERS.fullmatch(words[0]) or SERVERS.fullmatch(basename(words[0])) else None
+
+
+def script_of(words: Sequence[str], mounts: Mounts) -> str:
+    """Return a command, followed by the mounted files that it names, without comments."""
+    script = " ".join(words)
+    for path in re.findall(r"[\w.-]*/[\w./-]+", script):
+        with suppress(ComposeError):  # it is no mounted file
+            script += f"\n{mounts.text(path)}"
+    return re.sub(r"(?m)^\s*#.*", "", script)
 
 
 def is_client(words: Sequence[str]) -> bool:

@@ -24,7 +24,8 @@ CONFLUENT_LOCAL = {
 }
 IMAGES = (
     Image(r"redis|valkey/valkey", "redis"),
-    Image(r"bitnami/(redis|valkey)", "redis", is_bitnami=True),
+    Image(r"bitnami/(redis|valkey)(-cluster)?", "redis", is_bitnami=True),
+    Image(r"grokzen/redis-cluster", "redis-cluster"),
     Image(r"bitnami/(redis|valkey)-sentinel", "sentinel", is_bitnami=True),
     Image(r"rabbitmq", "rabbit"),
     Image(r"bitnami/rabbitmq", "rabbit", is_bitnami=True),

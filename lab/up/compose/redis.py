@@ -53,6 +53,7 @@ BITNAMI_REFUSED = re.compile(
 
 OF_THE_CONTAINER = re.compile(
     r"(tls-)?port|bind|dir|daemonize|supervised|logfile|pidfile|(replica|slave)-announce-(ip|port)"
+    r"|cluster-(port|config-file|announce-(ip|hostname|(tls-|bus-)?port)|preferred-endpoint-type)"
     r"|sentinel (announce-(ip|port|hostnames)|myid|known-\w+)"
 )
 """The directives that say where a server is.  The lab decides that."""
@@ -88,6 +89,9 @@ def read(service: Service) -> None:
         raise ComposeError("its port is not a number")
     if not int(ports["port"]):
         raise ComposeError("it has no port without TLS, and the lab would open one")
+    if last.get("cluster-enabled", "").lower() == "yes":
+        bus = last.get("cluster-port", "0")
+        ports["bus_port"] = bus if bus.isdecimal() and int(bus) else str(int(ports["port"]) + 10_000)
     service.listens = {key: int(port) for key, port in ports.items() if int(port)}
 
 
@@ -118,7 +122,8 @@ def _file(service: Service, path: str | None) -> list[Given]:
 
 def _of_bitnami(service: Service) -> Iterator[Given]:
     """Yield the settings that the start script of Bitnami's image would write."""
-    product = plain_name(service.description["image"]).removeprefix("bitnami/")
+    image = plain_name(service.description["image"]).removeprefix("bitnami/")
+    product = image.removesuffix("-cluster")
     server = product.removesuffix("-sentinel")
     prefix, folder = f"{server.upper()}_", f"/opt/bitnami/{product}"
     written = {
@@ -128,6 +133,10 @@ def _of_bitnami(service: Service) -> Iterator[Given]:
     }
     left = {name.replace("PRIMARY", "MASTER"): value for name, value in written.items()}
     flags, overrides = left.pop("EXTRA_FLAGS", ""), left.pop("OVERRIDES_FILE", f"{folder}/mounted-etc/overrides.conf")
+
+    if image != product:  # redis_cluster.py reads who forms the cluster, and the lab says where its nodes are
+        yield Given("cluster-enabled", ["yes"], image)
+        left = {name: value for name, value in left.items() if not re.match(r"NODES$|CLUSTER_|DNS_", name)}
 
     # A mounted file replaces what the variables say.
     paths = [

@@ -6,7 +6,6 @@ the ports of all are known, each address in the settings becomes a reference of 
 
 import re
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any
@@ -81,6 +80,11 @@ class Service:
             found[name.removesuffix("_FILE")] = self.mounts.text(found.pop(name)).rstrip("\n")
         return found
 
+    def is_client(self) -> bool:
+        """Return whether the service only runs a client.  For Redis, that may be in a mounted script."""
+        is_script = self.kind == "redis" and commands.arguments_of(self.words) is None
+        return commands.is_client([commands.script_of(self.words, self.mounts)] if is_script else self.words)
+
     def arguments(self) -> list[str]:
         """Return the arguments of the server.  Raises ComposeError if a script starts it in a way that may matter.
 
@@ -89,11 +93,7 @@ class Service:
         """
         if (arguments := commands.arguments_of(self.words)) is not None:
             return arguments
-        script = " ".join(self.words)
-        for path in re.findall(r"[\w.-]*/[\w./-]+", script):
-            with suppress(ComposeError):  # it is no mounted file
-                script += f"\n{self.mounts.text(path)}"
-        script = re.sub(r"(?m)^\s*#.*", "", script)
+        script = commands.script_of(self.words, self.mounts)
         if self.kind in ("redis", "sentinel") or not commands.SERVERS.search(script):
             raise ComposeError("its command is a script, and no command of the file is run")
         if protection := PROTECTS.search(script):
@@ -118,7 +118,9 @@ class Service:
         """Return the keys of mini.toml for the ports.  Note the published ports on which nothing will listen."""
         ports = {key: self.published(port) for key, port in self.listens.items()}
         published = dict.fromkeys(outside for _, outside in self.description.get("ports", ()))
-        self.ignored += [f"port {port}" for port in published if port and port not in ports.values()]
+        unused = [port for port in published if port and port not in ports.values()]
+        many = [f"{len(unused)} ports from {min(unused)} to {max(unused)}"] if len(unused) > 3 else []
+        self.ignored += many or [f"port {port}" for port in unused]
         return ports
 
 

@@ -7,7 +7,6 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any
 
-from lab.up.compose import commands
 from lab.up.compose.files import ERRORS, UNSET, Description
 from lab.up.compose.images import image_named, is_broker, plain_name
 from lab.up.compose.service import Network, Service
@@ -30,12 +29,18 @@ class Translator:
         for name in chosen:
             with self._refusing(name):
                 self._read(name, self.descriptions[name])
-        document, network = {}, Network(self.descriptions, self._services)
+        document, network = dict[str, Any](), Network(self.descriptions, self._services)
         owners: dict[int, str] = {}
         for name, service in self._services.items():
             with self._refusing(name):
                 ports = service.ports()
-                document[name] = {"kind": service.kind, **ports, **_module_of(service).table_of(service, network)}
+                if service.kind == "redis-cluster":
+                    tables = _module_of(service).tables_of(service)
+                    for other in sorted(tables.keys() & self.descriptions.keys()):
+                        raise ComposeError(f"one of its nodes would be called {other}, as a service is")
+                    document |= tables
+                else:
+                    document[name] = {"kind": service.kind, **ports, **_module_of(service).table_of(service, network)}
                 for port in filter(None, ports.values()):
                     if owners.setdefault(port, name) != name:
                         raise ComposeError(f"{owners[port]} publishes port {port} too")
@@ -45,6 +50,10 @@ class Translator:
             lines = [f"{name}: {reason}" for name, reason in self._refused.items()]
             options = " ".join(f"--without {name}" for name in self._refused)
             raise ComposeError("\n".join([*lines, f"To run without {'them' if lines[1:] else 'it'}, add: {options}"]))
+        if any("bus_port" in service.listens for service in self._services.values()):
+            from lab.up.compose.redis_cluster import join  # only now, as `_module_of` does
+
+            self.notes += join(document, {name: self.descriptions[name] for name in chosen}, network)
         if self._for_docker:
             self.notes.append(f"Not started, left to Docker: {', '.join(self._for_docker)}")
         return document
@@ -58,7 +67,7 @@ class Translator:
             raise ComposeError("; ".join(errors))
         if row:
             service = Service.of(name, row, description, self.variables)
-            if commands.is_client(service.words):
+            if service.is_client():
                 self.notes.append(f"{name}: is not started, because no command of the file is run")
             else:
                 _module_of(service).read(service)
@@ -92,7 +101,8 @@ class Translator:
 
 def _module_of(service: Service) -> ModuleType:
     """Return the module with `read` and `table_of` for a service.  Each imports its server, which takes time."""
-    return import_module(f"lab.up.compose.{'redis' if service.kind == 'sentinel' else service.kind}")
+    module = {"sentinel": "redis", "redis-cluster": "redis_cluster"}.get(service.kind, service.kind)
+    return import_module(f"lab.up.compose.{module}")
 
 
 def _base_image(description: Description) -> str:

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from hashring.ring import Ring
-from lab.status import json_api, kafka, kv, lb, rabbit, ratelimit, redis, redis_ha
+from lab.status import json_api, kafka, kv, lb, rabbit, ratelimit, redis, redis_cluster, redis_ha
 from lab.up.logins import Login
 
 Row = dict[str, Any]
@@ -114,5 +114,6 @@ READERS: dict[str, Reader] = {
     "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
     "ratelimit": read_ratelimit,
     "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S),
+    "redis-cluster": lambda rows, _: redis_cluster.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
     "rabbit-cluster": read_rabbit_cluster,
 }

@@ -80,6 +80,6 @@ def _for_a_run(server: Server, has_table: bool) -> Server:
     """Return a server as a run starts it.  Without a table, Kafka is one broker, which is ready much sooner than three."""
     if server.name == "kafka" and not has_table and not server.peers:
         server = server.resized(1)
-    if server.name == "redis-ha" and not server.peers:
-        server = replace(server, options=("--bind", "127.0.0.1", "-::1"))
+    if server.name in ("redis-ha", "redis-cluster") and not server.peers:
+        server = replace(server, options=("--bind", "127.0.0.1", "-::1", *server.options))
     return server.with_written_ports_only()

@@ -15,6 +15,7 @@ CLIENTS = {
     "ratelimit": "lab.up.traffic.ratelimit.RateLimiter",
     "lb": "lab.up.traffic.lb.LoadBalancer",
     "redis-ha": "lab.up.traffic.redis_ha.RedisWithSentinels",
+    "redis-cluster": "lab.up.traffic.redis_cluster.RedisCluster",
     "rabbit-cluster": "lab.up.traffic.rabbit_cluster.RabbitCluster",
 }
 """The client of each server."""

@@ -3,7 +3,7 @@
 from typing import cast
 
 from lab.faults.redis import wire
-from lab.up.traffic.client import Client
+from lab.up.traffic.client import Client, Row
 from lab.up.traffic.ledger import Reading, order, orders_in
 
 
@@ -14,24 +14,40 @@ class Redis(Client):
     def key(self) -> str:
         return f"{self.name}:orders"
 
+    def keys(self) -> list[str]:
+        """Return the hashes over which the orders are spread."""
+        return [self.key]
+
     async def open(self) -> None:
-        node = self.nodes()[0]
-        self.redis = wire.Client(await self.connect(node))
+        self.redis = await self.log_in(self.nodes()[0])
+
+    async def log_in(self, node: Row) -> wire.Client:
+        """Return a new, authenticated connection to a node."""
+        redis = wire.Client(await self.connect(node))
         if (login := node.get("login")) and login["password"]:
-            await self.redis.call("AUTH", login["user"] or "default", login["password"])
+            await redis.call("AUTH", login["user"] or "default", login["password"])
+        return redis
+
+    async def call(self, command: str, key: str, *words: bytes | int) -> wire.Reply:
+        """Send a command for one key."""
+        return await self.redis.call(command, key, *words)
 
     async def send(self, number: int) -> None:
-        await self.redis.call("HINCRBY", self.key, order(number), 1)
+        keys = self.keys()
+        await self.call("HINCRBY", keys[number % len(keys)], order(number), 1)
 
     async def read_back(self, reading: Reading) -> None:
-        """Read the whole hash in one step, so what it lacks is lost."""
-        reply = cast(list[bytes], await self.redis.call("HGETALL", self.key))
-        for field, copies in zip(reply[::2], reply[1::2], strict=True):
-            reading.found.update({number: int(copies) for number in orders_in(field)})
+        """Read each whole hash in one step, so what they lack is lost."""
+        for key in self.keys():
+            reply = cast(list[bytes], await self.call("HGETALL", key))
+            fields = zip(reply[::2], reply[1::2], strict=True)
+            found = {number: int(copies) for field, copies in fields for number in orders_in(field)}
+            reading.found.update(found)
+            if retired := [order(number) for number in found if number < self.ledger.floor]:
+                await self.call("HDEL", key, *retired)
         reading.lost = reading.missing
-        if retired := [order(number) for number in reading.found if number < self.ledger.floor]:
-            await self.redis.call("HDEL", self.key, *retired)
 
     async def remove(self) -> None:
         await self.open()
-        await self.redis.call("DEL", self.key)
+        for key in self.keys():
+            await self.call("DEL", key)

@@ -120,7 +120,7 @@ def test_a_lab_in_the_background_shows_commands_as_the_user_has_typed_them(mini,
 
 
 def test_a_mistyped_cluster_gets_a_suggestion_of_the_same_server(mini):
-    assert "There is no Redis Cluster here." in mini.refusal("up redis-cluster")
+    assert "Did you mean 'rabbit-cluster'?" in mini.refusal("up rabbit-ha")
 
 
 def test_down_says_that_its_folder_does_not_exist(mini):

@@ -17,12 +17,15 @@ SERVICES = """
   a: {image: wurstmeister/kafka, environment: [KAFKA_ZOOKEEPER_CONNECT=zk:2181, "KAFKA_CREATE_TOPICS=t:1:2"]}
   b: {image: confluentinc/cp-kafka, environment: [KAFKA_ZOOKEEPER_CONNECT=zk:2181, "KAFKA_LISTENERS=PLAINTEXT://b:9092"]}
   db: {image: postgres}
+  shards: {image: grokzen/redis-cluster, environment: [MASTERS=2, PASSWORD=w]}
 """
 CLIENTS = """
 import os, confluent_kafka, pika, redis
 
 cache = redis.from_url(os.environ["REDIS_URL"], socket_timeout=90)
 cache.set("k", "v")
+shards = redis.RedisCluster.from_url(os.environ["REDIS_CLUSTER_URL"])
+assert len(shards.get_primaries()) == 2 and shards.set("a", 1) and shards.set("b", 2)
 channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
 producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
 replicas = producer.list_topics("t", timeout=60).topics["t"].partitions[0].replicas
