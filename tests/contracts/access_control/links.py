@@ -117,6 +117,7 @@ LINKS = {
     "rabbit-cluster": Links(
         lambda: RabbitCluster(3, {"default_pass": CANARY}), impersonate_in_rabbit, lambda node: {"cluster_secret": ""}
     ),
+    "redis-cluster": Exempt("the real cluster bus has no authentication; test_redis_cluster.py checks the warning"),
     "redis-ha": Links(
         lambda: RedisWithSentinels(2, {"requirepass": CANARY}),
         impersonate_in_redis,

@@ -19,6 +19,8 @@ def every_port(server, folder):
     certificate = self_signed(folder, "redis.test")
     tls = {"tls-cert-file": certificate, "tls-key-file": certificate, "tls-auth-clients": "no"}
     tls["replica-announce-port"] = 1  # this is only told to a master, and opens nothing
+    # A node of a cluster refuses TLS, so these open nothing here.  test_redis_cluster.py asks the bus.
+    tls |= dict.fromkeys(("cluster-port", "cluster-announce-port", "cluster-announce-bus-port"), 1)
     return {"admin-port": server._port("admin"), "tls-port": server._port("tls"), **tls}
 
 

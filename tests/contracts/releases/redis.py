@@ -8,7 +8,8 @@ from lab.faults.planted import Change
 from lab.processes.child import free_port, our_program
 from lab.processes.redis import redis_answers
 from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
-from miniredis.commands import hashes, sets
+from miniredis.cluster.migration import Migration
+from miniredis.commands import hashes, migrate, sets
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
@@ -51,6 +52,7 @@ FCALL one 1 runs
 """Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
 NEWER_WRITES = "HSET t4 a 1 b 2; HGETDEL t4 FIELDS 2 a c; HGETDEL t4 FIELDS 1 b"
 """Commands that a release lacks.  Only a master of this tree gets them, and it passes them on as older commands."""
+MIGRATION = "; DUMP t; RESTORE-ASKING leaving 0 $reply; MIGRATE 127.0.0.1 {} leaving 0 20000"
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
 
@@ -109,7 +111,8 @@ def run(first, second, folder):
         [dying] = first.children
         replica = connect(start_redis(second, "replica", folder, *DIRECTIVES))
         ask(replica, f"REPLICAOF 127.0.0.1 {master.port}")
-        seen = write_everything(master, replica, WRITES if first.commit else WRITES + NEWER_WRITES)
+        newer = "" if first.commit else NEWER_WRITES + MIGRATION.format(start_redis(second, "target", folder))
+        seen = write_everything(master, replica, WRITES + newer)
         acknowledged = contents(master)
 
         # The sentinels find each other by their hellos.
@@ -130,6 +133,10 @@ def run(first, second, folder):
 
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
 GUARDS = [Guard(("command hgetdel",), ("0.4.0", "0.5.0"), hashes.hgetdel)]  # it is passed on as HDEL
+GUARDS += [
+    Guard(("command migrate",), ("0.4.0", "0.5.0"), Migration._finish),  # it is passed on as DEL
+    Guard(("command restore-asking",), ("0.4.0", "0.5.0"), migrate.restore_asking),  # it is passed on as RESTORE
+]
 PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",

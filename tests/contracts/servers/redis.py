@@ -28,7 +28,7 @@ from miniredis.settings.options import OPTIONS
 from serving.readers import read_arguments
 from tests.contracts.cases import Clocks, Folder, Job, Limit, Names, Procedure, Ready, Scenario, Stop, write_and_delete
 from tests.contracts.scenarios import started_with_items, within
-from tests.contracts.servers import sentinel
+from tests.contracts.servers import redis_cluster, sentinel
 from tests.contracts.subject import TIMEOUT_S, Refused, Subject
 
 PORT = 6379
@@ -621,9 +621,12 @@ PLANTED_BUGS = {
 }
 # fmt: on
 
-LOST_DISK = sentinel.LOST_DISK
-STOPS |= sentinel.STOPS
-CLOCKS |= sentinel.CLOCKS
-NAMES |= sentinel.NAMES
-READY |= sentinel.READY
-PLANTED_BUGS |= sentinel.PLANTED_BUGS
+FOLDERS |= redis_cluster.FOLDERS
+POWER |= redis_cluster.POWER
+FAIRNESS |= redis_cluster.FAIRNESS
+LOST_DISK = sentinel.LOST_DISK | redis_cluster.LOST_DISK
+STOPS |= sentinel.STOPS | redis_cluster.STOPS
+CLOCKS |= sentinel.CLOCKS | redis_cluster.CLOCKS
+NAMES |= sentinel.NAMES | redis_cluster.NAMES
+READY |= sentinel.READY | redis_cluster.READY
+PLANTED_BUGS |= sentinel.PLANTED_BUGS | redis_cluster.PLANTED_BUGS

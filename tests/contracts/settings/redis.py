@@ -19,7 +19,7 @@ SOURCE = Code(
 )
 TABLES = {}
 HARMLESS = {
-    "tls-cluster cluster-*": "there is no cluster",
+    "cluster-announce-tls-port": "a node of a cluster refuses TLS",
     "replica-lazy-flush": "a replica always makes the most careful choice",
     "tls-session-*": "a resumed session was checked when it began, and a change of TLS ends all of them",
     "active-defrag-* list-max-ziplist-* maxmemory-eviction-tenacity": "these tune Redis's own code",
