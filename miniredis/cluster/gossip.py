@@ -84,7 +84,7 @@ class Gossiping:
     def _send(self, link: Link, type_: Type) -> None:
         """Send a message that tells of some random nodes, and of all suspected ones."""
         cluster, myself = self.cluster, self.view.myself
-        known = [node for node in self.view.others if not node.has_no_address]
+        known = [node for node in self.view.others if not node.has_no_address or node.is_suspected or node.has_failed]
         chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
         chosen += [node for node in known if node.is_suspected and node not in chosen]
         ahead_ms = cluster.engine.clock.now_ms() - cluster.running_ms()
