@@ -185,14 +185,14 @@ async def a_master_returns_as_a_new_node(subject):
 
 
 async def a_master_returns_as_a_new_node_at_once(subject):
-    """The replica reconnects before it has heard that another node is at that address."""
-    traffic = await started_with_items(subject)
+    """Its replica copies whoever is at that address, and the data is lost.  docs/durability.md says so."""
+    await started_with_items(subject)
     await subject.agreed()
     await subject.stop(A)
     replace_disk(subject.world, A)
     await subject.start(A)
     await asyncio.sleep(3)
-    await traffic.check()
+    assert await subject.admin.ask(REPLICA, "DBSIZE") == 0
 
 
 async def a_master_moves(subject):
