@@ -49,7 +49,10 @@ def test_the_bus_hangs_up_on_garbage_and_logs_it_once():
 def test_a_stranger_that_does_not_say_meet_changes_nothing():
     async def scenario(subject):
         await subject.start()
-        layout, claim = await subject.agreed(), {"subject": subject.admin.ids[B], "subject_epoch": 9, "subject_slots": 1}
+        layout, claim = (
+            await subject.agreed(),
+            {"subject": subject.admin.ids[B], "subject_epoch": 9, "subject_slots": 1},
+        )
         for type_ in set(Type) - {Type.MEET}:
             await answer_to(encode(Message(type_, "f" * 40, 9, 9, slots=1, **claim)) + bytes(100))
         assert await subject.admin.check() == layout

@@ -5,7 +5,7 @@ Each write has a number of its own, and stores it in its keys.  So the keys show
 
 import asyncio
 from binascii import crc_hqx
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
@@ -41,7 +41,9 @@ class Write:
     commands: list[list[str]] = field(init=False)
 
     def __post_init__(self) -> None:
-        texts = (text.replace("@", f"{{{TAGS[self.slot]}}}").replace("#", str(self.number)) for text in KINDS[self.kind])
+        texts = (
+            text.replace("@", f"{{{TAGS[self.slot]}}}").replace("#", str(self.number)) for text in KINDS[self.kind]
+        )
         self.commands = [text.split() for text in texts]
 
     @property
@@ -61,7 +63,7 @@ class Clients:
         self.cluster, self.members, self.random = cluster, members, random
         self.writes: list[Write] = []
         self.owners: dict[int, str] = {}
-        self.on_acknowledged = lambda write: None
+        self.on_acknowledged: Callable[[Write], None] = lambda write: None
 
     async def run(self, slots: Sequence[int], think_s: float, count: int = 10**9) -> None:
         for _ in range(count):
@@ -69,7 +71,7 @@ class Clients:
             await asyncio.sleep(self.random.uniform(0, 2 * think_s))
 
     async def write(self, slot: int, kind: str = "list") -> bool:
-        """Send a new write, and return whether it was acknowledged.  Now and then it begins at any node, as a new client does."""
+        """Send a new write, and return whether it was acknowledged.  Some begin at any node, as a new client does."""
         write = Write(len(self.writes) + 1, slot, kind)
         self.writes.append(write)
         knows_owner = self.owners.get(slot) in self.members and self.random.random() < 0.8

@@ -14,7 +14,9 @@ from miniredis.cluster.migration import Migration
 from simulation.world import Scenario
 
 
-def under(*operations: str, outage: str = "", storm: tuple[str, ...] = (), replicas: tuple[int, ...] = (1, 0, 0)) -> Scenario[object]:
+def under(
+    *operations: str, outage: str = "", storm: tuple[str, ...] = (), replicas: tuple[int, ...] = (1, 0, 0)
+) -> Scenario[object]:
     return partial(judge_shape, shape=Shape(Plan(operations, outage, storm), replicas=replicas))
 
 
@@ -37,7 +39,7 @@ BUGS = [
         verdict="voted twice", needs=under(storm=("forced failovers",), replicas=(1, 1, 0)), seed=1),
     Bug("any-claim-wins", "A node believes the latest claim to a slot, instead of the one with the highest epoch.",
         Change(Gossiping._accept_claim, "node.config_epoch >= claimant.config_epoch", "node is claimant"),
-        verdict="without a cause|claim slot|does not serve all slots", needs=under(outage="partition"), seed=1),
+        verdict="without a cause|does not serve all slots", needs=under(outage="partition"), seed=1),
     Bug("minority-serves", "A master serves although it reaches no majority.",
         Change(Cluster._update_state, "len(reachable) >= view.majority", "True"),
         verdict="takes writes in a minority", needs=under(outage="bus partition"), seed=1),

@@ -1,8 +1,8 @@
 """One run, while clients write all the time.  It has three phases, and the checker examines the data after each.
 
-    calm     the operator moves slots, replaces masters, and adds and removes nodes.  Nothing may be lost
-    outage   one master fails.  A minority must stop serving, and a majority must go on if the settings allow that
-    storm    faults overlap, and the operator goes on.  Then all is healed, and the open slots are fixed
+calm     the operator moves slots, replaces masters, and adds and removes nodes.  Nothing may be lost
+outage   one master fails.  A minority must stop serving, and a majority must go on if the settings allow that
+storm    faults overlap, and the operator goes on.  Then all is healed, and the open slots are fixed
 """
 
 import asyncio

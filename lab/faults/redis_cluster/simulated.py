@@ -95,7 +95,11 @@ class SimulatedStage(Stage):
     async def start_new(self) -> str:
         """Start an empty node, and return its name when it answers."""
         name, shape = next(self._unused), self.shape
-        lines = [f"port {ADDRESSES[name][1]}", "cluster-enabled yes", f"fast-paths {'yes' if shape.fast_paths else 'no'}"]
+        lines = [
+            f"port {ADDRESSES[name][1]}",
+            "cluster-enabled yes",
+            f"fast-paths {'yes' if shape.fast_paths else 'no'}",
+        ]
         if shape.tuned:
             lines += ["hz 2", "repl-timeout 4", "repl-ping-replica-period 1", "repl-diskless-sync-delay 0"]
             lines += [f"cluster-node-timeout {1000 * shape.timeout_s}", *PERSISTENCE[shape.persistence]]

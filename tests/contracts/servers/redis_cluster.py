@@ -73,6 +73,11 @@ class Sharded(Subject):
         server.request_stop = request_stop
         return server
 
+    def restore(self, images, age_s):
+        for name in images:
+            replace_disk(self.world, name)  # or a missing nodes.conf would still be there
+        super().restore(images, age_s)
+
     async def agreed(self):
         return await self.admin.insist(self.admin.check, RECOVERY_S)
 
@@ -217,7 +222,9 @@ async def a_ready_master_waits_for_news(subject):
 
 
 FOLDERS = {"nodes.conf": Folder(Sharded, says_loss="cannot read the cluster config", run=write_and_replicate)}
-POWER = {"a slot moves": Procedure(TwoMasters, lambda subject: subject.put(range(4)), the_target_restarts_and_a_slot_moves)}
+POWER = {
+    "a slot moves": Procedure(TwoMasters, lambda subject: subject.put(range(4)), the_target_restarts_and_a_slot_moves)
+}
 FAIRNESS = {"a flood on the cluster bus": Job(TwoMasters, Sharded.agreed, a_flood_of_pings)}
 LOST_DISK = {
     "a master of a cluster": Scenario(Sharded, a_master_returns_as_a_new_node),
