@@ -18,9 +18,10 @@ from pathlib import Path
 from lab.processes.links import Dial
 from lab.processes.redis import redis_answers, redis_command
 from lab.status.redis import ask
-from lab.status.redis_cluster import SLOTS, disagreement, node_at, owner_of
+from lab.status.redis_cluster import disagreement, node_at, owner_of
 
 HOST = "127.0.0.1"
+SLOTS = 16384
 NODES_FILE = "nodes.conf"
 SETTINGS = {
     "cluster-enabled": "yes",

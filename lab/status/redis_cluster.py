@@ -4,14 +4,12 @@ Source: the manual pages of CLUSTER NODES and CLUSTER INFO.
 """
 
 import re
-from binascii import crc_hqx
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from lab.status.redis import ask, info_of, keys_in
 
-SLOTS = 16384
 Node = dict[str, Any]
 
 
@@ -76,12 +74,6 @@ def parse_line(line: str) -> Node:
         "migrating": {int(slot): other for slot, other in re.findall(r"\[(\d+)->-(\w+)]", line)},
         "importing": {int(slot): other for slot, other in re.findall(r"\[(\d+)-<-(\w+)]", line)},
     }
-
-
-def slot_of(key: bytes) -> int:
-    """Return the slot of a key.  If it has a hash tag, as in `{ann}:cart`, only that tag counts."""
-    tag = re.match(rb"[^{]*\{([^}]+)}", key)
-    return crc_hqx(tag[1] if tag else key, 0) % SLOTS
 
 
 def owner_of(slot: int, node: Node) -> str | None:

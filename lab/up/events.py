@@ -20,8 +20,10 @@ TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}"
 TIMED = re.compile(rf'({TIME})|\{{"time": "([^"]+)"')
 MARKED = re.compile(rf"({TIME}) \w+ +[\w.]+: (.*) \[([a-z][a-z -]*), ([\w/]+\.py:\d+)\]$")
 LISTENS = re.compile(rf"({TIME}) \w+ +(?:miniredis|sentinel): Ready to accept connections on 127\.0\.0\.1:(\d+)")
-BY_PORT = re.compile(r"(?:The (?:server|replica) on port |[Ss]entinel |127\.0\.0\.1:)(\d+)")
+BY_PORT = re.compile(r"(?:[Tt]he (?:server|replica|node) on port |(?<=\()port |[Ss]entinel |127\.0\.0\.1:)(\d+)")
 """Redis servers and sentinels have no names, so their sentences call them by their ports."""
+NODE_ID = re.compile(r"\b((?:node|from|about) [0-9a-f]{8})[0-9a-f]{32}\b")
+"""Eight digits are enough to tell the nodes of a Redis Cluster apart."""
 
 
 class Event(NamedTuple):
@@ -73,7 +75,8 @@ class Logs:
             if event.kind == "listens":
                 self._names[event.text] = event.node
             else:
-                yield event._replace(text=BY_PORT.sub(lambda found: self._names.get(found[1], found[0]), event.text))
+                text = BY_PORT.sub(lambda found: self._names.get(found[1], found[0]), event.text)
+                yield event._replace(text=NODE_ID.sub(r"\1", text))
 
 
 def time_of(line: str) -> float | None:

@@ -44,7 +44,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
         If that master is dead, paused or isolated from most masters, wait until a replica has replaced it.
         """
         status = our_module("lab.status.redis_cluster")
-        slot = status.slot_of(key.encode() if isinstance(key, str) else key)
+        slot = our_module("miniredis.keyspace.slots").key_slot(key.encode() if isinstance(key, str) else key)
 
         def master() -> Redis | None:
             sides, rows = self._owner._ask_network("sides"), self._rows()

@@ -5,7 +5,8 @@ import redis
 
 from lab.processes.redis_cluster import form
 from lab.status.redis import ask
-from lab.status.redis_cluster import parse_line, slot_of
+from lab.status.redis_cluster import parse_line
+from miniredis.keyspace.slots import key_slot
 from mini_infra.testing import RedisCluster, ServerError
 
 PASSWORD = 'a "secret"'
@@ -37,11 +38,6 @@ def test_a_line_of_cluster_nodes_is_read_with_its_open_slots():
     }
 
 
-def test_the_slots_of_keys_are_those_of_redis_server():
-    keys = [b"123456789", b"{foo}x", b"{}foo", b"foo{}{bar}", b"foo{{bar}}"]
-    assert list(map(slot_of, keys)) == [12739, 12182, 9500, 8363, 4015]
-
-
 @pytest.mark.parametrize("real", [False, True])
 def test_three_masters_have_a_replica_each_and_a_killed_one_is_replaced(real):
     with RedisCluster(settings={"requirepass": PASSWORD}, real=real) as cluster:
@@ -70,7 +66,7 @@ def test_a_cut_stops_the_bus_and_the_replication_and_redirections_lead_to_the_re
 
     cluster.heal()
     cluster.wait_until_agreed()
-    with pytest.raises(OSError, match=f"MOVED {slot_of(KEY.encode())} {new.address}"):
+    with pytest.raises(OSError, match=f"MOVED {key_slot(KEY.encode())} {new.address}"):
         ask(old.address, ["GET", KEY], 60, PASSWORD)
     assert ask(new.address, ["GET", KEY], 60, PASSWORD) == "milk"
 

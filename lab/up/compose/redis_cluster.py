@@ -115,7 +115,7 @@ def join(tables: Tables, descriptions: Mapping[str, Description], network: Netwo
         tables[names[0]]["cluster"] = {"nodes": names} | ({} if replicas is None else {"replicas": replicas})
         free = {name: service for name, service in free.items() if name not in names}
         why = f"as {by} would" if by else "although the file has no command for that"
-        yield f"mini forms a cluster with {masters} master{'s' * (masters > 1)} of {listed(names)}, {why}"
+        yield f"Forming a cluster with {masters} master{'s' * (masters > 1)} of {listed(names)}, {why}"
     if free:
         yield f"In no cluster: {listed(list(free))}"
 

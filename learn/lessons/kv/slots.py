@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from hashring import Ring
-from lab.status.redis_cluster import SLOTS, slot_of
+from miniredis.keyspace.slots import SLOTS, key_slot
 
 from ..picture import Bars, Part, Strips, Tone
 
@@ -39,7 +39,7 @@ def by_slots(table: list[str], requests: Mapping[bytes, float]) -> Counter[str]:
     """Return the load of each node."""
     loads = Counter[str]()
     for key, load in requests.items():
-        loads[table[slot_of(key)]] += load
+        loads[table[key_slot(key)]] += load
     return loads
 
 
@@ -47,7 +47,7 @@ def balanced(table: list[str], requests: Mapping[bytes, float]) -> tuple[list[st
     """Return the table after moving slots from the busiest node to the idlest while that helps, and their number."""
     table, loads, moved, of_slot = list(table), by_slots(table, requests), 0, Counter[int]()
     for key, load in requests.items():
-        of_slot[slot_of(key)] += load
+        of_slot[key_slot(key)] += load
     for slot, load in of_slot.most_common(100):
         (busiest, most), *_, (idlest, least) = loads.most_common()
         if table[slot] == busiest and 2 * load < most - least:

@@ -85,6 +85,8 @@ def test_the_cluster_keeps_its_keys_through_a_resharding_a_failover_a_wipe_and_o
     }
     assert roles() == expected
 
+    assert any("redis-4 is the new master" in event["text"] for event in mini.events("redis-cluster"))
+
     mini("down")
     again = mini.rows("up -d")
     assert again["redis-1"]["port"] != rows["redis-1"]["port"] and roles() == expected

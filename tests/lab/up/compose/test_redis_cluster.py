@@ -24,7 +24,7 @@ def clusters_of(translation):
             {"nodes": list("ad"), "replicas": 1},
         ),
         ("sh /init/create.sh", {"nodes": list("abcd"), "replicas": 1}),
-        ("redis-cli --cluster create a:7000 left-out:7000 --cluster-replicas 5", {"nodes": list("abcd")}),
+        ("redis-cli --cluster create a:7000 far:7009 --cluster-replicas 5", {"nodes": list("abcd")}),
         ("redis-cli ping", {"nodes": list("abcd")}),
     ],
 )
@@ -33,7 +33,7 @@ def test_the_command_that_would_create_the_cluster_names_its_nodes_or_else_all_j
     found = translate(f"{NODES}  init: {{image: redis, command: '{command}', volumes: ['./init:/init']}}", script)
     assert clusters_of(found) == [cluster]
     assert found.notes[0] == "init: is not started, because no command of the file is run"
-    assert found.notes[1].startswith("mini forms a cluster with ")
+    assert found.notes[1].startswith("Forming a cluster with ")
 
 
 def test_a_node_announces_what_the_lab_says_and_keeps_its_published_bus(translate):
@@ -49,10 +49,9 @@ def test_bitnami_s_creator_names_the_nodes_and_is_dropped_if_it_is_none_of_them(
     common = f"image: bitnamilegacy/{server}-cluster, environment: [{prefix}_PASSWORD=pw, '{prefix}_NODES=a,b'"
     found = translate(f"  a: {{{common}]}}\n  b: {{{common}]}}\n  init: {{{common}, {prefix}_CLUSTER_CREATOR=yes]}}")
     assert clusters_of(found) == [{"nodes": ["a", "b"], "replicas": 1}]
-    assert [table["lines"] for table in found.document.values()] == [
-        ["cluster-enabled yes", "requirepass pw", "appendonly yes"]
-    ] * 2
-    assert found.notes == ["mini forms a cluster with 1 master of a and b, as init would"]
+    lines = ["cluster-enabled yes", "requirepass pw", "appendonly yes"]
+    assert {name: table["lines"] for name, table in found.document.items()} == {"a": lines, "b": lines}
+    assert found.notes == ["Forming a cluster with 1 master of a and b, as init would"]
 
 
 def test_grokzen_s_container_becomes_a_server_for_each_of_its_ports(translate):
