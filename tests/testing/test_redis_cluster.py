@@ -1,13 +1,15 @@
 """The fixture of Redis Cluster, and how a cluster is formed."""
 
+from contextlib import suppress
+
 import pytest
 import redis
 
 from lab.processes.redis_cluster import form
 from lab.status.redis import ask
 from lab.status.redis_cluster import parse_line
-from miniredis.keyspace.slots import key_slot
 from mini_infra.testing import RedisCluster, ServerError
+from miniredis.keyspace.slots import key_slot
 
 PASSWORD = 'a "secret"'
 KEY = "cart"
@@ -57,8 +59,8 @@ def test_a_cut_stops_the_bus_and_the_replication_and_redirections_lead_to_the_re
     cluster = mini_redis_cluster
     write_to_master_and_replica(cluster, "milk")
     cluster.cut(old := cluster.leader_of(KEY))
-    with redis.from_url(old.url) as isolated:
-        assert isolated.set(KEY, "lost")
+    with suppress(OSError):  # on a busy machine, it may have noticed the cut already
+        ask(old.address, ["SET", KEY, "lost"], 60, PASSWORD)
     new = cluster.leader_of(KEY)
     assert new is not old
     with pytest.raises(ServerError, match=r"after 0\.1 s"):

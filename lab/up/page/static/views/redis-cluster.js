@@ -11,7 +11,6 @@ export const offer = "Redis Cluster spreads the keys over three masters, each of
 
 const SLOTS = 16384, HUES = 7;
 const LEFT = 16, BAR = 908, MASTERS_Y = 160, REPLICAS_Y = 262;
-const HEALTH = { "fail?": "suspected", fail: "declared failed" };
 
 const xOf = (slot) => LEFT + (BAR * slot) / SLOTS;
 const slotsIn = (ranges) => ranges.reduce((sum, [first, last]) => sum + last - first + 1, 0);
@@ -24,7 +23,8 @@ function membersOf(status) {
   const seen = views.toSorted((one, other) => newest(other) - newest(one)).flat();
   return nodesOf("redis-cluster").map((node, index) => {
     const state = stateOf(node, status), opinions = seen.filter((each) => each.address === node.address);
-    const health = Object.keys(HEALTH).findLast((word) => opinions.some((each) => each.health === word));
+    const doubts = opinions.filter((each) => each.health !== "ok"); // an isolated node suspects all others, so one is not enough
+    const health = doubts.some((each) => each.health === "fail") ? "declared failed" : doubts.length > opinions.length / 2 && "suspected";
     return { node, state, known: state ?? opinions[0], health, hue: `hue-${index % HUES}` };
   });
 }
@@ -75,7 +75,7 @@ function slots({ node, state, known, hue }) {
   return h("g", { key: node.name, class: hue, "data-owner": node.name }, known.slots.map(([first, last]) => {
     const width = xOf(last + 1) - xOf(first), text = width > 190 ? `${node.name}: ${count(first)} to ${count(last)}` : node.name;
     return [
-      box(xOf(first), 36, Math.max(1, width - 1), 30, state ? "slots" : "slots away", 0),
+      box(xOf(first), 36, Math.max(3, width - 1), 30, state ? "slots" : "slots away", 0),
       width > 56 && label(xOf(first) + width / 2, 55, text, state ? "small bold middle inverse" : "small bold middle"),
     ];
   }));
@@ -97,7 +97,7 @@ function details({ state, known, health }) {
     known?.role === "master" && [`${several(slotsIn(known.slots), "slot")}, epoch ${known.epoch}`, "small soft"],
     state && [several(state.keys, "key"), "small soft"],
     state?.connected === false && ["no link to its master", "small bold warn"],
-    health && [HEALTH[health], "small bold bad"],
+    health && [health, "small bold bad"],
   ];
   return lines.filter(Boolean).map(([text, style], index) => label(0, 26 + 14 * index, text, style));
 }
