@@ -21,7 +21,7 @@ class RedisCluster(Redis):
 
     async def open(self) -> None:
         """Choose the node that is asked first.  It runs and is not isolated, if there is such a node."""
-        self._first = min(self.nodes(), key=lambda node: (node["state"] != "running", node["cut"]))["address"]
+        self._first: str = min(self.nodes(), key=lambda node: (node["state"] != "running", node["cut"]))["address"]
         self._masters: dict[str, str] = {}  # the address for each key
         self._connections: dict[str, wire.Client] = {}
 

@@ -1,7 +1,8 @@
 """`mini learn slots`: the same keys on a ring, and in the slots of Redis Cluster."""
 
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from typing import TypeVar
 
 from hashring import Ring
 from miniredis.keyspace.slots import SLOTS, key_slot
@@ -13,6 +14,7 @@ REQUESTS = {key: 1 / rank for rank, key in enumerate(KEYS, 1)}
 """The nth most popular key gets 1/n of the requests of the first one (Zipf's law)."""
 NODES: dict[str, Tone] = {"a": "blue", "b": "orange", "c": "green", "d": "purple"}
 COLUMNS = 48
+Place = TypeVar("Place")
 
 OPENING = f"""\
 Redis Cluster hashes a key to one of {SLOTS:,} slots, and a table says which node
@@ -35,24 +37,28 @@ def resharded(table: list[str], new: str) -> list[str]:
     return [new if slot - firsts[node] < sizes[node] // 4 else node for slot, node in enumerate(table)]
 
 
-def by_slots(table: list[str], requests: Mapping[bytes, float]) -> Counter[str]:
-    """Return the load of each node."""
-    loads = Counter[str]()
+def summed(requests: Mapping[bytes, float], place_of: Callable[[bytes], Place]) -> dict[Place, float]:
+    """Return the load of each node, or of each slot."""
+    loads: dict[Place, float] = defaultdict(float)
     for key, load in requests.items():
-        loads[table[key_slot(key)]] += load
+        loads[place_of(key)] += load
     return loads
+
+
+def by_slots(table: list[str], requests: Mapping[bytes, float]) -> dict[str, float]:
+    """Return the load of each node."""
+    return summed(requests, lambda key: table[key_slot(key)])
 
 
 def balanced(table: list[str], requests: Mapping[bytes, float]) -> tuple[list[str], int]:
     """Return the table after moving slots from the busiest node to the idlest while that helps, and their number."""
-    table, loads, moved, of_slot = list(table), by_slots(table, requests), 0, Counter[int]()
-    for key, load in requests.items():
-        of_slot[key_slot(key)] += load
-    for slot, load in of_slot.most_common(100):
-        (busiest, most), *_, (idlest, least) = loads.most_common()
-        if table[slot] == busiest and 2 * load < most - least:
+    table, loads, of_slot, moved = list(table), by_slots(table, requests), summed(requests, key_slot), 0
+    for slot in sorted(of_slot, key=lambda slot: -of_slot[slot])[:100]:
+        idlest, *_, busiest = sorted(loads, key=lambda node: loads[node])
+        if table[slot] == busiest and 2 * of_slot[slot] < loads[busiest] - loads[idlest]:
             table[slot], moved = idlest, moved + 1
-            loads.update({busiest: -load, idlest: load})
+            loads[busiest] -= of_slot[slot]
+            loads[idlest] += of_slot[slot]
     return table, moved
 
 
@@ -67,18 +73,16 @@ def lesson() -> Iterator[Part]:
     yield Strips("The node of each slot", rows, legend, axis=("0", f"{SLOTS - 1:,}"))
 
     yield UNEVEN
-    ring, on_ring = Ring(dict.fromkeys(NODES, 1), 256), Counter[str]()
-    for key, load in REQUESTS.items():
-        on_ring[ring.owners(key, 1)[0]] += load
+    ring = Ring(dict.fromkeys(NODES, 1), 256)
     tagged = {b"{shop}" + key if rank % 2 else key: load for rank, (key, load) in enumerate(REQUESTS.items())}
     better, moved = balanced(four, REQUESTS)
     loads = {
-        "a ring": on_ring,
+        "a ring": summed(REQUESTS, lambda key: ring.owners(key, 1)[0]),
         "equal numbers of slots": by_slots(four, REQUESTS),
         f"{moved} busy slots moved": by_slots(better, REQUESTS),
         "half of the keys in one slot": by_slots(balanced(four, tagged)[0], tagged),
     }
-    shares = {label: max(each.values()) / each.total() for label, each in loads.items()}
+    shares = {label: max(each.values()) / sum(each.values()) for label, each in loads.items()}
     tones: dict[str, Tone] = {label: "green" if share < 0.26 else "red" for label, share in shares.items()}
     yield Bars("The requests of the busiest node", shares, "{:.0%}", tones=tones)
     yield CLOSING
