@@ -54,8 +54,9 @@ def test_the_file_is_written_as_it_was_read():
 
 @pytest.mark.parametrize(
     ("old", "new"),
-    [("vars currentEpoch 6 lastVoteEpoch 5\n", ""), ("myself,", ""), ("0-99", "0-16384"), ("0-99", "99-0"), (":7001", ":70001"),
-     (f"[5->-{B}]", f"[5->-{'d' * 40}]"), (f"{C} :0", f"{B} :0"), ("4 connected\n", "4 connected 7\n")],
+    [("vars currentEpoch 6 lastVoteEpoch 5\n", ""), ("myself,", ""), ("0-99", "0-16384"), ("0-99", "99-0"),
+     (":7001", ":70001"), (f"[5->-{B}]", f"[5->-{'d' * 40}]"), (f"{C} :0", f"{B} :0"),
+     ("4 connected\n", "4 connected 7\n")],
     ids=["cut short", "no self", "slot", "range", "port", "unknown node", "twice", "replica with slots"],
 )  # fmt: skip
 def test_a_damaged_file_is_refused(old, new):
