@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine, Timer
     from miniredis.session import Session
 
-NO_CONNECTION = "IOERR error or timeout connecting to the client"
+NO_CONNECTION = "IOERR error or timeout writing to target instance"
 NO_REPLY = "IOERR error or timeout reading to target instance"
 IDLE_S = 10  # how long the connection stays open for the next MIGRATE
 LINE_MAX = 64 * 1024

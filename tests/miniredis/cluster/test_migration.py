@@ -77,7 +77,7 @@ async def test_a_key_in_flight_is_not_evicted(cluster):
 async def test_the_source_keeps_its_keys_without_a_reply(cluster):
     a, b = await cluster.node("a"), await cluster.node("b")
     await a("SET bar 1")
-    assert await a("MIGRATE b 1 bar 0 500") == "IOERR error or timeout connecting to the client"
+    assert await a("MIGRATE b 1 bar 0 500") == "IOERR error or timeout writing to target instance"
     assert await (await in_flight(cluster, a, b)) == "IOERR error or timeout reading to target instance"
     cluster.world.resume(b.name)
     assert (await a("MIGRATE b 6379 bar 0 500 REPLACE"), await a("DBSIZE"), await b("GET bar")) == (b"OK", 0, b"1")
