@@ -325,6 +325,7 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     keys |= {"cluster": anything} if kind == "redis" else {}
     found = reading.section((name,), table, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
+    # Read its own settings, since they decide its role and whether it has a cluster bus.
     settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
     decode = decode_properties if kind == "kafka" else decode_bytes
     try:
@@ -334,6 +335,8 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     except (OSError, ValueError, SettingError) as error:
         reading.error((name, "config" if "config" in found else "lines"), str(error))
         return None
+
+    # Make it one process of its kind's row.
     purposes |= {"bus": None} if node.has_bus() else {}
     server = replace(
         ROWS[KINDS[kind].row],
