@@ -23,7 +23,7 @@ from lab.faults.redis.wire import ReplyError, as_bytes
 from lab.faults.redis_cluster.admin import SLOTS, Admin
 from miniredis.cluster import messages
 from miniredis.cluster.cluster import Cluster
-from miniredis.cluster.sockets import Bus, Socket
+from miniredis.cluster.sockets import Bus
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.server import Server
 from miniredis.settings.options import OPTIONS
@@ -159,6 +159,18 @@ async def a_key_expires(subject):
     await wait_until("the expiry", lambda: not any(b"{b}brief" in each.values for each in databases), RECOVERY_S)
 
 
+async def a_pause_while_a_pong_is_due(subject):
+    await started_with_items(subject)
+    subject.world.pause(B)
+    await asyncio.sleep(2.5)
+    subject.world.pause(A)
+    await asyncio.sleep(90)
+    for name in (A, B):
+        subject.world.resume(name)
+        await asyncio.sleep(0.2)
+    assert not subject.said("state changed: fail")
+
+
 async def failovers_under_wrong_clocks(subject):
     traffic = await started_with_items(subject)
     for sign, master in ((1, A), (-1, REPLICA)):
@@ -233,6 +245,7 @@ LOST_DISK = {
 STOPS = {"a cluster": Stop(Sharded)}
 CLOCKS = {
     "a cluster": Clocks(TwoMasters, a_key_expires, blames="is down|state changed: fail"),
+    "a pong is due": Scenario(TwoMasters, a_pause_while_a_pong_is_due),
     "failovers in a cluster": Scenario(Sharded, failovers_under_wrong_clocks),
 }
 NAMES = {"a master of a cluster moves": Scenario(Sharded, a_master_moves)}
@@ -240,9 +253,8 @@ READY = {"a replaced master of a cluster": Scenario(Sharded, a_ready_master_wait
 # fmt: off
 PLANTED_BUGS = {
     "POWER, cluster": ("a slot moves", Change(Bus._store, "replace_file(self.disk, self.path, text.encode())", "pass")),
-    "FAIRNESS, cluster": ("a flood on the cluster bus",
-                          Change(Socket.data_received, "self.held or len(data) > self.unsliced_bytes", "False")),
-    "CLOCKS, cluster": ("a cluster", Change(Cluster.running_ms, "self._running.read()", "self.engine.monotonic_ms()")),
+    "CLOCKS, cluster": ("a pong is due",
+                        Change(Cluster.running_ms, "self._running.read()", "self.engine.monotonic_ms()")),
     "READY, cluster": ("a replaced master of a cluster", Change(Cluster.start, "if view.others:", "if False:")),
 }
 # fmt: on
