@@ -151,11 +151,11 @@ class Admin:
                     await self.move(slot, owner, node, "REPLACE")
                     raise ValueError(f"slot {slot} has just moved")
             for node in masters:
-                if node != owner and counts[node]:
-                    await self._return_keys(slot, node, owner)
-            for node in masters:
                 if any(word.startswith(f"[{slot}-") for word in own[node].open_slots):
                     await self.ask(node, "CLUSTER", "SETSLOT", slot, "STABLE")
+            for node in masters:
+                if node != owner and counts[node]:
+                    await self._return_keys(slot, node, owner)
 
     async def _return_keys(self, slot: int, node: str, owner: str) -> None:
         await self.ask(node, "CLUSTER", "SETSLOT", slot, "IMPORTING", self.ids[owner])
