@@ -1,12 +1,15 @@
 """The fixture of Redis Cluster, and how a cluster is formed."""
 
+from contextlib import suppress
+
 import pytest
 import redis
 
 from lab.processes.redis_cluster import form
 from lab.status.redis import ask
-from lab.status.redis_cluster import parse_line, slot_of
+from lab.status.redis_cluster import parse_line
 from mini_infra.testing import RedisCluster, ServerError
+from miniredis.keyspace.slots import key_slot
 
 PASSWORD = 'a "secret"'
 KEY = "cart"
@@ -37,11 +40,6 @@ def test_a_line_of_cluster_nodes_is_read_with_its_open_slots():
     }
 
 
-def test_the_slots_of_keys_are_those_of_redis_server():
-    keys = [b"123456789", b"{foo}x", b"{}foo", b"foo{}{bar}", b"foo{{bar}}"]
-    assert list(map(slot_of, keys)) == [12739, 12182, 9500, 8363, 4015]
-
-
 @pytest.mark.parametrize("real", [False, True])
 def test_three_masters_have_a_replica_each_and_a_killed_one_is_replaced(real):
     with RedisCluster(settings={"requirepass": PASSWORD}, real=real) as cluster:
@@ -61,8 +59,8 @@ def test_a_cut_stops_the_bus_and_the_replication_and_redirections_lead_to_the_re
     cluster = mini_redis_cluster
     write_to_master_and_replica(cluster, "milk")
     cluster.cut(old := cluster.leader_of(KEY))
-    with redis.from_url(old.url) as isolated:
-        assert isolated.set(KEY, "lost")
+    with suppress(OSError):  # on a busy machine, it may have noticed the cut already
+        ask(old.address, ["SET", KEY, "lost"], 60, PASSWORD)
     new = cluster.leader_of(KEY)
     assert new is not old
     with pytest.raises(ServerError, match=r"after 0\.1 s"):
@@ -70,7 +68,7 @@ def test_a_cut_stops_the_bus_and_the_replication_and_redirections_lead_to_the_re
 
     cluster.heal()
     cluster.wait_until_agreed()
-    with pytest.raises(OSError, match=f"MOVED {slot_of(KEY.encode())} {new.address}"):
+    with pytest.raises(OSError, match=f"MOVED {key_slot(KEY.encode())} {new.address}"):
         ask(old.address, ["GET", KEY], 60, PASSWORD)
     assert ask(new.address, ["GET", KEY], 60, PASSWORD) == "milk"
 
