@@ -242,8 +242,7 @@ class Gossiping:
         view, shard_master = self.view, self.view.shard_master
         view.released = view.released & ~claimant.slots | claimant.slots & ~claimed
         defended = sum(node.slots for node in view.nodes.values() if node.config_epoch >= claimant.config_epoch)
-        imported = sum(1 << slot for slot in view.importing)  # an operator decides about these
-        won = claimed & ~claimant.slots & ~(defended & ~view.released) & ~imported
+        won = claimed & ~claimant.slots & ~(defended & ~view.released)
         if not won:
             return
         lost = won & shard_master.slots
