@@ -124,3 +124,15 @@ def test_a_late_message_of_a_candidate_does_not_undo_its_victory():
         assert await subject.admin.layout(A) == layout
 
     play(Sharded, scenario)
+
+
+def test_the_target_of_a_move_goes_on_serving_when_the_source_fails_over():
+    async def scenario(subject):
+        traffic = await started_with_items(subject)
+        await subject.agreed()
+        await subject.admin.ask(B, "CLUSTER", "SETSLOT", 1, "IMPORTING", subject.admin.ids[A])
+        await subject.stop(A)
+        await subject.put([1002])
+        await traffic.check()
+
+    play(Sharded, scenario)

@@ -15,7 +15,7 @@ from lab.faults.redis_ha.clients import FAILURES, Cluster
 
 SLOTS = 16384
 BATCH = 3  # keys in one MIGRATE
-MIGRATE_MS = 1000
+MIGRATE_MS = 4000  # longer than a simulated fsync may stall
 POLL_S = 0.3
 
 

@@ -52,6 +52,7 @@ class Run:
         self.timeout_s = stage.shape.timeout_s
         self.patience_s = 10 * self.timeout_s + 30
         self.tasks: list[asyncio.Task[None]] = []
+        self.replaced: set[str] = set()  # by a manual failover
 
     async def run(self) -> Report:
         await self.stage.form(self.patience_s)
@@ -112,8 +113,12 @@ class Run:
         if operation == "reshard" and len(masters) > 1:
             await self._move(choice(list(TAGS)), layout, masters)
         elif operation == "manual failover" and replicas:
-            self.note(f"operator: manual failover to {(replica := choice(replicas))}")
-            self._rush([slot for slot in TAGS if layout[layout[replica].master].owns(slot)])
+            master = layout[replica := choice(replicas)].master
+            if master in self.replaced:  # the masters vote against the same one only once in this time
+                await asyncio.sleep(2 * self.timeout_s + 0.5)
+            self.replaced.add(master)
+            self.note(f"operator: manual failover to {replica}")
+            self._rush([slot for slot in TAGS if layout[master].owns(slot)])
             await admin.ask(replica, "CLUSTER", "FAILOVER")
             await admin.insist(partial(self._is_master, replica), 6)
         elif operation.startswith("add"):
