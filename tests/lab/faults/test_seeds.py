@@ -31,7 +31,7 @@ SEEDS = {
     "redis --appendfsync always --stress streams": range(33, 36),
     "redis --appendfsync everysec --stress crashes": range(25, 28),
     "redis --stress memory": range(6, 8),
-    "redis-cluster": range(1, 9),
+    "redis-cluster": range(5, 13),
     "redis-ha": range(5, 9),
 }
 
