@@ -15,7 +15,7 @@ from lab.faults.redis_ha.clients import FAILURES, Cluster
 
 SLOTS = 16384
 BATCH = 3  # keys in one MIGRATE
-MIGRATE_MS = 1000
+MIGRATE_MS = 4000  # longer than a simulated fsync may stall
 POLL_S = 0.3
 
 
@@ -151,11 +151,11 @@ class Admin:
                     await self.move(slot, owner, node, "REPLACE")
                     raise ValueError(f"slot {slot} has just moved")
             for node in masters:
-                if node != owner and counts[node]:
-                    await self._return_keys(slot, node, owner)
-            for node in masters:
                 if any(word.startswith(f"[{slot}-") for word in own[node].open_slots):
                     await self.ask(node, "CLUSTER", "SETSLOT", slot, "STABLE")
+            for node in masters:
+                if node != owner and counts[node]:
+                    await self._return_keys(slot, node, owner)
 
     async def _return_keys(self, slot: int, node: str, owner: str) -> None:
         await self.ask(node, "CLUSTER", "SETSLOT", slot, "IMPORTING", self.ids[owner])
