@@ -58,8 +58,8 @@ def sentinel(argv: tuple[str, ...]) -> None:
 @json_option
 def status(port: str, password: str, as_json: bool) -> None:
     """Show a few figures of a running server, and the nodes and slots of its cluster."""
-    from lab.status.redis import info_of, read
-    from lab.status.redis_cluster import node_at
+    from lab.processes.redis_queries import info_of, node_at
+    from lab.status.redis import read
 
     address = f"127.0.0.1:{port}" if port.isdecimal() else port if ":" in port else f"{port}:6379"
 

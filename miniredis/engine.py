@@ -27,7 +27,6 @@ from miniredis.clients.blocking import Waiting
 from miniredis.clients.pausing import Pause
 from miniredis.clients.pubsub import PubSub
 from miniredis.clients.tracking import Tracking
-from miniredis.cluster.migration import Migration
 from miniredis.command import Command, Flag, commands_of
 from miniredis.database import Database
 from miniredis.errors import RedisError
@@ -364,7 +363,6 @@ class Engine(Modes):
         # Data.
         self.replication = Replication(self)
         self.shutdown = Shutdown(self)
-        self.migration = Migration(self)
         self.functions = Functions(self)
         self.eviction = Eviction(self)
         self.expiry = ExpiryCycle(self)
@@ -407,7 +405,7 @@ class Engine(Modes):
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
         "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "databases", "dirty", "eviction",
-        "expiry", "functions", "host", "latency", "lazy_free", "migration", "monitors", "next_session_id", "notifications",
+        "expiry", "functions", "host", "latency", "lazy_free", "monitors", "next_session_id", "notifications",
         "now_ms", "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready", "replaced",
         "replicate_to", "replication", "request", "restricted", "run_id", "secret_random", "serve_while_busy", "session",
         "sessions", "settings", "shutdown", "slowlog", "started_ms", "stats", "to_flush", "tracking", "waiting",

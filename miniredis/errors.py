@@ -29,6 +29,10 @@ class RedisError(Exception):
         return self.text.split(" ", 1)[0]
 
 
+class Redirection(RedisError):
+    """The request does not run on this node of a cluster.  A refused EXEC gets it in place of EXECABORT."""
+
+
 class WrongType(RedisError):
     text = "WRONGTYPE Operation against a key holding the wrong kind of value"
 

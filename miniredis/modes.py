@@ -3,15 +3,10 @@
 Commands read many of these for each key.  So they are plain fields, and the part that knows the truth keeps each up to date.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
+from miniredis.cluster.contract import ClusterNode, Migrations
 from miniredis.monitoring.stats import EXACT_US
-
-if TYPE_CHECKING:
-    from miniredis.cluster.cluster import Cluster
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -24,7 +19,11 @@ class Modes:
     interrupted: bool = False  # a script takes too long and lets other clients in, in the middle of its unit
     write_error: str | None = None  # why writes are refused: the text of the MISCONF error
     guards: set[str] = field(default_factory=set)  # the reasons why every command must take the plain path
-    cluster: Cluster | None = field(default=None, kw_only=True)  # if there is one, a request may belong to another node
+
+    # Other servers.
+    cluster: ClusterNode | None = field(default=None, kw_only=True)  # then a request may belong to another node
+    migration: Migrations | None = field(default=None, kw_only=True)  # set by a server, which has sockets
+    keys_in_flight: set[bytes] = field(default_factory=set, kw_only=True)  # those that MIGRATE has sent
 
     # What a database does when a key is used or changed.
     touching: bool = True  # stamp the key; false under CLIENT NO-TOUCH

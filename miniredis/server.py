@@ -29,6 +29,7 @@ import miniredis.commands  # noqa: F401  fills the command table
 from durable.disk import Disk
 from mini_former import keep_former_names
 from miniredis.client import UNAUTHENTICATED, UNAUTHENTICATED_LIMIT, Client
+from miniredis.cluster.migration import Migration
 from miniredis.cluster.sockets import Bus, dial
 from miniredis.engine import Engine
 from miniredis.keyspace.shrinking import shrink_tables
@@ -88,7 +89,7 @@ class Server:
             engine, disk, snapshotter, on_durable=self._open_gate, on_fatal=partial(stopping.fail, self)
         )
 
-        engine.migration.dial = partial(dial, self)
+        engine.migration = self.migration = Migration(engine, partial(dial, self))
         self.bus = Bus(self, disk) if settings.cluster_enabled else None
 
         self.answering: dict[Client, None] = {}  # the clients whose replies are sent at the end of this turn
@@ -265,7 +266,7 @@ class Server:
     def stop_talking_to_peers(self) -> None:
         """Hang up on the master, the other nodes and the target of MIGRATE, so that none of them changes the data."""
         self.engine.replication.stop()
-        self.engine.migration.stop()
+        self.migration.stop()
         if self.bus is not None:
             self.bus.stop()
 

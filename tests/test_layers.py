@@ -102,6 +102,7 @@ CONNECTIONS = {
     "minirabbit/cluster/links.py",
     "minirabbit/cluster/port.py",
     "miniredis/client.py",
+    "miniredis/cluster/sockets.py",
     "miniredis/replication/connection.py",
     "kvstore/network/peers.py",
     "kvstore/api/redis_connection.py",

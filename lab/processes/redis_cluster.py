@@ -17,8 +17,7 @@ from pathlib import Path
 
 from lab.processes.links import Dial
 from lab.processes.redis import redis_answers, redis_command
-from lab.status.redis import ask
-from lab.status.redis_cluster import disagreement, node_at, owner_of
+from lab.processes.redis_queries import ask, disagreement, node_at, owner_of
 
 HOST = "127.0.0.1"
 SLOTS = 16384

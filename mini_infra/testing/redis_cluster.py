@@ -43,7 +43,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
 
         If that master is dead, paused or isolated from most masters, wait until a replica has replaced it.
         """
-        status = our_module("lab.status.redis_cluster")
+        status = our_module("lab.processes.redis_queries")
         slot = our_module("miniredis.keyspace.slots").key_slot(key.encode() if isinstance(key, str) else key)
 
         def master() -> Redis | None:

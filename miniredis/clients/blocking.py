@@ -22,7 +22,6 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from miniredis.cluster import routing
 from miniredis.command import Command
 from miniredis.errors import RedisError
 from miniredis.numbers import parse_float
@@ -211,7 +210,7 @@ class Waiting:
         try:
             engine.acl.check(session, blocked.command, blocked.request)
             if engine.cluster is not None:
-                routing.check(engine.cluster, session, blocked.command, blocked.request)
+                engine.cluster.check(session, blocked.command, blocked.request)
             if engine.guards:
                 engine.check_memory_and_disk(session, blocked.command)
                 engine.replication.check(blocked.command.flags)

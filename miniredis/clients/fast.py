@@ -53,7 +53,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             engine.guards
             or command is None
             or not command.fewest <= count <= command.most
-            or (cluster is not None and not cluster.fast.serves(command, request))
+            or (cluster is not None and not cluster.serves(command, request))
         ):
             run_checked(session, request)
             if session.stop_before(remaining, began_us):

@@ -87,7 +87,8 @@ class Pause:
 
     def holds(self, session: Session, command: Command, request: Request = ()) -> bool:
         """Return whether `command` of `session` has to wait."""
-        if self.engine.migration.flight and self.engine.migration.holds(session, command, request):
+        engine = self.engine
+        if engine.keys_in_flight and engine.migration and engine.migration.holds(session, command, request):
             return True
         if self.what is None or session.peer:
             return False

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 
 from miniredis.absent_commands import absent_error
 from miniredis.clients.blocking import Wait
-from miniredis.cluster import routing
 from miniredis.command import Command, Flag, find
-from miniredis.errors import RedisError, unknown_command, unknown_subcommand, wrong_arity
+from miniredis.errors import Redirection, RedisError, unknown_command, unknown_subcommand, wrong_arity
 from miniredis.wire.replies import NO_REPLY, QUEUED
 from miniredis.wire.requests import Request
 
@@ -43,7 +42,7 @@ def run_checked(session: Session, request: Request) -> None:
         command = _check_request(command, request)
         _check_permission(session, command, request)
         if engine.cluster is not None:
-            routing.check(engine.cluster, session, command, request)
+            engine.cluster.check(session, command, request)
         _check_state(session, command)
     except RedisError as error:
         _refuse(session, command, request, error)
@@ -90,7 +89,7 @@ def _refuse(session: Session, command: Command | None, request: Request, error: 
     if command is not None and command.name == "exec":
         session.end_transaction()
         session.engine.feed_monitors(session, request)  # so that monitors see the transaction end
-        if not isinstance(error, routing.Redirection):
+        if not isinstance(error, Redirection):
             error = RedisError(f"EXECABORT Transaction discarded because of: {error.text.removeprefix('ERR ')}")
     elif session.in_transaction:
         session.transaction_failed = True

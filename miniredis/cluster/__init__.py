@@ -12,6 +12,7 @@ No node is in charge.  Each has its own view of who owns which slot (keyspace/sl
     messages.py      the bytes on the cluster bus
     nodes_file.py    the text of nodes.conf and of CLUSTER NODES
     link.py          a connection between two nodes
+    contract.py      what the rest of the server asks of this package
     sockets.py       the only file that does input and output
 
 Source: "Redis cluster specification"; Redis 7.2 `cluster.c`.

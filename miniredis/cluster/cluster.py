@@ -25,9 +25,11 @@ from miniredis.cluster.gossip import Gossiping
 from miniredis.cluster.link import Dial, Link
 from miniredis.cluster.messages import Message, Type
 from miniredis.cluster.view import NEVER, Node, View
+from miniredis.command import Command
 from miniredis.errors import RedisError
 from miniredis.keyspace.slots import ALL_SLOTS, KeysBySlot, key_slot
 from miniredis.wire.replies import Push
+from miniredis.wire.requests import Request
 from serving.clock import RunningTime
 
 if TYPE_CHECKING:
@@ -47,7 +49,7 @@ SILENT_LINK_MS = 60_000  # added to the node timeout; then an inbound link is cl
 
 
 class Cluster:
-    """The view of one node, and the parts that act on it.
+    """The view of one node, and the parts that act on it.  It implements `contract.ClusterNode`.
 
     dial    begins a connection to another node
     store   makes the content of nodes.conf durable.  If that fails, it ends the server and calls `stop`
@@ -60,6 +62,7 @@ class Cluster:
         self.links: dict[Link, None] = {}
         self.gossip, self.failures, self.failover = Gossiping(self), Failures(self), Failover(self)
         self.fast = FastRouting()
+        self.serves: Callable[[Command, Request], bool] = self.fast.serves
         self.is_running = False  # the data is loaded, and the server is not stopping
         self.is_up = False  # `cluster_state` is ok
         self._down_until = NEVER
@@ -97,6 +100,18 @@ class Cluster:
     def endpoint(self, node: Node) -> str | None:
         """Return the host under which clients reach `node`.  None tells them to use the host that they have asked."""
         return {"ip": node.ip, "hostname": node.hostname or "?"}.get(self.settings.cluster_preferred_endpoint_type)
+
+    # -- what the engine asks ---------------------------------------------------------------------------------------
+
+    check, check_in_script = routing.check, routing.check_in_script
+
+    @property
+    def connections(self) -> int:
+        return len(self.links)
+
+    @property
+    def is_in_manual_failover(self) -> bool:
+        return self.failover.manual is not None
 
     # -- the entrances ----------------------------------------------------------------------------------------------
 

@@ -57,17 +57,19 @@ class Flight:
 
 
 class Migration:
-    """The keys in flight, and the connection to the last target.  It implements `link.Receiver`."""
+    """The keys in flight, and the connection to the last target.  It implements `contract.Migrations` and `link.Receiver`."""
 
-    def __init__(self, engine: Engine) -> None:
-        self.engine = engine
-        self.dial: Dial | None = None  # set by the server
-        self.keys: set[bytes] = set()
+    def __init__(self, engine: Engine, dial: Dial) -> None:
+        self.engine, self.dial, self.keys = engine, dial, engine.keys_in_flight
         self.flight: Flight | None = None
         self.wire: Wire | None = None
         self._address = ("", 0)
         self._input = b""
         self._timer: Timer | None = None
+
+    @property
+    def connections(self) -> int:
+        return int(self.wire is not None)
 
     def holds(self, session: Session, command: Command, request: Request) -> bool:
         """Return whether `request` must wait, because it could touch a key in flight."""
@@ -83,8 +85,6 @@ class Migration:
         *, keeps_keys: bool, timeout_ms: int,
     ) -> Wait:  # fmt: skip
         """Send the `preamble` and the `restores` to `address`.  Return what `session` waits for."""
-        if self.dial is None:
-            raise RedisError(NO_CONNECTION)
         if self.wire is None or address != self._address:
             self.close()
             self.wire, self._address = self.dial(*address, self), address
@@ -93,7 +93,7 @@ class Migration:
         expected = deque([*(None for _ in preamble), *keys])
         self.flight = flight = Flight(session, session.database, expected, keeps_keys, timeout_ms / 1000)
         flight.wait = Wait((), 0, timeout_reply=lambda: _reply_of(flight))
-        self.keys = set(keys)
+        self.keys.update(keys)
         self.engine.guards.add("migrating")
         self._close_after(flight.timeout_s)
         return flight.wait
@@ -130,8 +130,8 @@ class Migration:
                 self._finish(flight)
 
     def stop(self) -> None:
-        """Hang up for good.  The keys in flight stay, because the server is stopping and has saved them."""
-        self.dial = self.flight = None
+        """Hang up.  The keys in flight stay, because the server is stopping and has saved them."""
+        self.flight = None
         self.close()
 
     def _close_after(self, seconds: float, unsent_bytes: int | None = None) -> None:
@@ -161,9 +161,10 @@ class Migration:
                 database.changed(key, "del")
             if moved:
                 engine.propagate(database.index, (b"DEL", *moved))
-        flight.is_over, self.flight, self.keys = True, None, set()
+        flight.is_over, self.flight = True, None
+        self.keys.clear()
         engine.guards.discard("migrating")
-        engine.pause.release()  # first, or a pipeline of MIGRATEs could hold them for ever
+        engine.pause.release()  # first, or a pipeline of MIGRATEs could hold them forever
         engine.waiting.fulfil(flight.session, flight.wait)
         engine.end_unit()
 

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from miniredis.command import Command, Flag
-from miniredis.errors import RedisError
+from miniredis.errors import Redirection, RedisError
 from miniredis.keyspace.slots import key_slot
 from miniredis.wire.requests import Request
 
@@ -83,7 +83,7 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
 
 def _is_here(client: Session, key: bytes) -> bool:
     """Return whether `key` exists.  A key in flight counts even if it has expired: its copy may not have arrived yet."""
-    return key in client.engine.migration.keys or client.database.peek(key) is not None
+    return key in client.engine.keys_in_flight or client.database.peek(key) is not None
 
 
 def check(cluster: Cluster, session: Session, command: Command, request: Request) -> None:
@@ -97,13 +97,9 @@ def check(cluster: Cluster, session: Session, command: Command, request: Request
 def check_in_script(cluster: Cluster, caller: Session, command: Command, request: Request) -> int | None:
     """Raise RedisError unless a script may run `request` here.  Return its slot, or None if it has no keys."""
     keys = keys_of(command, request)
-    if keys and not cluster.fast.serves(command, request) and (text := refusal(cluster, caller, command, keys)):
+    if keys and not cluster.serves(command, request) and (text := refusal(cluster, caller, command, keys)):
         raise RedisError(IN_SCRIPT.get(text, NOT_LOCAL))
     return key_slot(keys[0]) if keys else None
-
-
-class Redirection(RedisError):
-    """The request does not run on this node.  Unlike other errors, this one is the reply of a refused EXEC too."""
 
 
 def keys_of(command: Command, request: Request) -> Sequence[bytes]:

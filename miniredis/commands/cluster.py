@@ -15,7 +15,7 @@ Source: Redis 7.2 `cluster.c`, clusterCommand.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from miniredis.cluster.messages import Type, normal_ip
 from miniredis.cluster.nodes_file import node_line
@@ -47,7 +47,7 @@ def subcommand(
 
     def declare(handler: Callable[..., Any]) -> Callable[..., Any]:
         def run(session: Session, *words: bytes) -> Any:
-            cluster = session.engine.cluster or switched_off(session)
+            cluster = cast("Cluster", session.engine.cluster or switched_off(session))
             reply = handler(cluster, *words)
             if flags & ADMIN:
                 cluster.settle()

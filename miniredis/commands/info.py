@@ -102,7 +102,7 @@ def clients(engine: Engine) -> Fields:
     measured = [session.measure() for session in engine.sessions.values()]
     waiting = {key for database in engine.databases for key in database.blocked}
     yield "connected_clients", len(engine.sessions) - len(engine.replication.master.replicas)
-    yield "cluster_connections", len(engine.cluster.links) if engine.cluster else 0
+    yield "cluster_connections", engine.cluster.connections if engine.cluster else 0
     yield "maxclients", engine.settings.maxclients
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
     yield "client_recent_max_output_buffer", max((unsent for _, unsent in measured), default=0)
@@ -268,7 +268,7 @@ def stats(engine: Engine) -> Fields:
     yield "pubsubshard_channels", len(pubsub.shard_channels)
     yield "latest_fork_usec", engine.persistence.state.last_fork_us
     yield "total_forks", engine.persistence.state.forks
-    yield "migrate_cached_sockets", int(engine.migration.wire is not None)
+    yield "migrate_cached_sockets", engine.migration.connections if engine.migration else 0
     yield "slave_expires_tracked_keys", len(engine.replication.own_keys)
     for field in NOT_HERE:
         yield field, 0

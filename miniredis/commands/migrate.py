@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from miniredis.clients.blocking import Wait
+from miniredis.cluster.migration import NO_CONNECTION
 from miniredis.command import DENYOOM, WRITE, Flag, command
 from miniredis.commands.dump import restore
 from miniredis.errors import RedisError, SyntaxFault
@@ -87,7 +88,9 @@ def migrate(
         raise RedisError(
             "ERR MIGRATE waits without blocking miniredis, so it cannot be part of a transaction or a script"
         )
-    return engine.migration.begin(
+    if engine.migration is None:
+        raise RedisError(NO_CONNECTION)
+    wait: Wait = engine.migration.begin(
         session,
         (host.decode("latin-1"), parse_integer(port) or 0),
         [*login, select],
@@ -95,6 +98,7 @@ def migrate(
         keeps_keys=b"COPY" in options,
         timeout_ms=timeout_ms if timeout_ms > 0 else 1000,
     )
+    return wait
 
 
 def _time_to_live(db: Database, key: bytes) -> bytes:

@@ -83,7 +83,7 @@ class Eviction:
             victim = self._random_victim() if "random" in self.policy else self._worst_victim()
             if victim is None:
                 return False
-            if victim[1] in self.engine.migration.keys:  # MIGRATE is moving it; the next command chooses again
+            if victim[1] in self.engine.keys_in_flight:  # MIGRATE is moving it; the next command chooses again
                 return True
             self._remove(*victim)
             if done % 16 == 15 and now_us() > until_us:

@@ -330,7 +330,7 @@ class Master:
             if reason := self._reason_to_drop(replica, self.engine.replication.running_s()):
                 self.drop(replica, reason)
         stands_still = (
-            self.engine.cluster and self.engine.cluster.failover.manual
+            self.engine.cluster and self.engine.cluster.is_in_manual_failover
         )  # a replica waits for this very offset
         if (
             is_master

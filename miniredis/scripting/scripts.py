@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any
 from mini_former import keep_former_names
 from miniredis.absent_commands import absent_error
 from miniredis.clients.blocking import Wait
-from miniredis.cluster import routing
 from miniredis.command import Command, Flag, find
 from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
 from miniredis.keyspace.slots import key_slot
@@ -342,7 +341,7 @@ class Scripts:
             if self.memory_full and grows:
                 raise OutOfMemory
         if self.engine.cluster is not None and not self.engine.replaying:
-            self._check_slot(routing.check_in_script(self.engine.cluster, self.caller, command, request))
+            self._check_slot(self.engine.cluster.check_in_script(self.caller, command, request))
         self.wrote |= command.writes
 
     def _check_slot(self, slot: int | None) -> None:

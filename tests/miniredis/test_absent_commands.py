@@ -13,7 +13,7 @@ def test_cluster_commands_get_the_reply_of_a_lone_redis(line):
     assert redis(*line.split()) == redis("EVAL", "return redis.pcall(unpack(ARGV))", 0, *line.split()) == reply
 
 
-@pytest.mark.parametrize("line", ["FAILOVER TO a 1", "PSYNC a 1 FAILOVER", "MIGRATE a 1 k 0 1", "MODULE LOAD x"])
+@pytest.mark.parametrize("line", ["FAILOVER TO a 1", "PSYNC a 1 FAILOVER", "MODULE LOAD x"])
 def test_a_missing_command_does_not_look_like_a_typing_mistake(line):
     reply = Redis()(*line.split())
     assert reply.startswith(b"-ERR ") and b"miniredis" in reply
@@ -35,4 +35,4 @@ def test_no_command_that_exists_is_listed_as_absent():
 
 
 def test_a_file_may_take_away_a_command_that_is_missing_anyway():
-    assert commands_of([("MIGRATE", ""), ("failover", "secret")]) == COMMANDS
+    assert commands_of([("VADD", ""), ("failover", "secret")]) == COMMANDS

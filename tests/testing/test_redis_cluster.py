@@ -6,8 +6,7 @@ import pytest
 import redis
 
 from lab.processes.redis_cluster import form
-from lab.status.redis import ask
-from lab.status.redis_cluster import parse_line
+from lab.processes.redis_queries import ask, parse_line
 from mini_infra.testing import RedisCluster, ServerError
 from miniredis.keyspace.slots import key_slot
 
