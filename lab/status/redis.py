@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from lab.processes.redis_queries import info_of as info_of
-from lab.processes.redis_queries import keys_in
+from lab.processes.redis_queries import info_of, keys_in
 
 FIGURES = {
     "uptime_s": "uptime_in_seconds",

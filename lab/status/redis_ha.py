@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from lab.status.redis import info_of
+from lab.processes.redis_queries import info_of
 
 
 def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "") -> dict[str, Any]:
