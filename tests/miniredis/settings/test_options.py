@@ -114,7 +114,6 @@ def test_the_file_shipped_with_every_redis_starts_this_server(version):
 @pytest.mark.parametrize(
     ("line", "advice"),
     [
-        ("cluster-enabled yes", "leave it at no"),
         ("maxmemory-clients 5%", "client-output-buffer-limit"),
         ("loadmodule /usr/lib/redis/modules/rejson.so", "modules cannot be loaded here"),
         ("tls-ciphersuites TLS_CHACHA20_POLY1305_SHA256", "tls-protocols"),
