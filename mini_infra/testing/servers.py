@@ -51,7 +51,7 @@ class Redis(ServerWithClock):
         if self.settings.get("daemonize") not in (True, "yes"):
             return super()._arguments()
         print(f"{self.name}: stays in the foreground despite `daemonize yes`", file=sys.stderr)
-        return [*super()._arguments(), "--daemonize", "no"]  # redis-server would leave its launcher
+        return [*super()._arguments(), *(["--daemonize", "no"] if self.real else [])]  # or it would leave its launcher
 
     def _defaults(self) -> Settings:
         return {

@@ -6,8 +6,10 @@
                                ◀── AUTH_ACK      makes its vote durable first
     has a majority: this epoch becomes its config epoch, so its claim beats that of the old master
 
-A master votes once in an epoch, and two majorities share a master.  So no two replicas win in one epoch.  But replication
-is asynchronous, and the winner may lack writes that the old master has acknowledged.  Those are lost.
+A master votes once in an epoch, and two majorities share a master.  So no two replicas win in one epoch, while the nodes
+agree on who the masters are.  If two ever do, gossip.py gives one of them a new epoch.
+
+Replication is asynchronous, so the winner may lack writes that the old master has acknowledged.  Those are lost.
 
 A manual failover (CLUSTER FAILOVER) loses none: the master pauses its writes, and the replica catches up before it asks.
 
@@ -161,6 +163,7 @@ class Failover:
         slots = self.view.shard_master.slots
         self.cluster.lead()
         self.view.assign(slots, self.view.myself)
+        self.view.last_vote_epoch = self.view.current_epoch  # the old master may have cast this shard's vote already
 
     # -- the voter --------------------------------------------------------------------------------------------------
 
