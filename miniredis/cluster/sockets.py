@@ -65,7 +65,7 @@ class Bus:
         except OSError as error:
             raise StartError(f"a node keeps its state in {self.path}, but cannot write it: {error}") from None
         self.settings.on_change(lambda _: self._follow_bind(), "bind")
-        self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port")
+        self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port", "cluster-announce-ip")
         self._warn_if_open()
 
     def start(self) -> None:

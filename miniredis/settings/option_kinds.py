@@ -232,12 +232,6 @@ def known_variables(value: str) -> None:
         raise ValueError("template format is invalid or contains unknown variables")
 
 
-def announced_address(value: str) -> None:
-    """Raise ValueError if `value` does not fit into the field for an address in a message of the cluster bus."""
-    if not re.fullmatch(r"[\w.:-]{0,45}", value, re.ASCII):
-        raise ValueError("an IP address or a host name of at most 45 characters is needed")
-
-
 def host_name(value: str) -> None:
     if len(value) > 255:
         raise ValueError("Hostnames must be less than 256 characters")

@@ -18,6 +18,7 @@ Source: Redis 7.2 `redis.conf`, `config.c`.
 
 from __future__ import annotations
 
+import re
 from functools import partial
 
 from mini_former import keep_former_names
@@ -34,7 +35,6 @@ from miniredis.settings.option_kinds import (
     Renames,
     SavePoints,
     ScoreAdjustments,
-    announced_address,
     few_enough,
     host_name,
     known_variables,
@@ -349,7 +349,7 @@ CLUSTER = [
     Option("cluster-allow-reads-when-down", Flag, False, "Serve reads while the cluster is down."),
     Option("cluster-allow-pubsubshard-when-down", Flag, True, "Serve shard channels while the cluster is down."),
     Option("cluster-link-sendbuf-limit", Memory, 0, "Bytes unsent to a node before its link is closed."),
-    Option("cluster-announce-ip", Text, "", "Address to tell other nodes.", check=announced_address),
+    Option("cluster-announce-ip", Text, "", "Address to tell other nodes."),
     Option("cluster-announce-hostname", Text, "", "Name to tell clients.", check=host_name),
     Unused("cluster-announce-human-nodename", Text, "", "Name to show in logs."),
     Option("cluster-announce-port", Integer, 0, "Port to tell other nodes.", minimum=0, maximum=65535),
@@ -401,6 +401,8 @@ def check_cluster(settings: RedisSettings) -> None:
         "tls-cluster": settings.tls_cluster and no_tls,
         "tls-port": settings.tls_port and no_tls,
         "replicaof": settings.replicaof and "replicaof directive not allowed in cluster mode",
+        "cluster-announce-ip": not re.fullmatch(r"[\w.:-]{0,45}", settings.cluster_announce_ip, re.ASCII)
+        and "the bus has room for an IP address or a host name of at most 45 characters",
         "port": not settings.port and "a node of a cluster needs a TCP port",
         "cluster-enabled": not settings.cluster_port and settings.port > 55535
         and "the bus would listen on the port plus 10000, which is too high: set cluster-port",
