@@ -36,6 +36,8 @@ OF_ORDER = {"sort", "sort_ro", "object|encoding", "memory|usage", "object|refcou
 """Commands that show how a value is encoded, which differs in 7.0."""
 WAITING = {"blpop", "brpop", "blmove", "brpoplpush", "blmpop", "bzpopmin", "bzpopmax", "bzmpop"}
 BESIDE = {"eval_ro", "evalsha_ro", "lolwut", "flushall", "flushdb", "swapdb", "copy", "move"}
+DIALLING = {"migrate"}
+"""Commands that would connect to a random host."""
 OF_7_2 = {"zrank", "zrevrank", "lpos"}
 """Commands that take or refuse other arguments in 7.2."""
 COMPARED_WITH_7_2 = ("x", "function", "fcall", "acl", "client|tracking", "client|caching")
@@ -46,7 +48,7 @@ UNORDERED = {b"SMEMBERS", b"SUNION", b"SINTER", b"SDIFF", b"HKEYS", b"HVALS", b"
 
 def _rows() -> list[Command]:
     rows = {row.name: row for parent in COMMANDS.values() for row in (parent, *parent.subcommands.values())}
-    left_out = BY_CHANCE | OF_TIME | OF_ORDER | WAITING | BESIDE | OF_7_2
+    left_out = BY_CHANCE | OF_TIME | OF_ORDER | WAITING | BESIDE | DIALLING | OF_7_2
     left_out |= {name for name in rows if name.startswith(COMPARED_WITH_7_2) or rows[name].since >= "7.4.0"}
     works_on_data = WRITE | READONLY | TOUCHES_ARBITRARY_KEYS
     return [row for name, row in sorted(rows.items()) if row.flags & works_on_data and name not in left_out]

@@ -166,7 +166,7 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     name = json.loads(lab.traffic("start", "--json").stdout)["name"]
     later = ("lb", "demo", "rabbit-cluster")
     assert lab.mini("up", "-d", "lb", "rabbit-cluster", *(f"--port={name}=0" for name in later)).returncode == 0
-    until(lambda: figures().keys() == CLIENTS.keys())
+    until(lambda: figures().keys() == CLIENTS.keys() - {"redis-cluster"})  # test_redis_cluster.py has that one
     until(
         lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
     )
