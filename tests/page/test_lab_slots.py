@@ -32,6 +32,7 @@ def test_a_slot_moves_under_traffic_and_nothing_is_lost(page, lab):
 
 def test_a_replica_takes_over_the_slots_of_a_killed_master_which_returns_as_a_replica(page):
     visit(page, "Slots")
+    start_traffic(page)
     expect(page.locator(".node.leads")).to_have_count(3)
     (killed,) = run_experiment(page, "Kill a master")
     expect(page.get_by_text("declared failed")).to_be_visible()
