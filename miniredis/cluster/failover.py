@@ -46,6 +46,7 @@ class Election:
     starts_at: int
     rank: int
     epoch: int | None = None  # once it has asked
+    majority: int = 0  # at that time; if it could shrink, both halves of a split vote would win
     votes: set[Node] = field(default_factory=set)
 
 
@@ -114,11 +115,12 @@ class Failover:
             return
         if election.epoch is None:
             election.epoch = view.current_epoch = view.current_epoch + 1
+            election.majority = view.majority
             self.cluster.save()
             text = "Starting a failover election for epoch %d: the replica on port %d asks for votes"
             logger.info(text, election.epoch, view.myself.port, extra={"event": "election-started"})
             self.cluster.send(view.others, Type.AUTH_REQ)
-        elif len(election.votes) >= view.majority:
+        elif len(election.votes.intersection(view.voters)) >= max(election.majority, view.majority):
             text = "Failover election won: the replica on port %d is the new master, in epoch %d"
             logger.info(text, view.myself.port, election.epoch, extra={"event": "election-won"})
             view.myself.config_epoch = election.epoch
