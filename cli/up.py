@@ -104,11 +104,8 @@ def up(
 
     Without names, the servers in the project's mini.toml start, or the default ones.
     """
-    from lab.up.project import (
-        ProjectError,
-        ignored_variables,
-        read_project,
-    )  # only now: `mini ps` need not wait for them
+    # These are imported only now, so that `mini ps` need not wait for them.
+    from lab.up.project import ProjectError, ignored_variables, read_project
     from lab.up.supervisor import Supervisor
 
     if as_json and not detach:

@@ -60,7 +60,7 @@ class Link:
         return self not in self.cluster.links
 
     def send(self, message: Message, encoded: bytes = b"") -> None:
-        """Send `message`.  Who sends the same one on many links passes it `encoded` too."""
+        """Send `message`.  A caller that sends it on many links passes its bytes as `encoded`."""
         if not self.is_closed:
             self.cluster.sent[message.type] += 1
             self.wire.put(encoded or messages.encode(message))

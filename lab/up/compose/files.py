@@ -27,7 +27,7 @@ ERRORS, UNSET = "x-mini-errors", "x-mini-unset"
 def read_services(files: Iterable[Path], variables: Mapping[str, str]) -> dict[str, Description]:
     """Return the services of `files` by name.  Paths are relative to the first file.  Raises ComposeError."""
     try:
-        return _Reader(variables, set()).project(list(files))["services"]  # type: ignore[no-any-return]
+        return dict(_Reader(variables, set()).project(list(files))["services"])
     except RecursionError:
         raise ComposeError("`extends`, `include` or a variable's default is nested too deeply") from None
 

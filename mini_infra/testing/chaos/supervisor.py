@@ -132,9 +132,8 @@ class Supervisor(Network):
         stays_down = worker.is_stopping
         worker.kill()
         for side in self._sides():
-            if (
-                side.worker is worker and side.is_held
-            ):  # a request that came after the next start would be a second fault
+            # A request that came after the next start would be a second fault.
+            if side.worker is worker and side.is_held:
                 side.drop()
         try:
             if not stays_down:

@@ -213,7 +213,7 @@ async def a_master_returns_as_a_new_node_at_once(subject):
 
 
 async def a_master_moves(subject):
-    """It has another IP address after its restart, as a container may."""
+    """A master restarts with another IP address, as a container may.  The cluster must find it there."""
     traffic, world = await started_with_items(subject), subject.world
     await subject.stop(C)
     world.host(moved := "10.0.0.9").disk.restore(subject.images()[C])
@@ -223,7 +223,7 @@ async def a_master_moves(subject):
 
 
 async def a_ready_master_waits_for_news(subject):
-    """It was replaced while it was away, and cannot hear of that yet.  It must not serve its old data meanwhile."""
+    """A master that was replaced restarts in a network partition.  It must not serve its old data."""
     await started_with_items(subject)
     await subject.agreed()
     await subject.stop(A)

@@ -139,7 +139,7 @@ def test_kafkas_listeners_move_to_the_loopback_and_its_script_is_not_run(transla
       log:
         image: confluentinc/cp-kafka
         ports: ["7001:9092"]
-        command: sh -c 'touch /tmp/ran && /etc/confluent/docker/run'
+        command: sh -c 'touch ran && /etc/confluent/docker/run'
         environment:
           KAFKA_PROCESS_ROLES: broker,controller
           KAFKA_LISTENERS: PLAINTEXT://log:29092, CONTROLLER://log:29093, HOST://0.0.0.0:9092
