@@ -241,12 +241,17 @@ class RealDisk:
         return view_of(path, position, length)
 
 
+def is_real(disk: Disk) -> bool:
+    """Return whether this is the operating system's disk, with or without a reserve."""
+    return isinstance(disk.wrapped if isinstance(disk, ReservingDisk) else disk, RealDisk)
+
+
 def make_private(disk: Disk, folder: str) -> bool:
     """Take all rights to a folder, and to the files that it has now, from everybody but their owner.
 
     Returns False if the system refuses that.  Only a real disk knows other users, so any other disk is left as it is.
     """
-    if not isinstance(disk.wrapped if isinstance(disk, ReservingDisk) else disk, RealDisk):
+    if not is_real(disk):
         return True
     try:
         for path in [folder, *(os.path.join(folder, name) for name in os.listdir(folder))]:

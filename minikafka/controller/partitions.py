@@ -11,7 +11,7 @@ elections are allowed, and which broker is about to leave.  It also finds the pa
 Kafka: `ReplicationControlManager.generateLeaderAndIsrUpdates`, `maybeBalancePartitionLeaders`.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from minikafka.controller.assignments import default_directory
@@ -174,32 +174,33 @@ def _without(
     unclean_stopped: Iterable[int] = (),
 ) -> list[PartitionChangeRecord]:
     changes = []
+    for topic, index, rules in _selected(state, where):
+        isr = [replica for replica in topic.partitions[index].isr if replica != broker_id]
+        changes.append(
+            change_partition(
+                state, topic, index, isr=isr, leaving=broker_id, unclean_stopped=unclean_stopped, rules=rules
+            )
+        )
+    return [record for record in changes if record is not None]
+
+
+def _selected(
+    state: ControllerState, where: Callable[[PartitionRegistration], bool]
+) -> Iterator[tuple[Topic, int, Rules]]:
+    """Yield each partition that `where` selects, with the rules of its topic.  They are looked up once for each topic."""
     for topic in state.image.topics.values():
         rules = None
         for index, partition in enumerate(topic.partitions):
-            if not where(partition):
-                continue
-            rules = rules or rules_of(state, topic)
-            record = change_partition(
-                state,
-                topic,
-                index,
-                isr=[replica for replica in partition.isr if replica != broker_id],
-                leaving=broker_id,
-                unclean_stopped=unclean_stopped,
-                rules=rules,
-            )
-            if record is not None:
-                changes.append(record)
-    return changes
+            if where(partition):
+                rules = rules or rules_of(state, topic)
+                yield topic, index, rules
 
 
 def elect_leaderless(state: ControllerState, coming: int | None = None) -> list[PartitionChangeRecord]:
     """Return the records that elect leaders for partitions without one.  The broker `coming` counts as active."""
     changes = (
-        change_partition(state, topic, index, coming=coming)
-        for topic, index, partition in state.image.partitions()
-        if partition.leader == NO_LEADER
+        change_partition(state, topic, index, coming=coming, rules=rules)
+        for topic, index, rules in _selected(state, lambda partition: partition.leader == NO_LEADER)
     )
     return [record for record in changes if record is not None]
 

@@ -97,6 +97,12 @@ class LeaderEpochs:
             self._set(kept)
             self.make_durable()
 
+    def drop_empty(self, log_end_offset: int) -> None:
+        """Drop an epoch that has no record.  That needs no sync: it lies above the recovery point, so a crash rebuilds it."""
+        if self.entries and self.entries[-1][1] >= log_end_offset:
+            self.forget_from(log_end_offset)
+            self.write()
+
     def truncate_from_start(self, start_offset: int) -> None:
         """Drop the epochs that end before `start_offset`, the new start of the log."""
         index = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])

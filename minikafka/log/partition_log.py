@@ -259,7 +259,7 @@ class PartitionLog(SegmentedLog):
             return
         self.producers.forget_ended(self.high_watermark)
         if ended.aborted and not indexed:
-            self.names_changed |= not segment.transactions.read()  # the first entry creates the file
+            self.name_changes += not segment.transactions.read()  # the first entry creates the file
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)
@@ -486,7 +486,7 @@ class PartitionLog(SegmentedLog):
         try:
             if self.epochs.dirty:
                 await self.epochs.flush()
-                self.names_changed = True
+                self.name_changes += 1
             if self.unflushed and not self._topic_id_is_durable:
                 await self._flush_topic_id()
                 if here.truncations != self.mark().truncations:

@@ -24,6 +24,8 @@ from random import Random
 from typing import NamedTuple
 
 from durable.disk import Disk
+from durable.folder_names import fsync_dir_soon
+from durable.real_disk import is_real
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.retention import SegmentFacts
 from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file_name
@@ -68,7 +70,7 @@ class SegmentedLog:
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.names_changed = False  # the names in the directory may not be durable
+        self.name_changes = self._durable_name_changes = 0  # how often the names in the directory have changed
         self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
@@ -95,6 +97,11 @@ class SegmentedLog:
         """Whether there are full segments that are not durable yet."""
         return bool(self.unsynced)
 
+    @property
+    def names_changed(self) -> bool:
+        """Whether the names in the directory may not be durable."""
+        return self._durable_name_changes < self.name_changes
+
     # -- at the end: the next segment ----------------------------------------------------------------------------
 
     def new_segment(self, base_offset: int, now_ms: int) -> Segment:
@@ -115,7 +122,7 @@ class SegmentedLog:
         segment.create()
         self.segments.append(segment)
         self.active = segment
-        self.names_changed = True
+        self.name_changes += 1
         self.places.clear()
         jitter = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
         self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
@@ -145,7 +152,7 @@ class SegmentedLog:
         """
         if self.settings.compact or self.first_dirty_offset:  # recovery must not mistake a lost tail for compaction
             self.disk.open(self.active.unflushed_path, "w").close()
-            self.names_changed = True
+            self.name_changes += 1
         if self.names_changed:
             self.fsync_folder()
         self.active.retire()
@@ -255,7 +262,7 @@ class SegmentedLog:
         segment.let_go()
         for path in segment.names():
             self.disk.unlink(path)
-        self.names_changed = True
+        self.name_changes += 1
 
     # -- deleting at the front -----------------------------------------------------------------------------------
 
@@ -304,7 +311,7 @@ class SegmentedLog:
             self.disk.rename(path, path + DELETED)
             renamed.append(path + DELETED)
         self._to_remove.append((when_ms, renamed, segment.size))
-        self.names_changed = True
+        self.name_changes += 1
 
     def let_go(self) -> None:
         """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
@@ -342,8 +349,7 @@ class SegmentedLog:
         """
         target, active, truncations = mark
         if self.names_changed:
-            self.names_changed = False
-            self.fsync_folder()
+            await self._fsync_folder_soon()
         for segment in list(self.unsynced):
             for path in segment.names():
                 if segment in self.segments and truncations == self._truncations:
@@ -353,6 +359,8 @@ class SegmentedLog:
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
                 segment.flushed()
+        if truncations != self._truncations:
+            return
         if target > max(self.recovery_point, active.base_offset) and active in self.segments:
             await self.files.get(active.path).fsync()
         if truncations == self._truncations:
@@ -372,8 +380,8 @@ class SegmentedLog:
             segment.flushed()
         self.unsynced.clear()
         if self.names_changed:
-            self.names_changed = False
             self.fsync_folder()
+            self._durable_name_changes = self.name_changes
         self.recovery_point = self.log_end_offset
 
     def fsync_folder(self) -> None:
@@ -382,6 +390,28 @@ class SegmentedLog:
         if self.folder_made:
             self.disk.fsync_dir(dirname(self.folder) or ".")
             self.folder_made = False
+
+    async def _fsync_folder_soon(self) -> None:
+        """Do what `fsync_folder` does, but let other tasks run.  Names that they change meanwhile stay in doubt."""
+        changes, truncations = self.name_changes, self._truncations
+        try:
+            await _fsync_dir(self.disk, self.folder)
+        except FileNotFoundError:
+            if truncations == self._truncations:
+                raise
+            return  # the log was deleted meanwhile
+        if self.folder_made:
+            await _fsync_dir(self.disk, dirname(self.folder) or ".")
+            self.folder_made = False
+        self._durable_name_changes = max(self._durable_name_changes, changes)
+
+
+async def _fsync_dir(disk: Disk, path: str) -> None:
+    """Sync a directory in a thread.  On a simulated disk that takes no time, so it is done at once."""
+    if is_real(disk):
+        await fsync_dir_soon(disk, path)
+    else:
+        disk.fsync_dir(path)
 
 
 def _slice(segment: Segment, position: int, available: int, max_bytes: int, at_least_one: bool) -> Slice:

@@ -19,7 +19,7 @@ Source: Kafka `AbstractFetcherThread.scala`, `ReplicaFetcherThread.scala`; KIP-2
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
 from minikafka.log.segment import NoRoom
@@ -222,6 +222,11 @@ class Fetcher:
 
     def receive(self, response: FetchResponse, now_ms: int, wall_ms: int) -> None:
         """Apply the leader's response to the session and to each partition."""
+        for _ in self.receive_in_steps(response, now_ms, wall_ms):
+            pass
+
+    def receive_in_steps(self, response: FetchResponse, now_ms: int, wall_ms: int) -> Iterator[None]:
+        """Do what `receive` does, and yield before each partition.  To give up the rest, call `restart_session`."""
         if response.error_code in RESTARTS_SESSION:
             self.restart_session()
             return
@@ -234,6 +239,7 @@ class Fetcher:
         self._session_epoch = self._session_epoch + 1 if response.session_id else 0
         for topic in response.responses:
             for partition_response in topic.partitions:
+                yield
                 key = topic.topic_id, partition_response.partition_index
                 copied = self.partitions.get(key)
                 if copied is not None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
@@ -32,6 +32,7 @@ Address = tuple[str, int]
 REDIAL_S = 0.02, 1.0
 NOTHING_TO_ASK_S = 0.05
 ANSWER_MARGIN_S = 2.0
+PARTITIONS_IN_A_TURN = 32  # each may open its files, and begin a leader epoch
 LAST_WAIT_MS = 20  # the `max_wait_ms` of a broker that is about to stop
 
 
@@ -56,6 +57,7 @@ class LeaderLink:
         self._flushing = False
         self._timer: asyncio.TimerHandle | None = None
         self._overdue: asyncio.TimerHandle | None = None
+        self._applying: asyncio.Handle | None = None  # the rest of a large response
         self._received_bytes = 0  # the bytes of the overdue response that had arrived at the last check
         self._lost = asyncio.Event()
         self._stopped = False
@@ -99,10 +101,10 @@ class LeaderLink:
         self._lost.set()
 
     def _forget_timers(self) -> None:
-        for timer in (self._timer, self._overdue):
+        for timer in (self._timer, self._overdue, self._applying):
             if timer is not None:
                 timer.cancel()
-        self._timer = self._overdue = None
+        self._timer = self._overdue = self._applying = None
 
     def stop(self) -> None:
         self._stopped = True
@@ -113,7 +115,7 @@ class LeaderLink:
     def fetch(self) -> None:
         """Send the next fetch, unless this link is waiting for a response or an fsync."""
         self._timer = None
-        if self._asked or self._flushing or self.link is None or self._stopped:
+        if self._asked or self._applying or self._flushing or self.link is None or self._stopped:
             return
         if self.owner.flush_counts and (unflushed := self.fetcher.unflushed()):
             self._flushing = True
@@ -155,10 +157,18 @@ class LeaderLink:
     def _answered(self, response: FetchResponse | None) -> None:
         self._asked = False
         if response is not None:
-            bytes_before = self.fetcher.bytes_in
-            self.fetcher.receive(response, self.owner.now_ms(), self.owner.wall_ms())
-            self._empty_responses += self.fetcher.bytes_in == bytes_before
-            self.fetch()
+            steps = self.fetcher.receive_in_steps(response, self.owner.now_ms(), self.owner.wall_ms())
+            self._apply(steps, self.fetcher.bytes_in)
+
+    def _apply(self, steps: Iterator[None], bytes_before: int) -> None:
+        """Apply a response, and then fetch again.  One with many partitions takes turns, so that Raft's heartbeats go on."""
+        self._applying = None
+        for count, _ in enumerate(steps):
+            if count == PARTITIONS_IN_A_TURN:
+                self._applying = self._loop.call_soon(self._apply, steps, bytes_before)
+                return
+        self._empty_responses += self.fetcher.bytes_in == bytes_before
+        self.fetch()
 
 
 class Fetchers:

@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from itertools import islice
 
 from minikafka.network.controller_channel import ControllerChannel, ControllerUnavailable
 from minikafka.replication.partition import Partition, Proposal
@@ -36,6 +37,7 @@ OVERTAKEN = frozenset(
 )
 ANSWER_S = 1.0  # the timeout of a request to the controller
 RETRY_S = 0.05
+PROPOSALS_MAX = 200  # in one request: the controller sends no heartbeat while it decides on them
 
 
 class IsrChanges:
@@ -60,8 +62,9 @@ class IsrChanges:
         """Send the queued proposals to the controller, until the task is cancelled."""
         while True:
             await self._has_proposals.wait()
-            self._has_proposals.clear()
-            wanted, self._wanted = self._wanted, {}
+            wanted = {key: self._wanted.pop(key) for key in list(islice(self._wanted, PROPOSALS_MAX))}
+            if not self._wanted:
+                self._has_proposals.clear()
             asked = {key: (each, each.proposal) for key, each in wanted.items() if each.leading and each.proposal}
             if asked and (again := await self._ask(asked)):
                 self._wanted = {**{key: wanted[key] for key in again}, **self._wanted}

@@ -316,7 +316,7 @@ class Partition:
         if offset < self.log.log_end_offset:
             self.log.truncate_to(offset)
         else:  # we may have led an epoch without any record, which no other replica knows
-            self.log.epochs.truncate_from_end(self.log.log_end_offset)
+            self.log.epochs.drop_empty(self.log.log_end_offset)
         self.log.high_watermark = min(self.log.high_watermark, self.log.log_end_offset)
 
     # -- the controller changes the roles -----------------------------------------------------------------------------

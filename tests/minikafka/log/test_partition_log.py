@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
@@ -396,6 +397,47 @@ def test_a_flush_moves_the_recovery_point_to_where_it_began():
     loop.run_until_complete(flush_and_append())
     assert (log.rolled, log.recovery_point, log.unflushed) == (False, 9, 1)
     loop.close()
+
+
+def while_the_folder_is_synced(change) -> PartitionLog:
+    """Return a log that has met `change(log)` while its flush waited for the fsync of its directory."""
+    loop, log = SimulatedLoop(Random(1)), open_log(disk())
+    append(log, "value")
+
+    async def sync_and_change() -> None:
+        sync = asyncio.ensure_future(log.sync(log.mark()))
+        await asyncio.sleep(0)
+        assert log.names_changed
+        change(log)
+        await sync
+
+    with patch("minikafka.log.segmented_log.is_real", return_value=True):
+        loop.run_until_complete(sync_and_change())
+    loop.close()
+    return log
+
+
+def test_a_name_that_changes_during_the_fsync_of_the_folder_stays_in_doubt():
+    assert not while_the_folder_is_synced(lambda log: None).names_changed
+    assert while_the_folder_is_synced(lambda log: log.roll(NOW)).names_changed
+
+
+def test_a_log_may_be_deleted_during_the_fsync_of_its_folder():
+    log = while_the_folder_is_synced(lambda log: (log.let_go(), log.disk.rename(FOLDER, f"{FOLDER}-delete")))
+    assert (log.recovery_point, log.disk.exists(FOLDER)) == (0, False)
+
+
+def test_a_crash_brings_back_no_epoch_that_was_dropped_for_having_no_record():
+    on = disk()
+    log = open_log(on, LARGE)
+    append(log, "a", epoch=1)
+    log.epochs.assign(3, 1)
+    log.close(NOW)
+    durable = on.read(log.epochs.path)
+    log.epochs.drop_empty(log.log_end_offset)
+    append(log, "b", epoch=1)
+    on.open(log.epochs.path, "w").append(durable)  # as if the power had failed before the new file was durable
+    assert open_log(on, LARGE, clean=False, recovery_point=1).epochs.entries == [(1, 0)]
 
 
 @pytest.mark.parametrize("operation", range(1, 200, 3))

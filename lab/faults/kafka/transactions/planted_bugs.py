@@ -90,6 +90,6 @@ BUGS = [
         verdict="table:|went back", needs=under("clock_rate"), seed=7),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.clean_up_leftovers, "offset < first_cleaned", "False"),
-        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=1),
+        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=5),
 ]
 # fmt: on
