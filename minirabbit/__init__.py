@@ -9,8 +9,8 @@ keep_former_modules(__name__)
 
 PRODUCT = "RabbitMQ"
 RABBIT_VERSION = "3.13.7"
-"""The version reported to clients.  Celery uses it to choose how to limit deliveries: with a 4.x version, a worker stalls
-if it holds more delayed tasks than its prefetch count.
+"""The version reported to clients by default (versions.py).  Celery uses it to choose how to limit deliveries: with a 4.x
+version, a worker stalls if it holds more delayed tasks than its prefetch count.
 """
 
 keep_former_names(globals())

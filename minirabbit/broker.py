@@ -25,6 +25,7 @@ from minirabbit.queues.timers import TURN_WORK, WORK_FOR_CLIENTS
 from minirabbit.resources.alarms import DISK, Alarms
 from minirabbit.resources.paging import holders, memory_of_messages, page_out
 from minirabbit.settings.typed_settings import RabbitSettings
+from minirabbit.versions import VERSIONS
 from serving.advancing import without_jumps
 from serving.shrinking import shrink
 
@@ -95,6 +96,7 @@ class Broker(Catalog):
         alarms: Alarms | None = None,
     ) -> None:
         super().__init__(settings, clock=clock, random=random, store=store, definitions=definitions, alarms=alarms)
+        self.version = VERSIONS[settings.rabbitmq_version]
         self.sessions: dict[OpenSession, None] = {}
         self.to_flush: dict[Any, None] = {}
         self.busy: dict[OpenSession, None] = {}

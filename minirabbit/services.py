@@ -19,6 +19,7 @@ from minirabbit.resources.alarms import Alarms
 from minirabbit.resources.counters import Counts
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.store.definitions import Definitions, check_storable
+from minirabbit.versions import DEFAULT_VERSION
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
@@ -40,6 +41,7 @@ class Services:
     """What all virtual hosts share.
 
     settings      the options of rabbitmq.conf, one attribute for each
+    version       the version of RabbitMQ whose rules hold now
     clock         is read once a turn, into `now_ms`
     random        chooses the names that the server makes
     store         the message log
@@ -58,7 +60,7 @@ class Services:
         definitions: Definitions | None = None,
         alarms: Alarms | None = None,
     ) -> None:
-        self.settings = settings
+        self.settings, self.version = settings, DEFAULT_VERSION
         self.clock = clock
         self.random = random
         self.store = store

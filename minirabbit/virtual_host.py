@@ -26,7 +26,7 @@ from minirabbit.definitions.refusals import (
     refuse_reserved,
     without_line_ends,
 )
-from minirabbit.errors import AccessRefused, CommandInvalid, NotFound, PreconditionFailed
+from minirabbit.errors import AccessRefused, NotFound, PreconditionFailed
 from minirabbit.queues.arguments import (
     NO_DEFAULT_LIMIT,
     NOT_AS_IN_4,
@@ -39,6 +39,7 @@ from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of,
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
 from minirabbit.routing.routes import KINDS, Removed, Routing, extra_keys
+from minirabbit.versions import DEFAULT_VERSION
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import with_entries
 
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
     from minirabbit.routing.destinations import Destinations
     from minirabbit.services import Services
     from minirabbit.store.contract import Store
+    from minirabbit.versions import Version
 
 
 class QueueOwner(Protocol):
@@ -110,14 +112,14 @@ class VirtualHost:
         """Create an exchange, or check that the one that exists is equivalent.
 
         Raises NotFound (passive), AccessRefused (`amq.` names, the default exchange), PreconditionFailed (inequivalent),
-        CommandInvalid (unknown type).
+        and for an unknown type what versions.py says.
         """
         name = without_line_ends(name)
         refuse_default_exchange(name)
         if passive:
             return self.exchange(name)
         if kind not in KINDS:
-            raise CommandInvalid(f"{'unknown' if kind else 'invalid'} exchange type '{kind}'")
+            raise self.version.unknown_exchange_type(f"{'unknown' if kind else 'invalid'} exchange type '{kind}'")
         wanted = Exchange(name, kind, durable, auto_delete, internal, arguments)
         existing = self.routing.exchanges.get(name)
         if existing is not None:
@@ -215,7 +217,7 @@ class VirtualHost:
             owner.exclusive_queues[name] = queue
         self.broker.counts.queues_created += 1
         log_without_effect(name, self.name, arguments)
-        if queue.kind == QUORUM and not self._has_declared_quorum:
+        if queue.kind == QUORUM and not self._has_declared_quorum and self.version is DEFAULT_VERSION:
             self._has_declared_quorum = True
             logger.info(NOT_AS_IN_4)
             if self.broker.settings.default_delivery_limit < 0:
@@ -236,9 +238,17 @@ class VirtualHost:
     ) -> None:
         """Raise PreconditionFailed or Deprecated.  As in RabbitMQ, a bad argument is told before a deprecated feature."""
         if not (durable or exclusive):
-            check_declaration(name, self.name, arguments, durable=True)
+            check_declaration(name, self.name, arguments, durable=True, version=self.version)
             refuse_if_denied(self.broker.settings, TRANSIENT_QUEUES)
-        check_declaration(name, self.name, arguments, durable=durable, exclusive=exclusive, auto_delete=auto_delete)
+        check_declaration(
+            name,
+            self.name,
+            arguments,
+            durable=durable,
+            exclusive=exclusive,
+            auto_delete=auto_delete,
+            version=self.version,
+        )
         if "x-queue-master-locator" in arguments and arguments.get("x-queue-type") != QUORUM:
             refuse_if_denied(self.broker.settings, MASTER_LOCATOR)
 
@@ -410,7 +420,8 @@ class VirtualHost:
         exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
         if queue.dead_letter_exchange is None or exchange is None:
             return
-        letter = dead_letter_of(message, queue.name, reason, self.wall_ms, exchange.name, queue.dead_letter_routing_key)
+        key = queue.dead_letter_routing_key
+        letter = dead_letter_of(message, queue.name, reason, self.wall_ms, exchange.name, key, self.version)
         properties = properties_of(letter.header)
         for target in self._targets_of(letter, properties, exchange, reason):
             self._send_letter(target, letter, properties)
@@ -517,10 +528,15 @@ class VirtualHost:
         return self.now_ms
 
     @property
+    def version(self) -> Version:
+        """The version of RabbitMQ whose rules hold now."""
+        return self.broker.version
+
+    @property
     def default_delivery_limit(self) -> int | None:
         """The delivery limit of a quorum queue that names none, or None."""
         limit = self.broker.settings.default_delivery_limit
-        return None if limit < 0 else limit
+        return self.version.default_delivery_limit if limit < 0 else limit
 
     @property
     def store(self) -> Store:

@@ -68,6 +68,7 @@ def become_rabbit(settings: Pairs) -> NoReturn:
     given["listeners.tcp.1"] = f"127.0.0.1:{given.pop('port')}" if "port" in given else address
     given.setdefault("management.tcp.port", given.pop("management-port"))
     given.pop("default_delivery_limit", None)  # RabbitMQ has no such setting: version 4 has the limit 20 by itself
+    given.pop("rabbitmq_version", None)
     lines = tuple(f"{name}={value}" for name, value in given.items())
     plan = rabbit.planned(lines, management=True, folder=Path(tempfile.mkdtemp(dir=data), "files"))
     # RabbitMQ finds its data again only under the same node name.  Its epmd is private, so the name cannot be taken.

@@ -29,6 +29,7 @@ from minirabbit.routing.exchanges import PREDECLARED
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.store.definitions import check_storable
 from minirabbit.store.no_log import NoLog
+from minirabbit.versions import VERSIONS
 from minirabbit.wire.types import decode_table, encode_table
 from raft.frames import UnknownEntry
 
@@ -207,7 +208,7 @@ def first_changes(catalog: Catalog, document: DefinitionFiles | None, name: str 
     defaults = [] if settings.load_definitions or document else items_of(_defaults(settings))
     items = items_of_files(document) if document else []
     for item in defaults + items:
-        check_item(item)
+        check_item(item, VERSIONS[settings.rabbitmq_version])
     files = [_entries_of(catalog, items), document.digest] if document else None
     try:
         return encode_change(name, settings.cluster_name, _entries_of(catalog, defaults), files)
@@ -279,7 +280,7 @@ def _copy_of(catalog: Catalog) -> Catalog:
     """Return a catalog with all that can make an import fail.  Policies, bindings and messages cannot."""
     first_settings = cast(RabbitSettings, SimpleNamespace(loopback_users={}))  # all that the constructor reads
     trial = Trial(first_settings, clock=catalog.clock, random=catalog.random, store=NoLog())
-    trial.settings, trial.queue_count = catalog.settings, catalog.queue_count
+    trial.settings, trial.version, trial.queue_count = catalog.settings, catalog.version, catalog.queue_count
     trial.parameters, trial.global_parameters = dict(catalog.parameters), dict(catalog.global_parameters)
     trial.users.by_name = deepcopy(catalog.users.by_name)
     for name, host in catalog.virtual_hosts.items():

@@ -20,7 +20,8 @@ from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.starting import MEMBER_FILE, in_use, unusable
 from raft.storage import was_founded
 
-FORMAT = 2
+FORMAT, GUARDED_FORMAT = 2, 3
+"""The second has the same fields.  It keeps 0.4.0 and 0.5.0 away from a log that may follow RabbitMQ 4.2 (log_format.py)."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
@@ -30,6 +31,7 @@ class MemberFile:
 
     cluster_id   the id that the cluster got at its bootstrap; "" while this member does not know it
     may_vote     whether the log in this folder holds all votes and acknowledged entries of this member
+    is_guarded   whether the file has GUARDED_FORMAT, which it then keeps for good
     stopped_at   after a clean stop, the index of the last entry that was applied; otherwise 0
     """
 
@@ -39,6 +41,7 @@ class MemberFile:
         self.name: str = settings.node_name
         self.members: list[str] = sorted(settings.cluster)
         self.cluster_id, self.may_vote, self.stopped_at = "", False, 0
+        self.is_guarded = False
         try:
             disk.mkdir(self._folder)
             self.lock = disk.lock(f"{self._folder}/lock")
@@ -78,7 +81,7 @@ class MemberFile:
             saved = dict(json.loads(self._disk.read(self._path)))
         except (ValueError, TypeError, RecursionError):
             saved = {}
-        if isinstance(saved.get("format"), int) and saved["format"] > FORMAT:
+        if isinstance(saved.get("format"), int) and saved["format"] > GUARDED_FORMAT:
             raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")
         if saved.get("format") == 1:
             saved["stopped_at"] = 0
@@ -92,11 +95,19 @@ class MemberFile:
                 "name the same ones, or found a new cluster in new folders"
             )
         self.cluster_id, self.may_vote, self.stopped_at = saved["cluster_id"], saved["may_vote"], saved["stopped_at"]
+        self.is_guarded = saved["format"] == GUARDED_FORMAT
 
     def save(self, *, cluster_id: str | None = None, may_vote: bool | None = None, stopped_at: int = 0) -> None:
         """Set `stopped_at`, and the other values that are given.  They are durable on return.  Raises OSError."""
         cluster_id = self.cluster_id if cluster_id is None else cluster_id
         may_vote = self.may_vote if may_vote is None else may_vote
-        saved = dict(zip(FIELDS, (FORMAT, self.name, self.members, cluster_id, may_vote, stopped_at), strict=True))
+        number = GUARDED_FORMAT if self.is_guarded else FORMAT
+        saved = dict(zip(FIELDS, (number, self.name, self.members, cluster_id, may_vote, stopped_at), strict=True))
         replace_file(self._disk, self._path, json.dumps(saved).encode() + b"\n")
         self.cluster_id, self.may_vote, self.stopped_at = cluster_id, may_vote, stopped_at
+
+    def guard(self) -> None:
+        """Give the file GUARDED_FORMAT durably, unless it has it.  Raises OSError."""
+        if not self.is_guarded:
+            self.is_guarded = True
+            self.save(stopped_at=self.stopped_at)

@@ -38,6 +38,8 @@ from serving.resolver import create_connection, resolve
 logger = logging.getLogger("minirabbit")
 
 PROTOCOL, VERSION = "minirabbit-link", 2
+GUARDED_VERSION = 3
+"""The same protocol.  0.4.0 and 0.5.0 refuse it, so they get no log that may follow RabbitMQ 4.2 (log_format.py)."""
 HANDSHAKE_BYTES_MAX = 2048
 PAYLOAD_BYTES_MAX = 2**30
 CONNECT_S, HANDSHAKE_S, LOOK_UP_S = 1.0, 2.0, 5.0
@@ -69,6 +71,7 @@ class Links:
     """All links of one member.
 
     cluster_id   returns the id of this member's cluster, or "" while it is not known
+    version      VERSION or GUARDED_VERSION, for the links that begin from now on
     """
 
     def __init__(self, settings: RabbitSettings, random: Random, events: Events, cluster_id: Callable[[], str]) -> None:
@@ -81,6 +84,7 @@ class Links:
         self._dialling: list[asyncio.Task[None]] = []
         self._refusals: dict[str, float] = {}  # when each one was logged
         self._started = self.closed = False
+        self.version = VERSION
 
     async def listen(self) -> None:
         """Open the port, unless it is open.  It hangs up on all callers until `start`.  Raises ListenError."""
@@ -176,13 +180,14 @@ class Link(Frames):
 
     dialled   the name of the member that we have dialled; empty if the other end has dialled us
     member    the id of the other end, once it has proved the secret; 0 until then
+    version   the higher one of the versions in the two hellos
     """
 
     payload_max = HANDSHAKE_BYTES_MAX
 
     def __init__(self, links: Links, dialled: str = "") -> None:
         super().__init__()
-        self.links, self.dialled = links, dialled
+        self.links, self.dialled, self.version = links, dialled, links.version
         self.member = self.queued_bytes = 0
         self._loop = asyncio.get_running_loop()
         self._queued: list[bytes] = []
@@ -195,7 +200,7 @@ class Link(Frames):
         links.connections[self] = None
         self._deadline = self._loop.call_later(HANDSHAKE_S, self._refuse, "it did not answer in time")
         hello = (list(links.ids), links.settings.node_name, links.cluster_id(), links.random.randbytes(16))
-        self._our_hello = cast(bytes, msgpack.packb((PROTOCOL, VERSION, *hello)))
+        self._our_hello = cast(bytes, msgpack.packb((PROTOCOL, self.version, *hello)))
         self.transport.write(frame(self._our_hello))
         if links.closed:
             self.transport.abort()
@@ -251,16 +256,16 @@ class Link(Frames):
         with suppress(ValueError, TypeError):
             fields = msgpack.unpackb(hello)
         match fields:
-            case [protocol, int(version), *_] if protocol == PROTOCOL and version != VERSION:
-                return f"its links have version {version}, and ours have version {VERSION}"
-            case [protocol, _, list(names), str(name), str(cluster_id), bytes()] if protocol == PROTOCOL:
+            case [protocol, int(version), *_] if protocol == PROTOCOL and version not in (VERSION, GUARDED_VERSION):
+                return f"its links have version {version}, and ours have version {self.version}"
+            case [protocol, int(version), list(names), str(name), str(cluster_id), bytes()] if protocol == PROTOCOL:
                 if names != list(links.ids) or name not in names:
                     return f"its members are {names!r:.200}, and ours are {list(links.ids)}"
                 if name != self.dialled if self.dialled else name >= links.settings.node_name:
                     return f"it is the member {name}.  Compare the addresses in the setting cluster"
                 if cluster_id and links.cluster_id() not in ("", cluster_id):
                     return f"its folder belongs to the cluster {cluster_id!r:.100}, and ours to {links.cluster_id()!r}"
-                self._their_hello, self._their_name = hello, name
+                self._their_hello, self._their_name, self.version = hello, name, max(self.version, version)
                 return ""
         return "it does not speak the protocol of our links"
 

@@ -11,6 +11,10 @@ one.  So a new kind of entry needs a new format, and is written only when the la
 Every release copies the settings of a join into its snapshots, so the format survives there too.  Only a member of 0.5.0
 in a snapshot of 0.4.0 or 0.5.0 has no sign.  Until it joins again, it counts as 0.4.0.
 
+`rabbitmq_version = 4.2` adds no kind of entry, but changes what the old ones do.  0.4.0 and 0.5.0 would replay them under the
+rules of 3.13, so they are kept away.  A member with that setting says GUARDED_VERSION in its hellos, which they refuse.
+Both ends of such a link give their folders GUARDED_FORMAT, which they refuse too, and say that version from then on.
+
 Source: RabbitMQ's feature flags and Kafka's `metadata.version` solve the same problem.
 """
 

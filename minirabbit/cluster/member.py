@@ -234,6 +234,9 @@ class Member:
             if self.has_joined and not self.serving and not self.is_stopping and self.now_ms < self._lease_ends_ms:
                 self.serving = True
                 logger.info("%s has joined the cluster, and serves clients", self.name, extra={"event": "joined"})
+                if self.broker.version.name != self.settings.rabbitmq_version:
+                    text = "The cluster follows RabbitMQ %s until every member has joined with rabbitmq_version = %s"
+                    logger.info(text, self.broker.version.name, self.settings.rabbitmq_version)
 
         self.log.read(renew)
 

@@ -41,6 +41,7 @@ from minirabbit.queues.timers import TURN_WORK
 from minirabbit.services import Services
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.store.no_log import NoLog
+from minirabbit.versions import DEFAULT_VERSION, VERSIONS
 from raft.frames import NEWER, UnknownEntry
 
 if TYPE_CHECKING:
@@ -184,6 +185,10 @@ class Replica(QueueServer):
         if name_of(first_changes) == "join_batch":
             settings = {"log_format": BATCH_FORMAT, **settings}
         self.add_incarnation(node, incarnation, settings)
+        # The version changes when every member has joined with it.  At the bootstrap it counts for the definitions too.
+        before, wanted = self.services.version, {each.settings.rabbitmq_version for each in self.incarnations.values()}
+        if len(wanted) == 1:
+            self.use_version(*wanted)
         with self._with_proposer_settings():
             try:
                 warnings, refusal = apply_change(self.broker, first_changes, is_new=is_new), ""
@@ -191,12 +196,20 @@ class Replica(QueueServer):
                 raise
             except Exception as error:
                 warnings, refusal = [], str(error)
+        if len(self.incarnations) < len(self.member.names):
+            self.use_version(before.name)
         self.member.on_joined(node, incarnation, warnings or (), refusal)
 
     def add_incarnation(self, node: int, id: int, settings: dict[str, Any]) -> Incarnation:
         """Make this the latest incarnation of a member."""
         self.incarnations[node] = Incarnation(id, settings, self.member.events_for(node, id))
         return self.incarnations[node]
+
+    def use_version(self, name: str) -> None:
+        """Follow this version of RabbitMQ from now on.  Raises UnknownEntry."""
+        if name not in VERSIONS:
+            raise UnknownEntry(f"rabbitmq_version {name}")
+        self.services.version = self.broker.version = VERSIONS[name]
 
     def leave(self, origin: Origin) -> None:
         """End the proposer's incarnation, because it stops."""
@@ -296,7 +309,11 @@ class Replica(QueueServer):
 
 # -- the settings in a join ----------------------------------------------------------------------------------------------
 
-LATER_SETTINGS: dict[str, Any] = {"default_delivery_limit": -1, "deprecated_features_permit": {}}
+LATER_SETTINGS: dict[str, Any] = {
+    "default_delivery_limit": -1,
+    "deprecated_features_permit": {},
+    "rabbitmq_version": DEFAULT_VERSION.name,
+}
 """Settings like JOIN_SETTINGS, with their defaults.  A join names them only if they differ, and an old log never does."""
 
 

@@ -168,7 +168,8 @@ class _Survivor:
     def rows(self, proxy: QueueProxy) -> Iterator[_Row]:
         """Yield the messages of a queue in their order, and then the dead letters that were on their way to it."""
         if (queue := self.member.replica.queues.get(proxy.number)) is not None:
-            yield from self._quorum_entries(chain(self._unacked[queue.number], queue.in_memory()), 0)
+            ready = [queue.take() for _ in range(queue.ready)]  # in the order that their priorities give them
+            yield from self._quorum_entries(chain(self._unacked[queue.number], ready), 0)
             yield from self._quorum_entries(queue.held_letters.in_memory() if queue.held_letters else (), HELD)
         yield from self._stored_entries(self._at_home.get(proxy.number))
         for letter in self._letters_for(proxy.number):

@@ -19,7 +19,7 @@ from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
 from minirabbit.cluster.folder import MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import Links
+from minirabbit.cluster.links import GUARDED_VERSION, Links
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.port import Port
@@ -31,6 +31,7 @@ from minirabbit.server import Server
 from minirabbit.starting import CannotStart, open_folder, start_warnings, unusable
 from minirabbit.store.data_folder import DataFolder
 from minirabbit.store.errors import DamagedLog
+from minirabbit.versions import DEFAULT_VERSION
 from raft.frames import UnknownEntry
 from raft.storage import Unreadable
 from serving.absent_peers import NeededPeers
@@ -88,6 +89,8 @@ class ClusterServer(Server):
         self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
         self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
+        if self._file.is_guarded or self.settings.rabbitmq_version != DEFAULT_VERSION.name:
+            self._links.version = GUARDED_VERSION
         await self._port.reserve()
         await self._links.listen()  # before the logs are read, so that others can tell a slow start from an absent node
 
@@ -214,8 +217,15 @@ class ClusterServer(Server):
     # -- the links (links.Events) -----------------------------------------------------------------------------------
 
     def linked(self, member: int) -> None:
-        """Take note of a new link."""
+        """Take note of a new link.  If it is guarded, so is this member from now on, before any entry crosses it."""
         self.begin_turn()
+        if self._links.linked[member].version == GUARDED_VERSION:
+            self._links.version = GUARDED_VERSION
+            try:
+                self._file.guard()
+            except OSError as error:
+                self._fail(error)
+                return
         self._consensus.on_linked(member)
         self.broker.cluster.on_linked(member)
 

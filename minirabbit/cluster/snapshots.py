@@ -12,6 +12,7 @@ consumers, and in which order timers are due.  This file reads and writes the pr
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from io import BytesIO
@@ -30,9 +31,11 @@ from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import Line
+from minirabbit.queues.weighted_lines import WeightedLines
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.store.definitions import DEPTH_MAX
+from minirabbit.versions import DEFAULT_VERSION
 from minirabbit.wire.types import decode_table, encode_table
 
 if TYPE_CHECKING:
@@ -82,6 +85,8 @@ def capture(replica: Replica) -> Iterator[bytes]:
     }  # fmt: skip
     if replica.ahead_ms:
         head["ahead_ms"] = replica.ahead_ms
+    if replica.services.version is not DEFAULT_VERSION:
+        head["version"] = replica.services.version.name
     columns = [list(map(attrgetter(name), entries)) for name in OF_AN_ENTRY]
     return chain([pack(head)], batches(_rows(columns)))
 
@@ -149,7 +154,13 @@ def _number_of(consumer: Any) -> int:
 
 def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: list[Entry]) -> tuple[Any, ...]:
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
-    line, subscribers = cast(Line, queue.waiting), queue.subscribers
+    line, subscribers = queue.waiting, queue.subscribers
+    later: dict[str, Any] = {"is_yielding": True} if subscribers.is_yielding else {}  # what only RabbitMQ 4.2 has
+    if isinstance(line, WeightedLines):
+        later["high"] = line.turn, line.normal_taken, list(line.comes_after)
+        entries += line.high.near
+        line = line.normal
+    assert isinstance(line, Line)
     entries += sorted(line.returned)
     entries += line.near
     turns = (subscribers.consumers, chain(*subscribers._lines), [subscribers.active] if subscribers.active else [])
@@ -158,7 +169,8 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
     if (letters := queue.held_letters) is not None:
         reached = [(position, sorted(targets)) for position, targets in sorted(letters._reached.items())]
         held = letters._pause_ms, reached, _queue_state(letters, consumers, entries)
-    return queue.number, attrgetter(*OF_THE_QUEUE)(queue), len(line.returned), order, held
+    state = queue.number, attrgetter(*OF_THE_QUEUE)(queue), len(line.returned), order, held
+    return (*state, later) if later else state
 
 
 # -- restoring it ---------------------------------------------------------------------------------------------------------
@@ -171,6 +183,7 @@ def restore(replica: Replica, data: bytes) -> None:
     # Begin with nothing but the numbers.
     _set(replica, OF_THE_REPLICA, head["replica"])
     replica.services.now_ms, replica.ahead_ms = head["now_ms"], head.get("ahead_ms", 0)
+    replica.use_version(head.get("version", DEFAULT_VERSION.name))
     replica.forget_everything(head["owners"])
     # The definitions come first.  They create the queues, which are empty.
     broker.records = dict(head["records"])
@@ -248,15 +261,22 @@ def _restore_member(
 
 
 def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows) -> None:
-    _, values, returned, (all_of_them, in_turn, active), held = state
+    _, values, returned, (all_of_them, in_turn, active), held = state[:5]
+    later, high = dict(*state[5:]), 0
     _set(queue, OF_THE_QUEUE, values)
     line, subscribers = cast(Line, queue.waiting), queue.subscribers
+    if "high" in later:
+        turn, normal_taken, comes_after = later["high"]
+        queue.waiting = lines = WeightedLines(queue, line, turn)
+        lines.normal_taken, lines.comes_after, high = normal_taken, deque(comes_after), len(comes_after)
+        lines.high.near += [_entry(queue, row) for row in islice(rows, high)]
     line.returned += [_entry(queue, row) for row in islice(rows, returned)]  # a sorted list is a heap
-    line.near += [_entry(queue, row) for row in islice(rows, queue.ready - returned)]
+    line.near += [_entry(queue, row) for row in islice(rows, queue.ready - high - returned)]
     subscribers.consumers = {consumers[key]: None for key in all_of_them}
     for key in in_turn:
         subscribers.join(consumers[key])
     subscribers.active = consumers[active[0]] if active else None
+    subscribers.is_yielding = "is_yielding" in later
     if held is not None:
         queue.held_letters = letters = HeldLetters(queue)
         letters._pause_ms, reached, state = held

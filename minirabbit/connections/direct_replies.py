@@ -8,7 +8,7 @@ A client that sends requests would need a queue for the replies.  With this exte
                   Basic.Deliver                   <- finds the channel by name   <- publishes to the default exchange
                                                                                     with that name as the key
 
-There is no queue, so such a reply counts as not routed: if it is `mandatory`, it also comes back to the responder.
+There is no queue, so for RabbitMQ 3.13 such a reply is not routed: if it is `mandatory`, it also comes back to the responder.
 Replies for a requester that is gone are dropped.
 
 Source: https://www.rabbitmq.com/docs/direct-reply-to.
@@ -16,6 +16,7 @@ Source: https://www.rabbitmq.com/docs/direct-reply-to.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from minirabbit.virtual_host import VirtualHost
 
 PREFIX = PSEUDO_QUEUE + "."
+REPLY_NAME = re.compile(re.escape(PREFIX) + r"g\d*-")
+"""How the names begin that a broker makes up.  In a cluster, the number is the node."""
 
 
 def expect_replies(channel: Channel, subscription: Subscription) -> None:

@@ -62,7 +62,7 @@ CAPABILITIES = (
 """RabbitMQ's extensions of the protocol.  Clients look here before they use one of them."""
 
 FRAME_MAX_LEAST = 4096
-"""Every peer must take frames of this size, says the specification."""
+"""Every peer must take frames of this size, says the specification.  RabbitMQ 4 asks for more (versions.py)."""
 SILENCE_MS = 3000
 """How long the server stays silent before it closes the socket, after an error that it does not report."""
 
@@ -119,7 +119,7 @@ def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
 
     A maximum of 0 means "no limit", and so counts as higher than ours.  Raises NotAllowed.
     """
-    for name, least in (("channel_max", 0), ("frame_max", FRAME_MAX_LEAST)):
+    for name, least in (("channel_max", 0), ("frame_max", session.broker.version.frame_max_least)):
         ours, wanted = getattr(session, name), getattr(given, name)
         if wanted and wanted < least:
             raise NotAllowed(f"negotiated {name} = {wanted} is lower than the minimum allowed value ({least})")
@@ -216,7 +216,7 @@ class Handshake:
 
 
 @lru_cache(maxsize=8)
-def start(cluster_name: str, mechanisms: str) -> bytes:
+def start(cluster_name: str, mechanisms: str, version: str = RABBIT_VERSION) -> bytes:
     """The frame of the server's first method: what it is, what it can do, and how one may log in."""
     properties: dict[str, Any] = {
         "capabilities": dict.fromkeys(CAPABILITIES, True),
@@ -225,6 +225,6 @@ def start(cluster_name: str, mechanisms: str) -> bytes:
         "information": "Licensed under the MIT licence.",
         "platform": "Python",
         "product": PRODUCT,
-        "version": RABBIT_VERSION,
+        "version": version,
     }
     return ConnectionStart(0, 9, properties, mechanisms.encode(), b"en_US").frame(0)

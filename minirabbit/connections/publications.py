@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from mini_former import keep_former_names
-from minirabbit.connections.direct_replies import PREFIX, deliver_reply
+from minirabbit.connections.direct_replies import REPLY_NAME, deliver_reply
 from minirabbit.wire.content import returned
 
 if TYPE_CHECKING:
@@ -41,13 +41,14 @@ def enqueue(
 def _handle_unroutable(channel: Channel, message: Message, mandatory: bool) -> None:
     """Return a message without a queue to its publisher if it is mandatory, or else drop it.  It may be a direct reply."""
     session = channel.session
-    if mandatory:
+    is_reply = not message.exchange and REPLY_NAME.match(message.routing_key)
+    if mandatory and (not is_reply or session.broker.version.returns_direct_replies):
         session.broker.counts.returned += 1
         address, header, body = message.address, message.header, message.body
         session.send(returned(channel.number, 312, "NO_ROUTE", address, header, body, session.frame_max))
     else:
         session.broker.counts.dropped += 1
-    if message.routing_key.startswith(PREFIX) and not message.exchange:
+    if is_reply:
         deliver_reply(channel.vhost, message.routing_key, message)
 
 

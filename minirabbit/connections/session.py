@@ -203,7 +203,8 @@ class Session:
                 self.send(PROTOCOL_HEADER)  # tell the client which protocol we speak
                 self._end()
                 return
-            self.send(start(self.broker.cluster_name, " ".join(self.broker.settings.auth_mechanisms.values())))
+            mechanisms = " ".join(self.broker.settings.auth_mechanisms.values())
+            self.send(start(self.broker.cluster_name, mechanisms, self.broker.version.reported))
         items = self.reader.receive(data)
         if self.held or self.awaited is not None:
             self.held += items

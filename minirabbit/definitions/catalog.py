@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.definitions.access import Permission, TopicPermission, User, Users, check_patterns
 from minirabbit.definitions.deprecated import check_policy
-from minirabbit.definitions.policies import OPERATOR_POLICY, Policy, operator_policy_of
+from minirabbit.definitions.policies import OPERATOR_POLICY, Policy, operator_policy_of, settings_in
 from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
 from minirabbit.queues.arguments import default_type_of
 from minirabbit.services import Services
@@ -224,10 +224,14 @@ class Catalog(Services):
         else:
             self._batched_vhosts.add(vhost)
 
+    def _check_policy(self, policy: Policy) -> None:
+        """Raise BadPolicy if a new policy is invalid, or uses what the version or the settings do not allow."""
+        policy.check(settings_in(self.version))
+        check_policy(self.settings, policy.definition)
+
     def put_policy(self, policy: Policy) -> None:
         """Add or replace a policy, and apply it to the queues and exchanges that exist.  Raises BadPolicy."""
-        policy.check()
-        check_policy(self.settings, policy.definition)
+        self._check_policy(policy)
         value = {
             "pattern": policy.pattern,
             "definition": dict(policy.definition),
@@ -250,7 +254,7 @@ class Catalog(Services):
         """Keep a runtime parameter.  Only `operator_policy` and `vhost-limits` have an effect.  Raises BadPolicy."""
         policy = operator_policy_of(vhost, name, value) if component == OPERATOR_POLICY else None
         if policy is not None:
-            check_policy(self.settings, policy.definition)
+            self._check_policy(policy)
         self.remember("parameter", (component, vhost, name), {"value": value})
         self.parameters[component, vhost, name] = value
         if policy is not None:

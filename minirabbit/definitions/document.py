@@ -264,7 +264,9 @@ def _is_older_than_3_6(document: dict[str, Any]) -> bool:
 # -- writing --------------------------------------------------------------------------------------------------------------
 
 
-def document_of(sections: Mapping[str, Iterable[Mapping[str, Any]]], vhost: str | None = None) -> dict[str, Any]:
+def document_of(
+    sections: Mapping[str, Iterable[Mapping[str, Any]]], vhost: str | None = None, version: str = RABBIT_VERSION
+) -> dict[str, Any]:
     """The document of a whole broker, or of one virtual host, from its entries by section.
 
     Entries of queues, exchanges and bindings do not name the virtual host in a document of one, so that it can be imported
@@ -272,13 +274,13 @@ def document_of(sections: Mapping[str, Iterable[Mapping[str, Any]]], vhost: str 
     """
     if vhost is None:
         versions = {
-            "rabbit_version": RABBIT_VERSION,
-            "rabbitmq_version": RABBIT_VERSION,
+            "rabbit_version": version,
+            "rabbitmq_version": version,
             "product_name": PRODUCT,
-            "product_version": RABBIT_VERSION,
+            "product_version": version,
         }
         return {**versions, **{section: list(map(dict, sections.get(section, ()))) for section in WRITTEN}}
-    document: dict[str, Any] = {"rabbit_version": RABBIT_VERSION}
+    document: dict[str, Any] = {"rabbit_version": version}
     for section in OF_ONE_VIRTUAL_HOST:
         entries = [dict(entry) for entry in sections.get(section, ()) if entry["vhost"] == vhost]
         if section in ("queues", "exchanges", "bindings"):

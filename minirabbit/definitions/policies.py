@@ -26,6 +26,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from minirabbit.queues.arguments import WITH_EFFECT
+from minirabbit.versions import Version
 from minirabbit.wire.erlang_terms import term
 from serving.patterns import compiled, finder
 
@@ -146,6 +147,11 @@ OPERATOR_SETTINGS: dict[str, Callable[[Any, Any], object]] = {
     "target-group-size": max,
 }
 """The settings that an operator policy may have.  The function chooses a value if the ordinary policy has one too."""
+
+
+def settings_in(version: Version) -> Collection[str]:
+    """Return the settings that a new policy may have in this version of RabbitMQ."""
+    return SETTINGS if version.has_mirroring else SETTINGS.keys() - MIRRORS
 
 
 def check_definition(definition: object, known: Collection[str] = SETTINGS) -> None:

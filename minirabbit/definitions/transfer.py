@@ -17,11 +17,12 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.definitions.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
 from minirabbit.definitions.parameters import COMPONENTS, VHOST_LIMITS
-from minirabbit.definitions.policies import Policy
+from minirabbit.definitions.policies import Policy, settings_in
 from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
 from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.routes import KINDS
+from minirabbit.versions import DEFAULT_VERSION, Version
 
 if TYPE_CHECKING:
     from minirabbit.definitions.access import User
@@ -96,12 +97,12 @@ def checked(broker: Catalog, items: list[Item], hint: str = "") -> list[Item]:
             raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'{hint}")
         if value.get("user", "") not in users and "user" in value:
             raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
-        check_item(item)
+        check_item(item, broker.version)
     return sorted(items, key=lambda item: _is_first_limit(broker, item))
 
 
-def check_item(item: Item) -> None:
-    """Raise BadDefinitions if an entry is invalid in any broker."""
+def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
+    """Raise BadDefinitions if an entry is invalid in any broker of this version."""
     section, where, value = item
     try:
         if section == "users":
@@ -112,14 +113,14 @@ def check_item(item: Item) -> None:
         elif section == "topic_permissions":
             check_patterns(TopicPermission(value["write"], value["read"]))
         elif section == "policies":
-            policy_of(value).check()
+            policy_of(value).check(settings_in(version))
         elif section == "parameters" and value["component"] in COMPONENTS:
             COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
         elif section == "exchanges" and value["type"] not in KINDS:
             raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
         elif section == "queues":
             lasting = {"durable": value["durable"], "auto_delete": value["auto_delete"]}
-            check_declaration(value["name"], value["vhost"], value["arguments"], **lasting)
+            check_declaration(value["name"], value["vhost"], value["arguments"], **lasting, version=version)
     except (AmqpError, ValueError) as error:
         raise BadDefinitions(f"{where}: {_explanation(error)}") from error
 
@@ -286,6 +287,7 @@ def export_definitions(broker: Catalog, vhost: str | None = None) -> dict[str, A
             "bindings": (entry for host in hosts for entry in _bindings(host)),
         },
         vhost,
+        broker.version.reported,
     )
 
 

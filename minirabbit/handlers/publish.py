@@ -25,6 +25,7 @@ from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
+from minirabbit.queues.dead_letters import marked_as_published
 from minirabbit.queues.expiration import parse_expiration
 from minirabbit.routing.destinations import Destination
 from minirabbit.routing.routes import extra_keys
@@ -139,6 +140,9 @@ def examine(
     """
     if properties.reply_to == PSEUDO_QUEUE:
         message.header = with_reply_name(channel, message.header)
+        properties = properties_of(message.header)
+    if not channel.session.broker.version.continues_x_death:
+        message.header = marked_as_published(message)
         properties = properties_of(message.header)
     user = channel.session.user
     check_properties(properties, user)

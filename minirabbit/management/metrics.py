@@ -21,7 +21,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric as Family
 
-from minirabbit import PRODUCT, RABBIT_VERSION
+from minirabbit import PRODUCT
 from minirabbit.management.call import Needs, Refused
 from minirabbit.management.site import authorised_user
 from minirabbit.management.views import depth_of, online_of
@@ -99,7 +99,7 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
     # Gauges of the node and its process.
     table = [
         Metric("identity_info", "gauge", "The node and its cluster.", lambda: {identity: 1}, IDENTITY),
-        Metric("build_info", "gauge", "The version.", lambda: {(RABBIT_VERSION, PRODUCT): 1}, BUILD),
+        Metric("build_info", "gauge", "The version.", lambda: {(broker.version.reported, PRODUCT): 1}, BUILD),
         Metric("connections", "gauge", "Open connections.", lambda: len(broker.sessions)),
         Metric("channels", "gauge", "Open channels.", channels),
         Metric("consumers", "gauge", "Consumers.", consumers),

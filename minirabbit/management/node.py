@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from mini_former import keep_former_names
-from minirabbit import PRODUCT, RABBIT_VERSION
+from minirabbit import PRODUCT
 from minirabbit.cluster.changes import pieces_of
 from minirabbit.cluster.log_format import BATCH_FORMAT, may_batch
 from minirabbit.definitions.document import items_of
@@ -44,9 +44,9 @@ def overview(call: Call) -> View:
     totals = [totals_of(call.server, call.rates), *call.reports["totals"].values()]
     clients = [channels for each in totals for user, channels in each["clients"].items() if call.may_watch(user)]
     view = {
-        "management_version": RABBIT_VERSION,
-        "rabbitmq_version": RABBIT_VERSION,
-        "product_version": RABBIT_VERSION,
+        "management_version": broker.version.reported,
+        "rabbitmq_version": broker.version.reported,
+        "product_version": broker.version.reported,
         "product_name": PRODUCT,
         "erlang_version": "none",
         "erlang_full_version": "none: this broker is written in Python",
@@ -144,6 +144,11 @@ def put_cluster_name(call: Call) -> int:
 def health(call: Call) -> View:
     """Respond to the checks that pass on any node that serves: virtual hosts, certificates, the old `healthchecks`."""
     return {"status": "ok"}
+
+
+def health_of_mirrors(call: Call) -> View:
+    """Respond to the check of mirrored queues, which RabbitMQ 4 has removed."""
+    return health(call) if call.broker.version.has_mirroring else missing()
 
 
 def health_of_node(call: Call) -> View:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from minirabbit import PRODUCT, RABBIT_VERSION
+from minirabbit import PRODUCT
 from minirabbit.management.rates import Counters
 from minirabbit.management.views import View, client_counters, depth_of, queue_counters
 from minirabbit.routing.routes import KINDS
@@ -118,6 +118,6 @@ def node_view(server: Server) -> View:
         "being_drained": False,
         "exchange_types": exchange_types(),
         "auth_mechanisms": [{"name": name, "description": "", "enabled": True} for name in ("PLAIN", "AMQPLAIN")],
-        "applications": [{"name": "rabbit", "description": PRODUCT, "version": RABBIT_VERSION}],
+        "applications": [{"name": "rabbit", "description": PRODUCT, "version": broker.version.reported}],
         "enabled_plugins": ["rabbitmq_management", "rabbitmq_prometheus", "rabbitmq_consistent_hash_exchange"],
     }

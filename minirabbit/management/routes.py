@@ -141,7 +141,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/health/checks/certificate-expiration/{within}/{unit}", ANY, node.health),
     ("GET", "/health/checks/virtual-hosts", ANY, node.health),
     ("GET", "/health/checks/node-is-quorum-critical", ANY, node.health_of_quorum),
-    ("GET", "/health/checks/node-is-mirror-sync-critical", ANY, node.health),
+    ("GET", "/health/checks/node-is-mirror-sync-critical", ANY, node.health_of_mirrors),
     ("GET", "/healthchecks/node", ANY, node.health),
     ("GET", "/healthchecks/node/{name}", ANY, node.health_of_node),
     ("GET", "/aliveness-test/{vhost}", ANY, node.aliveness),

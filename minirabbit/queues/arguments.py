@@ -20,11 +20,13 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from minirabbit.errors import PreconditionFailed
+from minirabbit.versions import DEFAULT_VERSION, Version
 from minirabbit.wire.erlang_terms import type_name
 
 logger = logging.getLogger("minirabbit")
 
 CLASSIC, QUORUM = "classic", "quorum"
+LEADER_LOCATOR = "x-queue-leader-locator"
 TTL_MAX = 315_360_000_000
 """The longest time to live in milliseconds, ten years of 365 days."""
 
@@ -120,7 +122,7 @@ ARGUMENTS = (
     Argument("x-single-active-consumer", BOTH, flag),
     Argument("x-queue-type", BOTH, one_of(CLASSIC, QUORUM, otherwise="\"unsupported queue type '%s'\"")),
     Argument("x-quorum-initial-group-size", (QUORUM,), size),
-    Argument("x-queue-leader-locator", (QUORUM,), one_of(
+    Argument(LEADER_LOCATOR, (QUORUM,), one_of(
         "client-local", "balanced", "random", "least-leaders", otherwise="invalid_queue_locator_arg")),
     Argument("x-queue-master-locator", (CLASSIC,), anything),
     Argument("x-delivery-limit", (QUORUM,), anything),
@@ -139,7 +141,8 @@ WITH_EFFECT = frozenset({
 
 NOT_AS_IN_4 = (
     "Quorum queues are those of RabbitMQ 3.13.  Unlike those of 4.x they have no priorities "
-    "and no delayed retry, and a single active consumer does not yield to one of a higher priority"
+    "and no delayed retry, and a single active consumer does not yield to one of a higher priority.  "
+    "Set rabbitmq_version = 4.2 for those of 4.2"
 )
 """What the log says at the first quorum queue of a virtual host, because no error would show these differences."""
 NO_DEFAULT_LIMIT = (
@@ -165,6 +168,7 @@ def check_declaration(
     durable: bool = False,
     exclusive: bool = False,
     auto_delete: bool = False,
+    version: Version = DEFAULT_VERSION,
 ) -> None:
     """Refuse what a new queue cannot have.  Raises PreconditionFailed with RabbitMQ's text."""
     queue = f"queue '{name}' in vhost '{virtual_host}'"
@@ -173,6 +177,9 @@ def check_declaration(
         raise PreconditionFailed(f"invalid type '{type_name(exchange)}' for arg 'x-dead-letter-exchange' in {queue}")
     _check(ARGUMENTS, queue, {name: value for name, value in arguments.items() if name == "x-queue-type"}, CLASSIC)
     kind = arguments.get("x-queue-type", CLASSIC)
+    if version.locates_classic_leaders and LEADER_LOCATOR in arguments:  # it is checked as for a quorum queue
+        arguments = dict(arguments)
+        _check(ARGUMENTS, queue, {LEADER_LOCATOR: arguments.pop(LEADER_LOCATOR)}, QUORUM)
     _check(ARGUMENTS, queue, arguments, kind)
     if kind == QUORUM:
         for property_name, is_set in (

@@ -112,15 +112,16 @@ class Subscribers:
     single_active  only one gets messages (x-single-active-consumer), and the next one takes over when it leaves
     active         the single active consumer, or None
     by_priority    whether the highest priority takes over, or the oldest consumer
+    is_yielding    the active consumer gets no more messages, and is replaced when it has settled all that it holds
     """
 
-    __slots__ = ("_lines", "_priorities", "active", "by_priority", "consumers", "single_active")
+    __slots__ = ("_lines", "_priorities", "active", "by_priority", "consumers", "is_yielding", "single_active")
 
     def __init__(self, single_active: bool = False, by_priority: bool = True) -> None:
         self.consumers: dict[Consumer, None] = {}
         self.single_active = single_active
         self.active: Consumer | None = None
-        self.by_priority = by_priority
+        self.by_priority, self.is_yielding = by_priority, False
         self._lines: list[OrderedDict[Consumer, None]] = []  # of waiting consumers, the highest priority first
         self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
@@ -143,19 +144,30 @@ class Subscribers:
         del self.consumers[consumer]
         self._line(consumer.priority).pop(consumer, None)
         if consumer is self.active:
-            self.active = None
-            if self.consumers:
-                # `max` returns the first one of those with the highest priority.
-                self._activate(max(self.consumers, key=lambda other: other.priority if self.by_priority else 0))
+            # `max` returns the first one of those with the highest priority.
+            first = max(self.consumers, key=lambda other: other.priority if self.by_priority else 0, default=None)
+            self._activate(first)
 
-    def _activate(self, consumer: Consumer) -> None:
-        self.active = consumer
-        self.join(consumer)
+    def _activate(self, consumer: Consumer | None) -> None:
+        self.active, self.is_yielding = consumer, False
+        if consumer is not None:
+            self.join(consumer)
+
+    def make_active_yield(self) -> None:
+        """Let the active consumer give way to one with a higher priority.  Until then it is stalled, so its acks wake it."""
+        assert self.active is not None
+        self._line(self.active.priority).pop(self.active, None)
+        self.active.stalled = self.is_yielding = True
+        self.join(self.active)
 
     def join(self, consumer: Consumer) -> None:
         """Put a consumer at the end of the line of its priority: it is new, or it has room again."""
-        consumer.stalled = False
-        self._line(consumer.priority)[consumer] = None
+        if not self.is_yielding:
+            consumer.stalled = False
+            self._line(consumer.priority)[consumer] = None
+        elif not consumer.unacked:  # the yielding consumer has settled all that it held
+            consumer.stalled = False
+            self._activate(max(self.consumers, key=lambda other: other.priority))
 
     def _line(self, priority: int) -> OrderedDict[Consumer, None]:
         """The line of that priority; a new one if there is none."""

@@ -9,16 +9,21 @@ often.  RabbitMQ calls this a death.  If the queue has a dead-letter exchange, t
     x-last-death-queue, -reason, -exchange      of this one
 
 Applications read `count` to decide when they give up.  Some publish a message again with its headers, and expect the
-count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7; RabbitMQ 4 ignores it.
+count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7.
+
+RabbitMQ 4 delivers such a history, but replaces it at the next death.  So it must be told from the broker's own, also after a
+restart and on another node.  The order of its fields does that, which means nothing to a client: `count` comes first only
+in an entry that the broker has written.
 
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast
 
 from minirabbit.message import Message, address_of
+from minirabbit.versions import DEFAULT_VERSION, Version
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import Timestamp, with_entries
 
@@ -31,7 +36,13 @@ COUNT_MAX = 2**63 - 1
 
 
 def dead_letter_of(
-    message: Message, queue: str, reason: str, now_ms: int, exchange: str, routing_key: str | None = None
+    message: Message,
+    queue: str,
+    reason: str,
+    now_ms: int,
+    exchange: str,
+    routing_key: str | None = None,
+    version: Version = DEFAULT_VERSION,
 ) -> Message:
     """The message that goes to the dead-letter exchange: the same body, with the history of its deaths in the headers.
 
@@ -42,6 +53,8 @@ def dead_letter_of(
     properties = properties_of(message.header)
     # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
+    if not version.continues_x_death:
+        deaths = [death for death in deaths if next(iter(death)) == "count"]
     here = next((death for death in deaths if death["queue"] == queue and death["reason"] == reason), None)
     if here is None:
         death: dict[str, Any] = {
@@ -81,6 +94,18 @@ def dead_letter_of(
     _cache_history(letter.header, history)
     letter.body_of = message.body_of or message.number
     return letter
+
+
+def marked_as_published(message: Message) -> bytes:
+    """Return the header of a message that a client publishes, with `count` as the last field of each entry of `x-death`."""
+    if not deaths_of(message):
+        return message.header
+    properties = properties_of(message.header)
+    deaths = [
+        dict(sorted(death.items(), key=lambda field: field[0] == "count")) if _is_valid(death) else death
+        for death in cast("list[Any]", properties.headers["x-death"])
+    ]
+    return changed(message.header, headers=with_entries(properties.encoded_headers, {"x-death": deaths}))
 
 
 def addressed(letter: Message, exchange: str, routing_key: str | None) -> Message:

@@ -60,7 +60,9 @@ class HeldLetters(Queue):
 
     def hold(self, message: Message, reason: str) -> None:
         """Keep a dead-lettered message.  Its exchange and routing key are chosen later, since a policy may change them."""
-        letter = dead_letter_of(message, self.name, reason, self.host.wall_ms, message.exchange)
+        letter = dead_letter_of(
+            message, self.name, reason, self.host.wall_ms, message.exchange, version=self.host.version
+        )
         entry = Entry(letter, self, priority=HELD)
         self.log(entry)
         self._append(entry)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
+    from minirabbit.versions import Version
 
 
 class QueueHost(Protocol):
@@ -23,6 +24,7 @@ class QueueHost(Protocol):
     store            the message log (store/message_log.py)
     timers           one `Timers` for all queues
     memory_is_short  whether new messages should wait in the log rather than in memory
+    version          the version of RabbitMQ whose rules hold now
     default_delivery_limit  the limit of a quorum queue that names none, or None
     """
 
@@ -38,6 +40,8 @@ class QueueHost(Protocol):
     def timers(self) -> Timers: ...
     @property
     def memory_is_short(self) -> bool: ...
+    @property
+    def version(self) -> Version: ...
     @property
     def default_delivery_limit(self) -> int | None: ...
 

@@ -41,6 +41,7 @@ from serving.garbage import count_ended
 
 if TYPE_CHECKING:
     from minirabbit.queues.held_letters import HeldLetters
+    from minirabbit.queues.weighted_lines import WeightedLines
     from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
@@ -67,7 +68,7 @@ class Queue(DeclaredQueue):
         super().__init__(name, durable, owner, auto_delete, arguments or {}, number)
         self.host, self.store, self.timers = host, host.store, host.timers  # `store` is the message log
         # The ready messages.  Bytes are always those of the bodies.
-        self.waiting = PriorityLines(self) if self.max_priority else Line(self)
+        self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
         self.ready = self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that only the log holds
         # The consumers, and the deliveries that they have not acknowledged.
@@ -111,7 +112,9 @@ class Queue(DeclaredQueue):
         """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
         if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
             return True
-        messages, size_bytes = self.ready + 1, self.ready_bytes + len(message.body)
+        messages, size_bytes = self.ready, self.ready_bytes
+        if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
+            messages, size_bytes = messages + 1, size_bytes + len(message.body)
         if (held := self.held_letters) is not None:
             messages, size_bytes = messages + held.ready, size_bytes + held.ready_bytes
         return not self.rules.exceeded_by(messages, size_bytes)
@@ -121,7 +124,7 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self)
         if self.rules.limits_messages or not properties.plain:  # otherwise it has no time to live and no priority
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = min(properties.priority, self.max_priority)
+            entry.priority = properties.priority and self._choose_line(properties.priority)
         if self.survives and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None
@@ -129,6 +132,10 @@ class Queue(DeclaredQueue):
             if entry.number:
                 self.persistent_count += 1
         return entry
+
+    def _choose_line(self, priority: int) -> int:
+        """Return the priority of the line for a new message that has this one."""
+        return min(priority, self.max_priority)
 
     def log(self, entry: Entry) -> None:
         """Let the message log hold a message for this queue.  The log has a `number` for each of the two."""

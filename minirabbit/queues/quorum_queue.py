@@ -30,7 +30,9 @@ from minirabbit.queues.dead_letters import DELIVERY_LIMIT
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HELD, HeldLetters
 from minirabbit.queues.queue import Queue
+from minirabbit.queues.ready_messages import Line
 from minirabbit.queues.rules import DROP_HEAD, REJECT
+from minirabbit.queues.weighted_lines import HIGH, NORMAL_MAX, WeightedLines
 from minirabbit.store.contract import Recovered
 from minirabbit.wire.properties import changed, properties_of
 from minirabbit.wire.types import with_entries
@@ -72,6 +74,23 @@ class QuorumQueue(Queue):
             raise NotImplemented_(f"queue '{self.name}' in vhost '{self.host.name}' does not support global qos")
         consumer.prefetch = consumer.prefetch or QUORUM_PREFETCH
         super().add_consumer(consumer)
+        if self.host.version.active_consumer_yields and self.active and consumer.priority > self.active.priority:
+            self.subscribers.make_active_yield()
+            self.deliver_ready()
+
+    def remove_consumer(self, consumer: Consumer) -> None:
+        """Stop deliveries to a consumer.  The version of RabbitMQ says which one follows a single active consumer."""
+        self.subscribers.by_priority = self.host.version.active_consumer_yields
+        super().remove_consumer(consumer)
+
+    def _choose_line(self, priority: int) -> int:
+        """Return HIGH or 0 for a new message.  It keeps that, even if the broker follows another version later."""
+        if priority <= NORMAL_MAX or not self.host.version.has_quorum_priorities:
+            return 0
+        if isinstance(self.waiting, Line):
+            have_left = self.published - 1 - self.ready
+            self.waiting = WeightedLines(self, self.waiting, turn=have_left)
+        return HIGH
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
         """Requeue a failed delivery, or dead-letter it if it has reached the delivery limit."""
@@ -84,7 +103,7 @@ class QuorumQueue(Queue):
             entry.place = self._last_position
             super()._put_back(entry, lost)
         else:
-            entry.place = 0
+            entry.place = entry.priority = 0
             self._note_return(entry)
             self._append(entry)
         entry.message = counted(entry.message, entry.deliveries)
@@ -113,12 +132,17 @@ class QuorumQueue(Queue):
 
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for this queue: its messages, and its held dead letters."""
-        if HELD in recovered.numbers:
-            others = dict(recovered.numbers)
+        others = dict(recovered.numbers)
+        if HELD in others:
             held = Recovered({0: others.pop(HELD)}, recovered.bytes_by_priority[HELD])
             self.held_letters = HeldLetters(self)
             self.held_letters.recover(held)
             recovered = Recovered(others, recovered.bytes - held.bytes)
+        if high := others.pop(HIGH, None):
+            self.waiting = WeightedLines(self, Line(self), turn=0)
+            self.waiting.recover_high(high, others.get(0, ()))
+            self.ready = len(high)
+            recovered = Recovered(others, recovered.bytes)
         super().recover(recovered)
 
     @property

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from minirabbit.settings.typed_settings import RabbitSettings
+from minirabbit.versions import VERSIONS
 
 LEAST = {
     "cluster_pause_after": (1000, "a member renews its lease only twice a second"),
@@ -19,7 +20,9 @@ def raise_to_least(settings: RabbitSettings) -> None:
     settings.raised = []
     for name, (least, _) in LEAST.items():
         value = getattr(settings, name)
-        if value < least and (name, value) != ("frame_max", 0):  # that means no limit
+        if name == "frame_max":
+            least = VERSIONS[settings.rabbitmq_version].frame_max_least if value else 0  # 0 means no limit
+        if value < least:
             setattr(settings, name, least)
             settings.raised.append(name)
 
@@ -27,8 +30,7 @@ def raise_to_least(settings: RabbitSettings) -> None:
 def notices(settings: RabbitSettings) -> Iterator[str]:
     """Yield the warnings that follow from the settings alone."""
     for name in settings.raised:
-        least, why = LEAST[name]
-        yield f"{settings.where[name]}: {name} is raised to {least}, because {why}"
+        yield f"{settings.where[name]}: {name} is raised to {getattr(settings, name)}, because {LEAST[name][1]}"
     if settings.cluster and not (settings.cluster_secret or settings.cluster_cacertfile):
         yield (
             "Any user of this machine can pose as a member, and become an administrator without a password.  "

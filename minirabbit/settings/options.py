@@ -5,7 +5,7 @@ Each row declares one setting.  `serving.config` uses the rows to read files, th
 security_options.py.
 
 Names of our own, for the command line: `--port`, `--management-port`, `--dir`, `--node-name`, `--definitions`,
-`--fast-paths`, `--default_delivery_limit`.
+`--fast-paths`, `--rabbitmq_version`, `--default_delivery_limit`.
 The settings of a cluster are our own too (cluster_options.py).
 
 Defaults that differ from RabbitMQ's, and why:
@@ -35,6 +35,7 @@ from minirabbit.settings.option_kinds import (
 from minirabbit.settings.security_options import SECURITY_OPTIONS, fixed, not_encrypted, reconcile_tls, tls_options
 from minirabbit.settings.silent_options import SILENT_OPTIONS
 from minirabbit.settings.typed_settings import RabbitSettings
+from minirabbit.versions import DEFAULT_VERSION, NAMES, VERSIONS
 from serving.config import Family, Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Real, Seconds, Text
 from serving.logs import LEVELS as LOG_LEVELS
@@ -78,8 +79,8 @@ NETWORK = [
     fixed("initial_frame_max", Size, 4096, "Maximum frame size in bytes until the client has agreed on one."),
     fixed("channel_max", Integer, 2047, "Maximum channels per connection, as offered to clients; 0 for no limit.",
           aliases=("max_channels_per_connection",), minimum=0, maximum=65535),
-    fixed("max_message_size", Integer, 128 * 2**20, "Maximum message body in bytes; 16 MiB in a cluster.",
-          minimum=1, maximum=512 * 2**20),
+    fixed("max_message_size", Integer, DEFAULT_VERSION.max_message_size,
+          "Maximum message body in bytes; 16 MiB in a cluster, and for RabbitMQ 4.2.", minimum=1, maximum=512 * 2**20),
     fixed("consumer_timeout", Milliseconds, 1_800_000, "How long a consumer may hold a message without acknowledging it.",
           minimum=1),
     fixed("fast_paths", Boolean, True, "Whether usual frames are read in a shorter way.  Clients see no difference.",
@@ -102,8 +103,10 @@ FIRST_START = [
 ]
 
 AS_IN_4 = [
+    fixed("rabbitmq_version", Choice, DEFAULT_VERSION.name, "The version of RabbitMQ to follow, and to report to clients.",
+          choices=NAMES, ours=True),
     fixed("default_delivery_limit", Integer, -1,
-          "The delivery limit of a quorum queue that sets none; RabbitMQ 4 has 20.  Negative: no limit.",
+          "The delivery limit of a quorum queue that sets none.  Negative: that of rabbitmq_version, so none or 20.",
           minimum=-(2**63), maximum=2**63 - 1, ours=True),
     Family("deprecated_features.permit.$name", Boolean, {},
            "With false, a feature is denied: transient_nonexcl_queues, global_qos, queue_master_locator or "
@@ -182,6 +185,8 @@ def reconcile(settings: RabbitSettings) -> None:
         raise SettingError("management.tcp.port", "", settings.where["management.tcp.port"], reason)
     if settings.frame_max >= 2**32:
         raise SettingError("frame_max", "", settings.where["frame_max"], "AMQP allows less than 4GiB; 0 means no limit")
+    if "max_message_size" not in settings.where:
+        settings.max_message_size = VERSIONS[settings.rabbitmq_version].max_message_size
     raise_to_least(settings)
     reconcile_tls(settings)
     reconcile_cluster(settings)

@@ -50,6 +50,7 @@ class RabbitSettings(TypedSettings):
     default_permissions_write: str
     default_permissions_read: str
     default_queue_type: str
+    rabbitmq_version: str
     default_delivery_limit: int
     deprecated_features_permit: dict[str, bool]
     vm_memory_high_watermark_relative: float

@@ -21,6 +21,7 @@ from durable.journal import CorruptJournal
 from minirabbit.store import segment
 from minirabbit.store.definitions import Definitions
 from minirabbit.store.errors import REMEDY, DamagedLog, LaterVersion
+from minirabbit.store.guard import GUARD
 from minirabbit.store.message_log import MessageLog, Timer
 from minirabbit.store.recovery import Recovery
 from minirabbit.store.salvage import salvage
@@ -128,7 +129,7 @@ class DataFolder:
 
     def _has_file(self, folder: str, suffix: str, size_min: int = 0) -> bool:
         disk = self._disk
-        names = disk.listdir(folder) if disk.exists(folder) else []
+        names = set(disk.listdir(folder)) - {GUARD} if disk.exists(folder) else ()
         return any(name.endswith(suffix) and disk.size(f"{folder}/{name}") >= size_min for name in names)
 
     def _salvage_if_corrupt(self) -> bool:

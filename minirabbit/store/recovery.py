@@ -38,6 +38,7 @@ from mini_former import keep_former_names
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
 from minirabbit.store.errors import REMEDY, DamagedLog, damaged, missing
+from minirabbit.store.guard import GUARD
 from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
@@ -119,7 +120,7 @@ class Recovery:
         disk.mkdir(folder)
         serials = []
         for name in disk.listdir(folder):
-            if name.endswith(SUFFIX):
+            if name.endswith(SUFFIX) and name != GUARD:
                 serials.append(int(name.removesuffix(SUFFIX)))
             elif name.endswith(SUFFIX + ".new"):
                 disk.unlink(join(folder, name))  # a copy that a crash cut short

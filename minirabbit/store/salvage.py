@@ -31,6 +31,7 @@ from durable.replace_file import replace_file
 from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.definitions import IDENTITY, Definitions, owner_of
+from minirabbit.store.guard import GUARD
 from minirabbit.store.segment import SUFFIX
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
@@ -56,7 +57,7 @@ def salvage(disk: Disk, path: str, stamps: Stamps) -> None:
 
 
 def _files(disk: Disk, folder: str, suffix: str) -> list[str]:
-    return [join(folder, name) for name in disk.listdir(folder) if name.endswith(suffix)]
+    return [join(folder, name) for name in disk.listdir(folder) if name.endswith(suffix) and name != GUARD]
 
 
 def _back_up(disk: Disk, path: str, folders: list[str]) -> str:

@@ -11,7 +11,7 @@ import minirabbit
 ROOT = Path(minirabbit.__file__).parent
 
 LAYERS = (
-    ("__init__", "errors", "message", "wire", "cluster.answers"),
+    ("__init__", "errors", "versions", "message", "wire", "cluster.answers"),
     ("client",),
     ("store",),
     ("queues",),

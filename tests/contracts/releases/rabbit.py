@@ -15,6 +15,7 @@ from lab.processes.rabbit_cluster import DEADLINE_S, Cluster
 from minirabbit.cluster import log_format
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
+from minirabbit.cluster.folder import MemberFile
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.replica import LEADER, TIME
 from raft.messages import EntryKind
@@ -221,7 +222,10 @@ HISTORIES = {
         left_out={"change join": "no release after 0.3.0 writes it"},
     )
 }
-GUARDS = [Guard(("change import_batch", "change join_batch"), ("0.4.0",), log_format.may_batch)]
+GUARDS = [
+    Guard(("change import_batch", "change join_batch"), ("0.4.0",), log_format.may_batch),
+    Guard(("join setting: rabbitmq_version",), ("0.4.0", "0.5.0"), MemberFile.guard),
+]
 PLANTED_BUGS = {
     "a batch beside 0.4.0": Misread(
         "a rolling upgrade", (Change(log_format.may_batch, "if not older:", "if True:"),), "different definitions"

@@ -7,5 +7,6 @@ play.py        a story, line by line, against a broker
 real.py        the real broker;  ours.py: our broker in this process;  cluster.py: three nodes of ours
 stories/       the stories with RabbitMQ's answers
 record.py      asks the real broker again and writes its answers into the stories
+four.py        the answers of RabbitMQ 4.2.5
 at_random.py   random operations against both brokers at once
 """

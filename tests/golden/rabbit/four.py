@@ -1,8 +1,11 @@
 """What RabbitMQ 4.2.5 answers where it differs from 3.13: stories of clients, and requests to its management API.
 
-    python -m tests.golden.rabbit.four      ask again, with conda-forge's rabbitmq-server 4.2 first on the PATH
+python -m tests.golden.rabbit.four      ask again, with conda-forge's rabbitmq-server 4.2 first on the PATH
 
-Both brokers deny the deprecated features.  Ours also gets the delivery limit that is RabbitMQ's default.
+four.txt, four.json    RabbitMQ denies the deprecated features
+four_defaults.txt      it has its default settings
+four_again.json        the steps of stories/ that it answers otherwise than 3.10.8, with its answers
+four_differences.tsv   where ours still differs with `rabbitmq_version = 4.2`
 """
 
 from __future__ import annotations
@@ -15,10 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from lab.processes.rabbit import rabbitmq_server
-from tests.golden.rabbit.play import play, read_stories, write_stories
+from tests.golden.rabbit.play import STORIES as THEMES
+from tests.golden.rabbit.play import Story, play, read_stories, write_stories
 from tests.golden.rabbit.real import TIMEOUT_S, RealWorld
 
 STORIES, ANSWERS = Path(__file__).with_name("four.txt"), Path(__file__).with_name("four.json")
+DEFAULTS, AGAIN = Path(__file__).with_name("four_defaults.txt"), Path(__file__).with_name("four_again.json")
 DENIED = ("transient_nonexcl_queues", "global_qos", "queue_master_locator")
 SETTINGS = {f"deprecated_features.permit.{name}": "false" for name in DENIED}
 OUR_SETTINGS = SETTINGS | {"default_delivery_limit": "20"}
@@ -95,20 +100,54 @@ def ask(port: int, request: Request) -> list[Any]:
     return [f"{user} {method} {path}", response.status, value]
 
 
-def main() -> None:
+def stories_with_defaults() -> list[tuple[str, Story]]:
+    """Return each story that RabbitMQ 4.2.5 was told with its default settings, with its theme and with those answers."""
+    told = [(path.stem, story) for path in (*sorted(THEMES.glob("*.txt")), DEFAULTS) for story in read_stories(path)]
+    by_title = {(theme, story.title): story for theme, story in told if story.title}
+    for theme, title, index, text, answers in json.loads(AGAIN.read_text()):
+        line = by_title[theme, title].lines[index]
+        assert line.text == text, f"the story {title!r} has changed, so record it again"
+        line.answers = answers
+    return [(theme, story) for (theme, _), story in by_title.items()]
+
+
+def record(path: Path, world: RealWorld) -> None:
+    stories = read_stories(path)
+    for story in stories:
+        for line, heard in play(story, world):
+            line.answers = heard
+    write_stories(path, stories)
+
+
+def write_rows(path: Path, rows: list[Any]) -> None:
+    path.write_text("[\n" + ",\n".join(map(json.dumps, rows)) + "\n]\n")
+
+
+def record_with_defaults() -> None:
+    with rabbitmq_server(management=True) as rabbit:
+        world, rows = RealWorld(rabbit.port, rabbit.management_port, rabbit), []
+        record(DEFAULTS, world)
+        for path in sorted(THEMES.glob("*.txt")):
+            for story in read_stories(path):
+                for line, heard in play(story, world):
+                    if heard != line.answers:
+                        index = next(index for index, each in enumerate(story.lines) if each is line)
+                        rows.append([path.stem, story.title, index, line.text, heard])
+    write_rows(AGAIN, rows)
+
+
+def record_with_denied_features() -> None:
     with rabbitmq_server(*map("=".join, SETTINGS.items()), management=True) as rabbit:
-        world, stories = RealWorld(rabbit.port, rabbit.management_port, rabbit), read_stories(STORIES)
-        for story in stories:
-            for line, heard in play(story, world):
-                line.answers = heard
-        write_stories(STORIES, stories)
+        world = RealWorld(rabbit.port, rabbit.management_port, rabbit)
+        record(STORIES, world)
         asked = requests()
         first_look = asked.index(("GET", "/queues/%2F/q0", None, "guest"))
         answers = [ask(rabbit.management_port, request) for request in asked[:first_look]]
         world.wait(12_000)  # the API shows a queue's limit only after its statistics were collected
         answers += [ask(rabbit.management_port, request) for request in asked[first_look:]]
-    ANSWERS.write_text("[\n" + ",\n".join(map(json.dumps, answers)) + "\n]\n")
+    write_rows(ANSWERS, answers)
 
 
 if __name__ == "__main__":
-    main()
+    record_with_defaults()
+    record_with_denied_features()

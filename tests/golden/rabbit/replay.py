@@ -50,8 +50,8 @@ class Unlike(NamedTuple):
         )
 
 
-def known_differences() -> list[Row]:
-    lines = DIFFERENCES.read_text().splitlines()
+def known_differences(path: Path = DIFFERENCES) -> list[Row]:
+    lines = path.read_text().splitlines()
     return [Row(*line.split("\t")) for line in lines if line and not line.startswith("#")]
 
 

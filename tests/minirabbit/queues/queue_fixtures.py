@@ -13,6 +13,7 @@ from minirabbit.queues.queue import Queue
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.queues.timers import Timers
 from minirabbit.store.no_log import NoLog
+from minirabbit.versions import DEFAULT_VERSION
 
 
 class Properties:
@@ -79,6 +80,7 @@ class Host:
         self.store = MemoryLog()
         self.timers = Timers()
         self.memory_is_short = False
+        self.version = DEFAULT_VERSION
         self.default_delivery_limit: int | None = None
         self.dead_letters: list[tuple[str, str, str]] = []  # queue, body, reason
         self.removed: list[tuple[str, str]] = []  # queue, why

@@ -1,0 +1,84 @@
+"""A restart with another `rabbitmq_version`, and what the releases do with a folder or a cluster that follows 4.2."""
+
+from functools import partial
+
+import pika
+import pytest
+
+from lab.processes.child import ROOT, free_port, our_program
+from lab.processes.rabbit import rabbit_answers
+from lab.processes.rabbit_cluster import DEADLINE_S
+from tests.contracts.releases.rabbit import ONE, QUORUM, THREE, TWO, Mixed
+from tests.released.sources import RELEASES, Source, released
+from tests.waiting import until
+
+pytestmark = pytest.mark.slow
+FOUR = "--rabbitmq_version", "4.2"
+
+
+@pytest.fixture(params=["0.4.0", "0.5.0"])
+def sources(request, tmp_path_factory):
+    """Yield a release and this tree."""
+    both = released(RELEASES[request.param], tmp_path_factory), Source(ROOT)
+    yield both
+    for child in both[0].children + both[1].children:
+        child.kill()
+
+
+def refusal_of(child):
+    until(lambda: not child.running, DEADLINE_S)
+    assert child.exit_code == 1
+    return child.last_lines()
+
+
+def test_a_release_refuses_a_single_nodes_folder_while_it_may_hold_priorities(sources, tmp_path):
+    old, new = sources
+
+    def started(source, *options):
+        port = free_port()
+        words = "--dir", str(tmp_path / "data"), "--port", str(port), "--management-port", "0", *options
+        child = source.child("rabbit", our_program("cli.main", "rabbit", "start", *words), tmp_path / "log")
+        child.start()
+        return child, port
+
+    def run(source, *options, publish="", get=0):
+        """Start a node, publish a message for each priority, take some messages, and stop it.  Return their priorities."""
+        child, port = started(source, *options)
+        child.wait_ready(partial(rabbit_answers, port), DEADLINE_S)
+        with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, heartbeat=0)) as client:
+            channel = client.channel()
+            channel.confirm_delivery()
+            channel.queue_declare("q", durable=True, arguments=QUORUM)
+            for digit in publish:
+                channel.basic_publish("", "q", digit, pika.BasicProperties(priority=int(digit)))
+            bodies = b"".join(channel.basic_get("q", auto_ack=True)[2] for _ in range(get))
+        child.stop(DEADLINE_S)
+        return bodies
+
+    run(old, publish="17")
+    run(new, *FOUR, publish="0956")
+    assert run(new, publish="8", get=3) == b"951"
+    assert "written by a later version" in refusal_of(started(old, "--accept-data-loss", "true")[0])
+    assert run(new, *FOUR, get=1) == b"6"
+    run(new)
+    assert run(old, get=3) == b"708"
+
+
+def test_a_release_refuses_the_folder_and_the_links_of_a_cluster_that_has_met_the_setting(sources, tmp_path):
+    old, new = sources
+    cluster = Mixed(tmp_path)
+    for name, options in {ONE: FOUR, TWO: (), THREE: ()}.items():
+        cluster.launch(name, new, *options)
+    cluster.wait_for(*cluster.names)
+    cluster.children[THREE].stop(DEADLINE_S)
+    cluster.launch(THREE, old)
+    assert "a later version has written it, in format 3" in refusal_of(cluster.children[THREE])
+
+    cluster.children[ONE].stop(DEADLINE_S)  # so the refusal comes from a member without the setting
+    (tmp_path / THREE).rename(tmp_path / "lost")
+    cluster.launch(THREE, old)
+    until(
+        lambda: "its links have version 3, and ours have version 2" in cluster.children[THREE].log.read_text(),
+        DEADLINE_S,
+    )
+    assert not rabbit_answers(cluster.ports[THREE])
