@@ -49,6 +49,8 @@ FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS)
 PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
 PROMISES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
 """For each kind of publishers: the probability that a session uses transactions, and that it asks for no guarantee."""
+VERSIONS = {"3.13": "--rabbitmq_version 3.13", "4.2": "--rabbitmq_version 4.2 --default_delivery_limit 1000000"}
+"""The options for each version of RabbitMQ.  The checkers know only the delivery limits that queues declare."""
 FAST_PATHS = (True, True, True, False)  # one seed in four runs plain
 
 
@@ -179,8 +181,10 @@ async def run_shape(world: World, shape: Shape) -> scenario.Report:
 
 
 async def judge_rabbit(world: World) -> object:
-    """Run the shape that the seed of `world` draws."""
-    return await run_shape(world, draw_shape(world))
+    """Run the shape and the version of RabbitMQ that the seed of `world` draws."""
+    shape, version = draw_shape(world), world.draw("version", [*VERSIONS])
+    setup = replace(shape.setup, options=f"{shape.setup.options} {VERSIONS[version]}")
+    return await run_shape(world, replace(shape, setup=setup))
 
 
 JUDGE = judge_rabbit

@@ -66,7 +66,7 @@ class Fuzzer:
                 client.send(*self._method(queue, exchange, held))
             unconfirmed = {*range(published + 1, published + random.randint(1, 5))}
             for _ in unconfirmed:
-                properties = random.choice(({}, {"delivery-mode": 2, "priority": 1}, {"expiration": "200"}))
+                properties = random.choice(({}, {"delivery-mode": 2, "priority": 9}, {"expiration": "200"}))
                 client.publish(
                     *random.choice((("", queue), (exchange, random.choice(KEYS)))), b"fuzz", False, properties
                 )

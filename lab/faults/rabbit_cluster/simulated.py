@@ -15,7 +15,7 @@ from lab.faults.clocks import WrongClocks, draw_clocks
 from lab.faults.rabbit.clients import Pace
 from lab.faults.rabbit.host import FOLDER, MEMORY_BYTES, PORT
 from lab.faults.rabbit.queues import NEWS
-from lab.faults.rabbit.simulated import FAST_PATHS, PREFETCHES, PROMISES
+from lab.faults.rabbit.simulated import FAST_PATHS, PREFETCHES, PROMISES, VERSIONS
 from lab.faults.rabbit_cluster import invariants, nemesis, scenario
 from lab.faults.rabbit_cluster.clients import KINDS
 from lab.faults.rabbit_cluster.fuzzer import Fuzzer
@@ -69,6 +69,7 @@ class Shape:
     clocks: str = "right"
     fast_paths: bool = True
     loses_disk: bool = False  # after the storm, which may have emptied a folder too
+    versions: tuple[str, ...] = ("3.13",)  # of RabbitMQ, for the first start of a node and for all later ones
 
 
 def draw_shape(world: World) -> Shape:
@@ -105,6 +106,7 @@ def draw_shape(world: World) -> Shape:
     stops = world.draw("orderly stops", ("none", *nemesis.STOPS))
     shape = replace(shape, fast_paths=world.draw("fast paths", FAST_PATHS))
     shape = replace(shape, loses_disk=world.draw("lost disk", (False, False, True)))
+    shape = replace(shape, versions=tuple(world.draw("versions", ("3.13", "4.2", "3.13 4.2", "4.2 3.13")).split()))
     return replace(shape, plan=plan, fuzzers=fuzzers, stops=stops, clocks=draw_clocks(world))
 
 
@@ -114,7 +116,7 @@ class SimulatedStage(nemesis.Cluster):
     def __init__(self, world: World, shape: Shape) -> None:
         super().__init__(world, shape.nodes)
         self.violations: list[str] = []
-        self.has_set_a_policy = False
+        self.has_set_a_policy, self._versions = False, shape.versions
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
         self.missed_at = dict.fromkeys(self.nodes, 0.0)  # see `History`
@@ -136,7 +138,10 @@ class SimulatedStage(nemesis.Cluster):
         if node in self._unstopped:
             note_missed()
         self._unstopped.add(node)
-        settings = OPTIONS.load(read_arguments([*self._options.split(), "--node-name", host.name]).given)
+        options = (
+            f"{self._options} {VERSIONS[self._versions[-1 if node in self.servers else 0]]} --node-name {host.name}"
+        )
+        settings = OPTIONS.load(read_arguments(options.split()).given)
         server = ClusterServer(
             settings,
             clock=SteadyClock(),
