@@ -4,11 +4,13 @@ Source: https://www.rabbitmq.com/docs/configure; `rabbitmq-env.sh` of Bitnami.
 """
 
 import re
+from math import inf
 from typing import Any, cast
 
 from durable.disk import Disk
 from lab.up.compose.service import LOOPBACK, YES, Network, Service
 from lab.up.compose.variables import ComposeError
+from minirabbit.definitions.deprecated import GLOBAL_QOS, MASTER_LOCATOR, TRANSIENT_QUEUES
 from minirabbit.settings.environment import config_files, with_variables
 from minirabbit.settings.options import OPTIONS
 from serving.config import Given
@@ -30,6 +32,7 @@ BITNAMI = {
 }
 """The setting and the default of each of Bitnami's variables."""
 BITNAMI_FILE = "/bitnami/rabbitmq/conf/custom.conf"
+DENIED_SINCE_4_3 = (TRANSIENT_QUEUES, GLOBAL_QOS, MASTER_LOCATOR)
 
 PORTS = {
     r"listeners\.tcp\..+": "port",
@@ -53,7 +56,7 @@ def read(service: Service) -> None:
     """Note the settings and the ports of a service.  Raises ComposeError and SettingError."""
     service.ignored += service.arguments()
     disk, folder, variables = cast(Disk, service.mounts), "/etc/rabbitmq", dict(service.environment)
-    lines: list[Given] = []
+    lines = _of_tag(service)
     if service.image.is_bitnami:
         folder, variables = "/opt/bitnami/rabbitmq/etc/rabbitmq", service.bitnami_variables()
         lines += _of_bitnami(variables)
@@ -97,6 +100,22 @@ def table_of(service: Service, network: Network) -> dict[str, Any]:
         settings.append(each)
     service.check(OPTIONS, settings)
     return {"settings": {each.name: each.words[0] for each in settings}} if settings else {}
+
+
+def _of_tag(service: Service) -> list[Given]:
+    """Return the settings for the version in the image's tag.  A tag without one, such as `management`, is the latest."""
+    image = service.description["image"]
+    tag = re.match(r"[^:@]*:(\d+)(?:\.(\d+))?", image.rpartition("/")[2])
+    version = (int(tag[1]), float(tag[2] or inf)) if tag else (inf, inf)
+    if version < (4, 0):
+        return []
+    settings = {"rabbitmq_version": "4.2"}
+    if version >= (4, 3):
+        settings |= {f"deprecated_features.permit.{name}": "false" for name in DENIED_SINCE_4_3}
+        service.notes.append(f"denies {', '.join(DENIED_SINCE_4_3)} as RabbitMQ 4.3 does; the rest is 4.2's")
+    elif version < (4, 2):
+        service.notes.append("behaves as RabbitMQ 4.2")
+    return [Given(name, [value], f"the image {image}") for name, value in settings.items()]
 
 
 def _of_bitnami(variables: dict[str, str]) -> list[Given]:

@@ -103,7 +103,7 @@ def test_a_bad_file_gets_its_reason(refusal, others, reason):
 def test_an_override_merges_variables_replaces_commands_and_can_reset(translate):
     services = """
       cache: {image: redis, command: --maxclients 5, ports: ["7001:6379"]}
-      mq: {image: rabbitmq, environment: [RABBITMQ_DEFAULT_USER=a, RABBITMQ_DEFAULT_PASS=b], ports: ["7002:5672"]}
+      mq: {image: "rabbitmq:3", environment: [RABBITMQ_DEFAULT_USER=a, RABBITMQ_DEFAULT_PASS=b], ports: ["7002:5672"]}
     """
     override = """
         services:

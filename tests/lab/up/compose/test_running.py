@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 SERVICES = """
   master: {image: redis, command: --requirepass w}
   replica: {image: redis, command: --replicaof master 6379 --masterauth w}
-  mq: {image: rabbitmq, environment: {RABBITMQ_DEFAULT_USER: ann, RABBITMQ_DEFAULT_PASS: w, RABBITMQ_DEFAULT_VHOST: v}}
+  mq: {image: rabbitmq:3, environment: {RABBITMQ_DEFAULT_USER: ann, RABBITMQ_DEFAULT_PASS: w, RABBITMQ_DEFAULT_VHOST: v}}
   zk: {image: zookeeper}
   a: {image: wurstmeister/kafka, environment: [KAFKA_ZOOKEEPER_CONNECT=zk:2181, "KAFKA_CREATE_TOPICS=t:1:2"]}
   b: {image: confluentinc/cp-kafka, environment: [KAFKA_ZOOKEEPER_CONNECT=zk:2181, "KAFKA_LISTENERS=PLAINTEXT://b:9092"]}

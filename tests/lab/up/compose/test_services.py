@@ -116,11 +116,11 @@ secrets: {pw: {file: pw}}
 def test_rabbitmq_takes_its_mounted_settings_and_definitions(translate, tmp_path):
     services = """
       mq:
-        image: rabbitmq:management
+        image: rabbitmq:3-management
         ports: ["7001:5673", "7002:15672"]
         environment: {RABBITMQ_DEFAULT_USER: ann}
         volumes: [./mq.conf:/etc/rabbitmq/conf.d/20.conf:ro, {type: bind, source: d.json, target: /d.json}]
-      other: {image: bitnami/rabbitmq, environment: [RABBITMQ_PASSWORD=w]}
+      other: {image: bitnami/rabbitmq:3.13, environment: [RABBITMQ_PASSWORD=w]}
     """
     files = {
         "mq.conf": "listeners.tcp.a = 5673\nmanagement.load_definitions = /d.json\nlog.file = /d.json",
@@ -130,6 +130,32 @@ def test_rabbitmq_takes_its_mounted_settings_and_definitions(translate, tmp_path
     settings = {"load_definitions": f"{tmp_path}/d.json", "default_user": "ann"}
     assert mq == {"kind": "rabbit", "port": 7001, "management_port": 7002, "prometheus_port": 0, "settings": settings}
     assert other["settings"] == {"default_user": "user", "default_pass": "w", "default_vhost": "/"}
+
+
+@pytest.mark.parametrize(
+    ("image", "version", "denied"),
+    [
+        ("rabbitmq:3.13.7-alpine", None, 0),
+        ("rabbitmq:4.0", "4.2", 0),
+        ("localhost:5000/rabbitmq:4.2.5-management@sha256:0123", "4.2", 0),
+        ("rabbitmq:4.3", "4.2", 3),
+        ("rabbitmq:4.10", "4.2", 3),
+        ("rabbitmq:4-management", "4.2", 3),
+        ("rabbitmq:latest", "4.2", 3),
+        ("localhost:3000/rabbitmq", "4.2", 3),
+    ],
+)
+def test_the_tag_of_rabbitmqs_image_chooses_the_version(translate, image, version, denied):
+    found = translate(f"      mq: {{image: '{image}'}}")
+    settings = found.document["mq"].get("settings", {})
+    assert (settings.pop("rabbitmq_version", None), list(settings.values())) == (version, ["false"] * denied)
+    assert any("the rest is 4.2's" in note for note in found.notes) == bool(denied)
+
+
+def test_a_mounted_file_wins_over_the_tag(translate):
+    services = "      mq: {image: rabbitmq, volumes: [./mq.conf:/etc/rabbitmq/rabbitmq.conf]}"
+    found = translate(services, {"mq.conf": "deprecated_features.permit.global_qos = true"})
+    assert found.document["mq"]["settings"]["deprecated_features.permit.global_qos"] == "true"
 
 
 def test_kafkas_listeners_move_to_the_loopback_and_its_script_is_not_run(translate):
