@@ -23,7 +23,7 @@ ERRORS = {
 """The missing commands of Redis 7.4."""
 
 REDIS_8 = {
-    b"hgetex", b"hsetex", b"xackdel", b"xdelex", b"delex", b"digest", b"msetex",
+    b"xackdel", b"xdelex", b"msetex",
     b"vadd", b"vcard", b"vdim", b"vemb", b"vgetattr", b"vinfo", b"vlinks", b"vrandmember", b"vrange", b"vrem",
     b"vsetattr", b"vsim", b"vismember", b"hotkeys", b"increx", b"trimslots", b"xcfgset", b"xidmprecord", b"xnack",
     b"arcount", b"ardel", b"ardelrange", b"arget", b"argetrange", b"argrep", b"arinfo", b"arinsert", b"arlastitems",

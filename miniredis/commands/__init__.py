@@ -10,6 +10,7 @@ CHAPTERS = (
     "sets",
     "hashes",
     "hash_expiry",
+    "hash_getex_setex",
     "sorted_sets",
     "sorted_set_ranges",
     "sorted_set_algebra",

@@ -11,8 +11,8 @@ from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.persistence.damage import Damaged
+from miniredis.persistence.dump import Unsupported, is_intact, load
 from miniredis.persistence.dump import dump as payload_of
-from miniredis.persistence.dump import is_intact, load
 from miniredis.persistence.rdb_writer import Encoding
 from miniredis.values.indexing import index_if_large
 from miniredis.wire.replies import OK, Status
@@ -68,6 +68,8 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         raise RedisError("ERR DUMP payload version or checksum are wrong")
     try:
         value = load(payload, db.engine.settings)
+    except Unsupported as error:
+        raise RedisError(f"ERR Bad data format: {error.reason}") from None
     except Damaged:
         raise RedisError("ERR Bad data format") from None
     # Remove the old value.  If the new one has expired already, only the removal is logged.

@@ -44,28 +44,28 @@ SETS, READS = WRITE | DENYOOM | FAST, READONLY | FAST
 @command(f"HEXPIRE key seconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hexpire(db: Database, key: bytes, seconds: bytes, *words: bytes) -> list[int]:
     """Make fields expire after a number of seconds.  O(log N) for each."""
-    return _expire(db, key, words, lambda: _parse_deadline("hexpire", seconds, 1000, db.now_ms))
+    return _expire(db, key, words, lambda: parse_deadline("hexpire", seconds, 1000, db.now_ms))
 
 
 @command(f"HPEXPIRE key milliseconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hpexpire(db: Database, key: bytes, milliseconds: bytes, *words: bytes) -> list[int]:
     """Make fields expire after a number of milliseconds.  O(log N) for each."""
-    return _expire(db, key, words, lambda: _parse_deadline("hpexpire", milliseconds, 1, db.now_ms))
+    return _expire(db, key, words, lambda: parse_deadline("hpexpire", milliseconds, 1, db.now_ms))
 
 
 @command(f"HEXPIREAT key unix-time-seconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hexpireat(db: Database, key: bytes, at: bytes, *words: bytes) -> list[int]:
     """Make fields expire at a time given in seconds since 1970.  O(log N) for each."""
-    return _expire(db, key, words, lambda: _parse_deadline("hexpireat", at, 1000, 0))
+    return _expire(db, key, words, lambda: parse_deadline("hexpireat", at, 1000, 0))
 
 
 @command(f"HPEXPIREAT key unix-time-milliseconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hpexpireat(db: Database, key: bytes, at: bytes, *words: bytes) -> list[int]:
     """Make fields expire at a time given in milliseconds since 1970.  O(log N) for each."""
-    return _expire(db, key, words, lambda: _parse_deadline("hpexpireat", at, 1, 0))
+    return _expire(db, key, words, lambda: parse_deadline("hpexpireat", at, 1, 0))
 
 
-def _parse_deadline(name: str, text: bytes, unit_ms: int, since_ms: int) -> int:
+def parse_deadline(name: str, text: bytes, unit_ms: int, since_ms: int) -> int:
     """Return the time that the command `name` was given, in ms since 1970.  Raises RedisError."""
     amount = integer(text)
     if amount < 0:

@@ -345,6 +345,8 @@ def link_to_master(replica: Replica) -> Fields:
     if not is_up:
         since_s = replica.down_since_s
         yield "master_link_down_since_seconds", -1 if since_s is None else int(now_s - since_s)
+    if replica.refusal:  # Redis has no such field
+        yield "master_link_refusal", replica.refusal
     yield "slave_priority", settings.replica_priority
     yield "slave_read_only", int(settings.replica_read_only)
     yield "replica_announced", int(settings.replica_announced)

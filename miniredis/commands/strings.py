@@ -12,10 +12,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from xxhash import xxh3_64_hexdigest
+
 from mini_former import keep_former_names
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
-from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType
+from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType, wrong_arity
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_integer
 from miniredis.values.lcs import lcs_lengths, lcs_walk
 from miniredis.values.long_double import add_floats
@@ -25,6 +27,10 @@ from miniredis.wire.replies import OK, Status
 if TYPE_CHECKING:
     from miniredis.database import Database
 
+COMPARISONS = (b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE")
+"""The conditions of Redis 8: the string, or its digest (D), equals (EQ) or does not equal (NE) the next word."""
+IF_COMPARED = "IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest"
+
 
 @command("GET key", READONLY | FAST)
 def get(db: Database, key: bytes) -> bytes | bytearray | None:
@@ -33,7 +39,7 @@ def get(db: Database, key: bytes) -> bytes | bytearray | None:
 
 
 @command(
-    "SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | "
+    f"SET key value [NX | XX | {IF_COMPARED}] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | "
     "PXAT unix-time-milliseconds | KEEPTTL]",
     WRITE | DENYOOM,
 )
@@ -44,7 +50,7 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         db.changed(key, "set")
         return OK
     # Parse the options.  An option may be repeated, but it may not contradict another.
-    condition = expiry = at_text = None
+    condition = comparison = operand = expiry = at_text = None
     want_old = keep_ttl = False
     remaining = iter(options)
     for option in remaining:
@@ -59,6 +65,10 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
             expiry, at_text = word, next(remaining, None)
             if at_text is None:
                 raise SyntaxFault
+        elif word in COMPARISONS and comparison in (None, word) and condition is None:
+            comparison, operand = word, next(remaining, None)
+            if operand is None:
+                raise SyntaxFault
         else:
             raise SyntaxFault
     at_ms = expiry_at_ms(db, "set", expiry, at_text) if expiry and at_text is not None else None
@@ -67,7 +77,12 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
     # Store nothing if NX finds the key, or if XX does not.
     if exists if condition == b"NX" else condition == b"XX" and not exists:
         return old
+    if comparison and operand is not None and not _holds(comparison, operand, db.string_to_write(key)):
+        return old
     _put(db, key, value, at_ms, keep_ttl=keep_ttl)
+    if comparison and at_ms is None:  # older servers do not know the comparisons
+        db.engine.propagate_instead(db.index, (b"SET", key, value, *([b"KEEPTTL"] if keep_ttl else [])))
+        return old if want_old else OK
     if not want_old:
         return OK
     if at_ms is None:  # the log does not need the GET option
@@ -87,6 +102,43 @@ def _put(db: Database, key: bytes, value: bytes, at_ms: int | None, *, keep_ttl:
         db.set_expiry(key, at_ms)
         db.engine.notify("expire", key, db.index)
         db.engine.propagate_instead(db.index, (b"SET", key, value, b"PXAT", b"%d" % at_ms))
+
+
+def _holds(comparison: bytes, operand: bytes, value: bytes | bytearray | None) -> bool:
+    """Return whether `value` meets one of the COMPARISONS.  A missing value equals nothing.  Raises RedisError."""
+    if value is not None and comparison.startswith(b"IFD"):
+        if len(operand) != 16:
+            raise RedisError("ERR must be exactly 16 hexadecimal characters")
+        value, operand = xxh3_64_hexdigest(value).encode(), operand.lower()
+    return (value == operand) == comparison.endswith(b"EQ")
+
+
+@command("DIGEST key", READONLY | FAST, since="8.4.0")
+def digest(db: Database, key: bytes) -> bytes | None:
+    """Return the XXH3 hash of the string at `key` in hex, or nil if there is none.  O(N) in its length."""
+    value = db.string(key)
+    return None if value is None else xxh3_64_hexdigest(value).encode()
+
+
+@command(f"DELEX key [{IF_COMPARED}]", WRITE | FAST, since="8.4.0")
+def delex(db: Database, key: bytes, *words: bytes) -> int:
+    """Remove `key`, perhaps only if its string meets a condition.  Return 1 if it was removed.  O(N) in its length."""
+    if len(words) not in (0, 2):
+        raise wrong_arity("delex")
+    value = db.find(key) if words else db.peek(key)
+    if value is None:
+        return 0
+    if words:
+        if not isinstance(value, STRING):
+            raise RedisError("ERR Key should be of string type if conditions are specified")
+        if words[0].upper() not in COMPARISONS:
+            raise RedisError("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")
+        if not _holds(words[0].upper(), words[1], value):
+            return 0
+    db.displace(key)
+    db.changed(key, "del")
+    db.engine.propagate_instead(db.index, (b"DEL", key))
+    return 1
 
 
 @command("SETNX key value", WRITE | DENYOOM | FAST)

@@ -138,12 +138,12 @@ KEY_SPECS = {
         "geosearch get getbit getrange hget hgetall hkeys hmget hrandfield hscan hvals lindex lpos lrange pexpiretime "
         "pttl smembers smismember srandmember sscan substr ttl zcount zlexcount zmscore zrandmember zrange "
         "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore "
-        "xpending xrange xrevrange httl hpttl hexpiretime hpexpiretime",
+        "xpending xrange xrevrange httl hpttl hexpiretime hpexpiretime digest",
     "1 RW access update":
         "decr decrby getset hincrby hincrbyfloat incr incrby incrbyfloat move setbit zincrby",
     "1 RW update":
         "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange xack xclaim xsetid zadd "
-        "hexpire hexpireat hpersist hpexpire hpexpireat",
+        "hexpire hexpireat hpersist hpexpire hpexpireat hsetex",
     "1 RW insert": "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd",
     "1 RO": "hexists hlen hstrlen llen scard sismember strlen type xlen zcard",
     "1 RW delete": "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
@@ -172,7 +172,8 @@ KEY_SPECS = {
     "2# RO access": "evalsha_ro",
     "1 RO access; STORE>6 OW update; STOREDIST>6 OW update": "georadius",
     "1 RO access; STORE>5 OW update; STOREDIST>5 OW update": "georadiusbymember",
-    "1 RW access update !the time to live may change": "getex",
+    "1 RW access update !the time to live may change": "getex hgetex",
+    "1 RW delete variable_flags": "delex",
     "1..1 RO access": "lcs",
     "1..-1/2 OW update": "mset",
     "1..-1/2 OW insert": "msetnx",
@@ -350,7 +351,15 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
 
 def _set_flags(request: Request) -> tuple[str, ...]:
     reads = any(word.upper() == b"GET" for word in request[3:])
-    return ("RW", "access", "update") if reads else ("OW", "update")
+    return ("RW", "access", "update") if reads else ("RW" if _compares(request[3:]) else "OW", "update")
+
+
+def _delex_flags(request: Request) -> tuple[str, ...]:
+    return ("RW" if _compares(request[2:]) else "RM", "delete")
+
+
+def _compares(words: Sequence[bytes]) -> bool:
+    return any(word.upper() in (b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE") for word in words)
 
 
 def _bitfield_flags(request: Request) -> tuple[str, ...]:
@@ -361,7 +370,11 @@ def _bitfield_flags(request: Request) -> tuple[str, ...]:
     return ("RW", "access", "update") if writes else ("RO", "access")
 
 
-VARIABLE: dict[str, Callable[[Request], tuple[str, ...]]] = {"set": _set_flags, "bitfield": _bitfield_flags}
+VARIABLE: dict[str, Callable[[Request], tuple[str, ...]]] = {
+    "set": _set_flags,
+    "delex": _delex_flags,
+    "bitfield": _bitfield_flags,
+}
 """The commands whose options decide what is done to the key."""
 
 

@@ -31,6 +31,7 @@ from miniredis.numbers import parse_integer
 from miniredis.persistence import rdb
 from miniredis.persistence.rdb_format import VALKEY_MAGIC
 from miniredis.persistence.rdb_reader import RdbReader
+from miniredis.persistence.unsupported import CHECKED, why_unsupported
 from miniredis.session import Session
 from miniredis.wire.fast import COUNTS, LENGTHS
 from miniredis.wire.requests import Request
@@ -134,6 +135,8 @@ class Replay:
         if not command.accepts(len(request)):
             raise Damage(f"Wrong number of arguments for {command.name!r}", self._start_of(request, end))
         name = command.name
+        if name in CHECKED and (reason := why_unsupported(command, request, self.engine.settings)):
+            raise AofError(self.path, reason, self._start_of(request, end))
         unit = self._unit
         if name == "multi":
             if unit is not None:

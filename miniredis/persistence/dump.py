@@ -22,13 +22,18 @@ from miniredis.errors import RedisError
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.damage import Damaged
-from miniredis.persistence.rdb_format import Limits, RdbError
-from miniredis.persistence.rdb_reader import READABLE, read_value
+from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
+from miniredis.persistence.rdb_reader import READABLE, read_value, refusal_of
 from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_writer import Encoding, body, library_records, type_of
 from miniredis.values.hashes import Hash
 
 FOOTER = 10  # bytes: version and checksum
+MAY_BE_REFUSED = {rdb.MODULE, rdb.STREAM_4, rdb.STREAM_5, rdb.ARRAY, rdb.KEY_METADATA}
+
+
+class Unsupported(Damaged):
+    """The payload is sound, but holds data of Redis 8 that this server lacks."""
 
 
 def dump(value: Any, encoding: Encoding = Encoding()) -> bytes:  # noqa: B008  it cannot change
@@ -57,23 +62,40 @@ def is_intact(payload: bytes) -> bool:
 
 
 def load(payload: bytes, limits: Limits) -> Any:
-    """Return the value in an intact payload.  Raises Damaged if it is invalid, empty or of an unsupported type."""
+    """Return the value in an intact payload.  Raises Damaged if it is invalid, empty or of an unsupported type.
+
+    If it holds data of Redis 8 that this server lacks, that error is an Unsupported.
+    """
     kind = payload[0]
-    if kind not in READABLE:
+    if kind not in READABLE and kind not in MAY_BE_REFUSED:
         raise Damaged(f"a value of type {kind}", 0)
     rest = iter([payload[1:]])  # with the footer: as in Redis, a value may claim to reach into it
     source = Source(lambda count: next(rest, b""), size=len(payload), position=1)
     steps = read_value(kind, source, limits)
     try:
+        if kind not in READABLE:
+            raise refusal_of(kind, source)
         while True:
             next(steps)
     except StopIteration as finished:
         value = finished.value
+    except RdbRefused as error:
+        raise Unsupported(error.reason, error.position) from None
     except RdbError as error:
         raise Damaged(error.reason, error.position) from None
     if not value and kind != rdb.STRING:
         raise Damaged("an empty collection", 1)
     return value
+
+
+def why_refused(payload: bytes, limits: Limits) -> str | None:
+    """Return what this server lacks to restore a payload of Redis 8, or None if it lacks nothing."""
+    if payload and payload[0] in MAY_BE_REFUSED and is_intact(payload):
+        try:
+            load(payload, limits)
+        except Damaged as error:
+            return error.reason if isinstance(error, Unsupported) else None
+    return None
 
 
 def load_libraries(payload: bytes) -> list[bytes]:

@@ -25,8 +25,10 @@ The format only grows.  Each version reads all older ones, so a type number is n
     7   3.2             quicklists, aux fields, table sizes   10   7.0       listpacks, quicklist 2, functions
     8   4.0             binary scores, modules                11   7.2       sets as listpacks
                                                               12   7.4       hashes whose fields expire
+                                                              13   8.6       streams with idempotent producers
+                                                              14   8.8       streams with released entries, arrays
 
-Source: Redis 7.2 `rdb.h` and `rdb.c`; version history in the commits of `rdb.h`.  Version 12: the files of redis-server 7.4.
+Source: Redis 7.2 `rdb.h` and `rdb.c`; version history in the commits of `rdb.h`.  Later ones: the files of the real servers.
 """
 
 from typing import NamedTuple, Protocol
@@ -35,7 +37,7 @@ from mini_former import keep_former_names
 
 MAGIC = b"REDIS"
 VALKEY_MAGIC = b"VALKEY"
-VERSION_OLDEST, VERSION_NEWEST = 1, 12
+VERSION_OLDEST, VERSION_NEWEST = 1, 14
 VERSION_FIELD_EXPIRY = 12
 """The first version that can hold the deadline of a hash's field."""
 VERSION_CHECKSUM = 5
@@ -68,10 +70,14 @@ HASH_EXPIRING_OLD = 22  # of release candidates of 7.4
 HASH_LISTPACK_EXPIRING_OLD = 23
 HASH_EXPIRING = 24  # earliest deadline, count, and for each field: 1 + its ms after the earliest or 0, name, value
 HASH_LISTPACK_EXPIRING = 25  # earliest deadline, and a listpack with name, value, deadline or 0; the earliest first
+STREAM_4 = 26
+STREAM_5 = 27
+ARRAY = 28
 
 REFUSED = {
     MODULE_OLD: "a module's value",
     MODULE: "a module's value",
+    ARRAY: "an array of Redis 8",
     HASH_EXPIRING_OLD: "a hash of a release candidate of Redis 7.4",
     HASH_LISTPACK_EXPIRING_OLD: "a hash of a release candidate of Redis 7.4",
 }
@@ -79,6 +85,7 @@ REFUSED = {
 
 # -- opcodes -----------------------------------------------------------------------------------
 
+KEY_METADATA = 243  # what modules keep about the next key
 SLOT_SIZES = 244  # of a node of Redis Cluster: a slot, its keys, and those of them that expire
 FUNCTION = 245
 FUNCTION_OLD = 246  # of release candidates of 7.0

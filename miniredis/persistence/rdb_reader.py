@@ -44,7 +44,7 @@ from miniredis.values.sorted_sets import SortedSet
 
 STEP = 1024  # elements of one collection between two pauses
 RUN_BYTES = 4096  # of the file in one `Strings`
-TOO_NEW = "and miniredis reads only the formats up to Redis 7.4. Do not repair it, but use the server that wrote it"
+TOO_NEW = "and miniredis reads only the formats up to Redis 8.8. Do not repair it, but use the server that wrote it"
 
 _DOUBLE = struct.Struct("<d")
 
@@ -192,6 +192,8 @@ class RdbReader:
                 raise RdbRefused(
                     f"data that the module {module} keeps beside the keys, which is not supported", position
                 )
+            elif kind == rdb.KEY_METADATA:
+                raise refusal_of(kind, source)
             elif kind == rdb.FUNCTION:
                 yield LibraryCode(source.string())
             elif kind == rdb.FUNCTION_OLD:
@@ -207,9 +209,7 @@ class RdbReader:
                     raise RdbError(f"a value or opcode of unknown type {kind}", position)
                 key = source.string()
                 if kind in rdb.REFUSED:
-                    raise RdbRefused(
-                        f"{_describe_key(database, key)}: {rdb.REFUSED[kind]}, which is not supported", position
-                    )
+                    raise RdbRefused(f"{_describe_key(database, key)}: {refusal_of(kind, source).reason}", position)
                 try:
                     value = yield from read_value(kind, source, limits, repairs)
                 except RdbError as error:
@@ -258,6 +258,15 @@ class RdbReader:
             raise RdbError(
                 f"wrong checksum: the file says {stated:016x}, but the content gives {computed:016x}", position
             )
+
+
+def refusal_of(kind: int, source: Source) -> RdbRefused:
+    """Return the error for KEY_METADATA or for a value of a type in REFUSED, which comes next in `source`."""
+    position = source.position
+    what = "a module's metadata of a key" if kind == rdb.KEY_METADATA else rdb.REFUSED[kind]
+    if kind == rdb.MODULE and source.byte() == rdb.LENGTH64:
+        what = f"a value of the module type {rdb.module_name(int.from_bytes(source.take(8)))}"
+    return RdbRefused(f"{what}, which is not supported", position)
 
 
 def _describe_key(database: int, key: bytes) -> str:
@@ -459,6 +468,6 @@ BLOCKS: dict[int, Callable[[bytes, Limits], Any]] = {
 }
 """Types that are stored as one string, which holds a packed structure."""
 
-STREAMS = (rdb.STREAM, rdb.STREAM_2, rdb.STREAM_3)
+STREAMS = (rdb.STREAM, rdb.STREAM_2, rdb.STREAM_3, rdb.STREAM_4, rdb.STREAM_5)
 
 READABLE = {rdb.STRING, *SERIES, *BLOCKS, *STREAMS}

@@ -5,8 +5,11 @@
     groups      their number; for each its name and last id      from type 19 on: entries read
       pending     their number; for each its id, time of delivery and number of deliveries
       consumers   their number; for each its name, seen time, (from type 21 on: active time,) and pending ids
+      released    in type 27: the number of the pending entries that XNACK has taken from their consumers, and their ids
+    producers   from type 26 on: two settings, the number of idempotent producers, their entries, and two counters
 
-Redis 5 and 6 write type 15, 7.0 writes 19, and 7.2 writes 21.  The elements of a block's listpack are:
+Redis 5 and 6 write type 15, 7.0 writes 19, 7.2 writes 21, 8.6 writes 26, and 8.8 writes 27.  This server has neither
+released entries nor producers, so it refuses a stream that uses them.  The elements of a block's listpack are:
 
     header      live entries | deleted entries | n | name 1 ... name n | 0
     an entry    flags | ms | sequence | value 1 ... value n | count               if it has the names of the header
@@ -15,7 +18,7 @@ Redis 5 and 6 write type 15, 7.0 writes 19, and 7.2 writes 21.  The elements of 
 `ms` and `sequence` are differences to the block's first id.  `count` is the number of the entry's other elements, by which
 Redis walks backwards.  Deleted entries are skipped when a file is read, and never written.
 
-Source: Redis 7.2 `rdb.c`, rdbSaveObject and rdbLoadObject; `t_stream.c`, streamAppendItem.
+Source: Redis 7.2 `rdb.c`, rdbSaveObject and rdbLoadObject; `t_stream.c`, streamAppendItem.  Types 26 and 27: real files.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
+from miniredis.persistence.rdb_format import RdbRefused
 from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_strings import length, string
 from miniredis.values.stream_blocks import Block, distance, encode_entry, fields_of
@@ -37,6 +41,7 @@ from miniredis.values.streams import Stream
 DELETED, SAME_NAMES = 1, 2  # the flags of an entry
 ID_BYTES = 16
 STEP = 256  # pending entries that are read between two pauses
+IDMP_DEFAULTS = (100, 100)  # for how many seconds Redis 8 remembers the ids of a producer, and how many
 
 # -- writing ----------------------------------------------------------------------------------------------------------
 
@@ -122,6 +127,11 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
         group.entries_read = entries_read if entries_read < 2**63 else UNKNOWN
         yield from _read_members(kind, source, group)
         stream.groups[group.name] = group
+    if kind >= rdb.STREAM_4:
+        settings, producers = (source.length(), source.length()), source.length()
+        if producers or settings != IDMP_DEFAULTS:
+            raise _refused("idempotent producers or their settings (XADD IDMP, XCFGSET)", source)
+        source.length(), source.length()  # only statistics
     return stream
 
 
@@ -171,7 +181,7 @@ def _read_members(kind: int, source: Source, group: Group) -> Iterator[None]:
             yield
     for _ in range(source.length()):
         consumer = Consumer(source.string(), _read_time(source))
-        consumer.active_ms = _read_time(source) if kind == rdb.STREAM_3 else consumer.seen_ms
+        consumer.active_ms = _read_time(source) if kind >= rdb.STREAM_3 else consumer.seen_ms
         _require(consumer.name not in group.consumers, "with the same consumer twice")
         group.add_consumer(consumer)
         for index in range(source.length()):
@@ -181,7 +191,13 @@ def _read_members(kind: int, source: Source, group: Group) -> Iterator[None]:
             if index % STEP == 0:
                 yield
         yield
+    if kind == rdb.STREAM_5 and source.length():
+        raise _refused("released entries (XNACK)", source)
     _require(not unowned, "with a pending entry that has no consumer")
+
+
+def _refused(what: str, source: Source) -> RdbRefused:
+    return RdbRefused(f"a stream of Redis 8 with {what}, which is not supported", source.position)
 
 
 def _read_id(source: Source) -> StreamId:

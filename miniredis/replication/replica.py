@@ -18,6 +18,9 @@ applied.  The master may have died, and then this is the only copy of its data.
 A replica obeys: it checks no permission and no limit, and the master's commands still find a key that has expired.  Only
 the master's DEL removes such a key.  Otherwise the data would depend on the replica's clock.
 
+A master of Redis 8 may send data or a command that this server lacks.  The replica then stops before it, and ends the link.
+A partial resync would bring the same command again.  So after a long wait it asks for a full one, which has only the result.
+
 Source: Redis 7.2 `replication.c`, syncWithMaster and readSyncBulkPayload.  Next: full_resync.py loads the snapshot.
 """
 
@@ -29,12 +32,13 @@ from collections import deque
 from collections.abc import Generator
 from typing import TYPE_CHECKING
 
-from miniredis.command import find
+from miniredis.command import Command, find
 from miniredis.errors import RedisError, printed
 from miniredis.numbers import INT64_MAX
 from miniredis.persistence.aof import encode
 from miniredis.persistence.contract import ReplicaStorage
-from miniredis.persistence.rdb_format import RdbError
+from miniredis.persistence.rdb_format import RdbError, RdbRefused
+from miniredis.persistence.unsupported import CHECKED, why_unsupported
 from miniredis.replication.full_resync import FullResync
 from miniredis.wire.fast import FastReader
 from miniredis.wire.requests import Request, RequestReader
@@ -48,6 +52,7 @@ logger = logging.getLogger("miniredis")
 CONNECT, CONNECTING, HANDSHAKE, SYNC, CONNECTED = "connect", "connecting", "handshake", "sync", "connected"
 LINE_MAX = 64 * 1024  # bytes of a reply in the handshake
 SLICE_BYTES = 32 * 1024  # of the stream in one turn, after the link has ended
+REFUSAL_WAIT_S = 60  # each attempt after a refusal costs the master a snapshot
 
 Steps = Generator[None, None, None]
 
@@ -73,11 +78,12 @@ class Replica:
         self._silent_since_s = engine.replication.running_s()  # like `heard_s`, without this server's own pauses
         self.down_since_s: float | None = None  # None until the link has been up
         self.is_asked = False  # the master has sent GETACK, and waits for an acknowledgement
+        self.refusal = ""  # what the master has sent and this server lacks, until the link is up again
         self._connecting: Timer | None = None
         self._conversation: Steps | None = None
         self._input = bytearray()
-        self._transaction: list[Request] = []  # from MULTI on, until EXEC comes
-        self._transaction_bytes = 0
+        self._transaction: list[tuple[Command | None, Request]] = []  # from MULTI on, until EXEC comes
+        self._held_bytes = 0  # of whole commands that are not applied: that transaction, and all from a refused one on
         self._failure = ""  # the last one in the log
         self._lost = ""  # why the link has ended, while the bytes that it has brought are still being used
         self._fsynced = -1  # the offset that is durable in the append-only file
@@ -140,6 +146,8 @@ class Replica:
             self._give_up("internal error")
         except LinkError as error:
             self._give_up(str(error))
+        except RdbRefused as error:
+            self._give_up(self._refuse(f"its snapshot cannot be used: {error}"))
         except (RdbError, OSError) as error:
             self._give_up(f"its snapshot cannot be used: {error}")
         if self._lost and (session.paused or not session.blocked):  # it does not go on in the next turn
@@ -151,6 +159,11 @@ class Replica:
             self._lost = reason
         else:
             self._give_up(reason)
+
+    def _refuse(self, reason: str) -> str:
+        """Note that the master has sent something that this server lacks.  Return the text for the log."""
+        self.refusal, self._next_attempt_s = reason, self.now_s() + REFUSAL_WAIT_S
+        return f"{reason}.  A full resync is tried in {REFUSAL_WAIT_S} s"
 
     def _give_up(self, reason: str) -> None:
         names = self.settings.port, self.host, self.port, reason
@@ -175,7 +188,7 @@ class Replica:
             self.session.close("the link to the master has ended")
         self.state, self._lost = CONNECT, ""
         self.session = self.copy = self._connecting = self._conversation = None
-        self._input, self._transaction, self._transaction_bytes = bytearray(), [], 0
+        self._input, self._transaction, self._held_bytes = bytearray(), [], 0
 
     # -- the conversation -----------------------------------------------------------------------------------------
 
@@ -183,7 +196,7 @@ class Replica:
         """Do the handshake, get a full or a partial resync, and then apply the stream.  Raises LinkError."""
         history = self.history
         yield from self._handshake()
-        position = (history.id, history.offset + 1) if history.active else ("?", -1)
+        position = (history.id, history.offset + 1) if history.active and not self.refusal else ("?", -1)
         reply = yield from self._ask("PSYNC", *position)
         if full := re.fullmatch(r"\+FULLRESYNC (\w{40}) (\d{1,18})", reply):
             self.state = SYNC
@@ -194,7 +207,7 @@ class Replica:
                 self.engine.replication.master.drop_all("it must learn the new replication id")
         else:
             raise LinkError(f"the master answers PSYNC with {reply!r}")
-        self.state, self._failure = CONNECTED, ""
+        self.state, self._failure, self.refusal = CONNECTED, "", ""
         session.select(max(history.database, 0))
         self.acknowledge()  # after a snapshot with a mark, the master sends nothing before this
         yield from self._follow(session)
@@ -273,17 +286,21 @@ class Replica:
             data = self._take(SLICE_BYTES if self._lost else len(self._input))
             unapplied += data
             try:
-                self._apply(session, reader.receive(data))
+                unsupported = self._apply(session, reader.receive(data))
                 if reader.error is not None:
                     raise LinkError(f"the stream is corrupt: {reader.error}")
             except Exception:
                 history.end()  # only a part of these bytes was applied, so no offset describes the data
                 engine.replication.master.drop_all("its master needs a full resync")
                 raise
-            applied = len(unapplied) - self._transaction_bytes - reader.buffered
+            applied = len(unapplied) - self._held_bytes - reader.buffered
             history.backlog += unapplied[:applied]
             history.database = session.database.index
             del unapplied[:applied]
+            if unsupported:
+                raise LinkError(
+                    self._refuse(f"its stream cannot be applied after offset {history.offset}: {unsupported}")
+                )
             if self.is_asked:
                 self.acknowledge()
             if self._input:
@@ -291,32 +308,41 @@ class Replica:
             else:
                 yield
 
-    def _apply(self, session: Session, requests: list[Request]) -> None:
-        """Run `requests`.  Those between MULTI and EXEC run together, as one unit."""
+    def _apply(self, session: Session, requests: list[Request]) -> str | None:
+        """Run `requests`.  Those between MULTI and EXEC run together, as one unit.
+
+        If one needs something that this server lacks, stop before it and before its transaction, and return the reason.
+        """
         engine, transaction = self.engine, self._transaction
         engine.refresh_time()
         session.last_used_ms = engine.now_ms
-        for request in requests:
+        remaining = iter(requests)
+        for request in remaining:
+            command = engine.commands.get(request[0])
+            if command is None or command.subcommands:
+                command = find(request, engine.commands) or find(request)
+            may_lack = command is None or command.name in CHECKED
+            if may_lack and (reason := why_unsupported(command, request, self.settings)):
+                self._held_bytes += sum(len(encode(held)) for held in (request, *remaining))
+                return reason
             name = request[0].upper() if len(request) == 1 else b""
             if name == b"EXEC":
                 for queued in transaction[1:]:
-                    self._apply_command(session, queued)
+                    self._apply_command(session, *queued)
                 transaction.clear()
-                self._transaction_bytes = 0
+                self._held_bytes = 0
             elif transaction or name == b"MULTI":
-                transaction.append(request)
-                self._transaction_bytes += len(encode(request))
+                transaction.append((command, request))
+                self._held_bytes += len(encode(request))
             else:
-                self._apply_command(session, request)
+                self._apply_command(session, command, request)
             if engine.pending or engine.ready:
                 engine.end_unit()
+        return None
 
-    def _apply_command(self, session: Session, request: Request) -> None:
+    def _apply_command(self, session: Session, command: Command | None, request: Request) -> None:
         """Run a command of the master.  As in Redis, a failure is only logged.  A failed SELECT raises LinkError."""
         engine = self.engine
-        command = engine.commands.get(request[0])
-        if command is None or command.subcommands:
-            command = find(request, engine.commands) or find(request)
         if command is None or not command.fewest <= len(request) <= command.most:
             reply = RedisError("ERR unknown command, or wrong number of arguments")
         else:

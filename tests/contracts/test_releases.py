@@ -80,7 +80,7 @@ NEW_KINDS = {
     "raft": (MESSAGE_NUMBERS, HardState, 14, "message HardState"),
     "kafka": (APPLY, NoOpRecord, print, "metadata NoOpRecord"),
     "kv": (vars(peer), "SCAN", peer.Message("scan", peer.BULK, ""), "message scan"),
-    "redis": (vars(rdb_format), "NEW_TYPE", 26, "snapshot types and opcodes: 26"),
+    "redis": (vars(rdb_format), "NEW_TYPE", 99, "snapshot types and opcodes: 99"),
     "ratelimit": (VARIANTS, "fixed_window", ("aligned", "burst"), "algorithm fixed_window: *:7"),
 }
 """For a part: one of its tables, the key and the value of a new row, and a pattern for the kind that results."""

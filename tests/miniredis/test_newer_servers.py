@@ -55,7 +55,7 @@ def test_a_newer_command_is_refused_with_its_origin_and_may_be_forbidden(tmp_pat
     assert commands_of([(name, "")]) == COMMANDS
 
 
-@pytest.mark.parametrize(("header", "origin"), [(b"VALKEY080", "Valkey"), (b"REDIS0013", "a newer Redis")])
+@pytest.mark.parametrize(("header", "origin"), [(b"VALKEY080", "Valkey"), (b"REDIS0015", "a newer Redis")])
 def test_a_newer_snapshot_is_not_called_corrupt(tmp_path, header, origin):
     with pytest.raises(RdbRefused, match=origin):
         loaded(header)

@@ -196,7 +196,8 @@ def compare(
                 admitted += 1
             if witnesses is not None:
                 last = count_each or number == count - 1
-                if (beside := witnesses.look(name, unordered=name in unordered_events, counters=last)) is not None:
+                log = not hasattr(chapter, "OWN_LOG")  # such a generator's commands are logged as older ones
+                if beside := witnesses.look(name, unordered=name in unordered_events, counters=last, log=log):
                     raise Disagreement(seed, number, words, *beside, history)
             history.append(words)
             let_time_pass(chapter, words)

@@ -5,7 +5,8 @@ wrote to the log.  The requests are in the file, so a recording stays valid when
 
     python -m tests.oracles.recordings [chapter ...]      records again
 
-For that, redis-server 7.2.11 must be first on the PATH, or 8.8 for `hgetdel`.  `hash_expiry` needs `make real-redis` instead.
+For that, redis-server 7.2.11 must be first on the PATH, or 8.8 for `hgetdel` and `everyday_8`.
+`hash_expiry` needs `make real-redis` instead.
 """
 
 import importlib
@@ -24,7 +25,7 @@ from tests.oracles.comparer import Disagreement, Ours, judge, let_time_pass, ope
 from tests.oracles.witnesses import EVENTS, Witnesses, events, in_both_logs, log_of
 
 FOLDER = Path(__file__).parents[1] / "golden" / "redis"
-RECORDED = ("streams", "functions", "acl", "tracking", "hash_expiry", "hgetdel")
+RECORDED = ("streams", "functions", "acl", "tracking", "hash_expiry", "hgetdel", "everyday_8")
 REQUESTS = 5000
 FIXED_DEADLINES = b"41024448"  # the first digits of the moments in 2100 that a generator names itself
 
@@ -46,6 +47,8 @@ def is_new_in_7_4(words: list[bytes], reply: str) -> bool:
 
 def arranged(chapter: ModuleType, words: list[bytes], log: list[bytes]) -> list[bytes]:
     """Return as much of the log of the request `words` as both servers must have in common."""
+    if hasattr(chapter, "OWN_LOG"):
+        return []
     return timeless(sorted(log) if words[0] in getattr(chapter, "UNORDERED_EVENTS", ()) else log)
 
 

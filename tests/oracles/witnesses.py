@@ -64,17 +64,17 @@ class Witnesses:
         ours.written.clear()
         self.before = [self._figures(text) for text in self._both(b"INFO", b"persistence")]
 
-    def look(self, name: bytes, *, unordered: bool, counters: bool) -> tuple[object, object] | None:
+    def look(self, name: bytes, *, unordered: bool, counters: bool, log: bool = True) -> tuple[object, object] | None:
         """Return the effects of the command `name` on the real server and on ours, or None if they are equal.
 
-        The effects are its events, its entries in the log, and, with `counters`, the figures of INFO.
+        The effects are its events, with `log` its entries in the log, and, with `counters`, the figures of INFO.
 
         `unordered` says that the command meets keys in the order of a hash table.  Then the order does not count; nor does
         MULTI, which Redis leaves out of the log if such a command finds several expired keys.
         """
         self.names.add(name.decode("latin-1").lower())
         arranged = unwrapped if unordered else list[bytes]
-        for real, ours in zip(self.real_effects(), self.our_effects(), strict=True):
+        for real, ours in list(zip(self.real_effects(), self.our_effects(), strict=True))[: 2 if log else 1]:
             theirs, mine = arranged(real), arranged(ours)
             if not alike(theirs, mine):
                 return theirs, mine

@@ -8,7 +8,8 @@ from lab.faults.planted import Change
 from lab.processes.child import free_port, our_program
 from lab.processes.redis import redis_answers
 from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
-from miniredis.commands import hashes, sets
+from miniredis.commands import hash_getex_setex, hashes, sets, strings
+from miniredis.persistence import rdb
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
@@ -49,7 +50,12 @@ FUNCTION FLUSH; FUNCTION LOAD $one; FUNCTION DUMP; FUNCTION RESTORE $reply FLUSH
 FCALL one 1 runs
 """
 """Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
-NEWER_WRITES = "HSET t4 a 1 b 2; HGETDEL t4 FIELDS 2 a c; HGETDEL t4 FIELDS 1 b"
+NEWER_WRITES = """
+HSET t4 a 1 b 2; HGETDEL t4 FIELDS 2 a c; HGETDEL t4 FIELDS 1 b
+HSETEX t5 FNX EX 9000 FIELDS 3 a 1 b 2 c 3; HSETEX t5 KEEPTTL FIELDS 1 a 4; HGETEX t5 PERSIST FIELDS 1 b
+HGETEX t5 EX 8000 FIELDS 1 b; HGETEX t5 EX 0 FIELDS 1 c
+SET u 1 IFNE 0 EX 9000; SET u 2 IFEQ 1 KEEPTTL GET; SET u 3 IFDNE 0000000000000000; DELEX u IFEQ 3
+"""
 """Commands that a release lacks.  Only a master of this tree gets them, and it passes them on as older commands."""
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
@@ -129,7 +135,21 @@ def run(first, second, folder):
 
 
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
-GUARDS = [Guard(("command hgetdel",), ("0.4.0", "0.5.0"), hashes.hgetdel)]  # it is passed on as HDEL
+BOTH = ("0.4.0", "0.5.0")
+GUARDS = [
+    # These are passed on as older commands.
+    Guard(("command hgetdel",), BOTH, hashes.hgetdel),
+    Guard(("command hgetex",), BOTH, hash_getex_setex.hgetex),
+    Guard(("command hsetex",), BOTH, hash_getex_setex.hsetex),
+    Guard(("command delex",), BOTH, strings.delex),
+    Guard(("command set: IF*",), BOTH, strings.set_),
+    # The formats of Redis 8 are read, and never written.
+    Guard(
+        ("snapshot: newest=*", "snapshot types and opcodes: 2[678]", "snapshot types and opcodes: 243"),
+        BOTH,
+        rdb.snapshot,
+    ),
+]
 PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",

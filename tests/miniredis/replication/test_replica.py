@@ -79,7 +79,7 @@ async def test_the_old_data_is_freed_later(cluster):
         (lambda data: b"$EOF:%b\r\n%b" % (MARK, data), "the master has closed the connection"),
         (lambda data: with_length(data[:-20]), "its snapshot cannot be used"),
         (lambda data: with_length(data.replace(b"value", b"vague")), "wrong checksum"),
-        (lambda data: with_length(data.replace(b"REDIS0010", b"REDIS0013")), "RDB version 13 is unknown"),
+        (lambda data: with_length(data.replace(b"REDIS0010", b"REDIS0015")), "RDB version 15 is unknown"),
         (lambda data: b"-ERR no memory\r\n", "sends '-ERR no memory' instead of a snapshot"),
     ],
 )

@@ -10,6 +10,7 @@ from random import Random
 
 import miniredis.commands  # noqa: F401  fills the command table
 from miniredis.command import COMMANDS, READONLY, TOUCHES_ARBITRARY_KEYS, WRITE, Command
+from miniredis.commands.strings import IF_COMPARED
 from miniredis.introspection.usage import Argument, arguments_of
 
 KEYS = [b"string", b"number", b"list", b"set", b"hash", b"zset", b"nothing", b"new"]
@@ -52,7 +53,8 @@ def _rows() -> list[Command]:
     return [row for name, row in sorted(rows.items()) if row.flags & works_on_data and name not in left_out]
 
 
-ROWS = [(row, arguments_of(row.usage, 1 + row.name.count("|"))) for row in _rows()]
+OF_8 = f" | {IF_COMPARED}"
+ROWS = [(row, arguments_of(row.usage.replace(OF_8, ""), 1 + row.name.count("|"))) for row in _rows()]
 
 
 def generate(random: Random) -> list[bytes]:

@@ -1,0 +1,61 @@
+"""Finding what this server lacks in the log or in the replication stream of Redis 8.
+
+An ordinary command that fails during a replay is skipped, as in Redis.  But these requests have changed the data of the
+server that wrote them.  To skip one would silently lose that change, so it ends the load or the link instead.
+
+Source: the COMMAND DOCS, the log and the replication stream of redis-server 8.8.
+"""
+
+from collections.abc import Callable, Sequence
+
+from miniredis.absent_commands import absent_error
+from miniredis.command import Command
+from miniredis.errors import printed
+from miniredis.numbers import parse_integer
+from miniredis.persistence.dump import why_refused
+from miniredis.persistence.rdb_format import Limits
+from miniredis.wire.requests import Request
+
+
+def _stream_options(request: Request) -> Sequence[bytes]:
+    """Return the words of XADD or XTRIM up to the first option that Redis 7 lacks, or up to the id."""
+    at = 2
+    while at < len(request) - 1 and (word := request[at].upper()) in (b"MAXLEN", b"MINID", b"LIMIT", b"NOMKSTREAM"):
+        at += 1 if word == b"NOMKSTREAM" else 3 if request[at + 1] in (b"=", b"~") else 2
+    return request[2 : at + 1]
+
+
+def _after_keys(request: Request) -> Sequence[bytes]:
+    """Return the words of ZUNIONSTORE or ZINTERSTORE that follow the keys."""
+    return request[3 + (parse_integer(request[2]) or 0) :]
+
+
+OF_STREAMS = {b"KEEPREF", b"DELREF", b"ACKED", b"IDMP", b"IDMPAUTO"}
+NEW_OPTIONS: dict[str, tuple[set[bytes], Callable[[Request], Sequence[bytes]]]] = {
+    "bitop": ({b"DIFF", b"DIFF1", b"ANDOR", b"ONE"}, lambda request: request[1:2]),
+    "xadd": (OF_STREAMS, _stream_options),
+    "xtrim": (OF_STREAMS, _stream_options),
+    "zinterstore": ({b"COUNT"}, _after_keys),
+    "zunionstore": ({b"COUNT"}, _after_keys),
+}
+"""A command -> its options that came with Redis 8, and the words of a request among which they may be."""
+
+CHECKED = {*NEW_OPTIONS, "restore", "restore-asking"}
+"""The commands of this server that `why_unsupported` may refuse."""
+
+
+def why_unsupported(command: Command | None, request: Request, limits: Limits) -> str | None:
+    """Return the command, the option or the data of `request` that this server lacks, as one line, or None."""
+    if command is None:
+        error = absent_error(request)
+        return " ".join(error.text.split()[1:]) if error else None
+    if command.name not in CHECKED or not command.accepts(len(request)):
+        return None
+    if command.name not in NEW_OPTIONS:
+        reason = why_refused(request[3], limits)
+        return reason and f"RESTORE of the key {request[1][:100]!r}: {reason}"
+    options, candidates = NEW_OPTIONS[command.name]
+    for word in candidates(request):
+        if word.upper() in options:
+            return f"the option {printed(word)} of {command.name.upper()} came with Redis 8, and is not supported"
+    return None
