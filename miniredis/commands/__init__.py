@@ -23,6 +23,7 @@ CHAPTERS = (
     "keys",
     "sorting",
     "dump",
+    "migrate",
     "transactions",
     "pubsub",
     "scripting",
