@@ -23,6 +23,7 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-conventions test-all test-slow test-tools test-thorough \
         test-java test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
+        real-redis-8 \
         real-redis real-kafka record-kafka bench-kafka real-rabbit real-rabbit-4 record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list the targets
@@ -210,6 +211,12 @@ real-redis: $(VENV)/redis-7.4/bin/redis-server  ## fetch Redis 7.4 from conda-fo
 $(VENV)/redis-7.4/bin/redis-server: | $(VENV)/.installed
 	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch Redis 7.4" >&2; exit 1; }
 	micromamba create --yes --quiet --prefix $(abspath $(VENV)/redis-7.4) --channel conda-forge redis-server=7.4.7
+
+real-redis-8: $(VENV)/redis-8/bin/redis-server  ## fetch Redis 8.8 from conda-forge; the slow tests then compare with it too
+
+$(VENV)/redis-8/bin/redis-server: | $(VENV)/.installed
+	@command -v micromamba >/dev/null || { echo "micromamba is needed to fetch Redis 8.8" >&2; exit 1; }
+	micromamba create --yes --quiet --prefix $(abspath $(VENV)/redis-8) --channel conda-forge redis-server=8.8.0
 
 real-kafka: $(REAL_KAFKA)/.fetched  ## fetch Apache Kafka's jars from Maven Central; a second run costs nothing
 

@@ -77,7 +77,7 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
     # Store nothing if NX finds the key, or if XX does not.
     if exists if condition == b"NX" else condition == b"XX" and not exists:
         return old
-    if comparison and operand is not None and not _holds(comparison, operand, db.string_to_write(key)):
+    if comparison and operand is not None and not _holds(comparison, operand, db.string(key) if exists else None):
         return old
     _put(db, key, value, at_ms, keep_ttl=keep_ttl)
     if comparison and at_ms is None:  # older servers do not know the comparisons

@@ -12,7 +12,8 @@ and need a redis-server 7.2.11 first on the PATH.  `make test` replays its recor
 generator's `masked` removes the parts of a reply that depend on the clock or on the process.
 
 A generator that sets NEEDS_7_4 is compared with the server of `make real-redis`, and ours then has `redis-version 7.4`.
-`--redis-7.4` does the same for any other generator.  One that sets NEEDS_8 needs a redis-server 8.8 first on the PATH.
+`--redis-7.4` does the same for any other generator.
+One that sets NEEDS_8 needs the server of `make real-redis-8`, or a redis-server 8.8 first on the PATH.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from types import ModuleType
 
 from serving.clock import SystemClock
 from tests.miniredis.engine_fixtures import Redis
-from tests.oracles.real_redis import REDIS_7_4, RawClient, read_through_pushes, real_redis
+from tests.oracles.real_redis import REDIS_7_4, REDIS_8, RawClient, read_through_pushes, real_redis
 from tests.oracles.witnesses import OPTIONS as WITNESSED
 from tests.oracles.witnesses import Witnesses
 
@@ -140,6 +141,8 @@ def judge(chapter: ModuleType) -> Iterator[RawClient]:
     program = REDIS_7_4 if needs_7_4(chapter) else None
     if program and not program.exists():
         raise SystemExit("This chapter is compared with Redis 7.4, which `make real-redis` fetches.")
+    if hasattr(chapter, "NEEDS_8") and REDIS_8.exists():
+        program = REDIS_8
     with real_redis(*WITNESSED, *getattr(chapter, "OPTIONS", ()), program=program) as real:
         info = real.call(b"INFO", b"server").decode()
         for mark, version in ON_THE_PATH.items():

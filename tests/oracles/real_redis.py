@@ -21,6 +21,8 @@ from lab.processes.child import free_port
 
 REDIS_7_4 = Path(sys.prefix) / "redis-7.4" / "bin" / "redis-server"
 """Where `make real-redis` puts conda-forge's redis-server 7.4."""
+REDIS_8 = Path(sys.prefix) / "redis-8" / "bin" / "redis-server"
+"""Where `make real-redis-8` puts 8.8."""
 
 
 class NoRealRedis(RuntimeError):
