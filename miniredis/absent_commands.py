@@ -17,8 +17,9 @@ ERRORS = {
     b"module|loadex": NO_MODULES,
     b"module|unload": NO_MODULES,
     b"failover": MISSING.format("FAILOVER", "SENTINEL FAILOVER, or CLIENT PAUSE WRITE, WAIT and REPLICAOF"),
+    b"cluster|syncslots": OF_REDIS_8.format("CLUSTER SYNCSLOTS"),
 }
-"""The missing commands of Redis 7.4."""
+"""The missing commands of Redis 7.4, and a subcommand that a master of Redis 8 sends to its replicas."""
 
 REDIS_8 = {
     b"xackdel", b"xdelex", b"msetex",

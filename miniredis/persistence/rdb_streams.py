@@ -9,7 +9,9 @@
     producers   from type 26 on: two settings, the number of idempotent producers, their entries, and two counters
 
 Redis 5 and 6 write type 15, 7.0 writes 19, 7.2 writes 21, 8.6 writes 26, and 8.8 writes 27.  This server has neither
-released entries nor producers, so it refuses a stream that uses them.  The elements of a block's listpack are:
+released entries nor producers, so it refuses a stream that uses them.
+
+The elements of a block's listpack are:
 
     header      live entries | deleted entries | n | name 1 ... name n | 0
     an entry    flags | ms | sequence | value 1 ... value n | count               if it has the names of the header

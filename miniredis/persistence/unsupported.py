@@ -40,16 +40,16 @@ NEW_OPTIONS: dict[str, tuple[set[bytes], Callable[[Request], Sequence[bytes]]]] 
 }
 """A command -> its options that came with Redis 8, and the words of a request among which they may be."""
 
-CHECKED = {*NEW_OPTIONS, "restore", "restore-asking"}
+CHECKED = {*NEW_OPTIONS, "restore", "restore-asking", "cluster"}
 """The commands of this server that `why_unsupported` may refuse."""
 
 
 def why_unsupported(command: Command | None, request: Request, limits: Limits) -> str | None:
-    """Return the command, the option or the data of `request` that this server lacks, as one line, or None."""
-    if command is None:
+    """Return in one line what this server lacks to run `request`, or None.  `command` is None or in CHECKED."""
+    if command is None or command.subcommands:
         error = absent_error(request)
         return " ".join(error.text.split()[1:]) if error else None
-    if command.name not in CHECKED or not command.accepts(len(request)):
+    if not command.accepts(len(request)):
         return None
     if command.name not in NEW_OPTIONS:
         reason = why_refused(request[3], limits)

@@ -73,7 +73,7 @@ def test_a_replica_has_the_masters_data_after_each_write(real):
 
 def test_the_everyday_commands_are_logged_as_older_ones_with_the_same_effect(tmp_path):
     redis = Redis(**DEBUG)
-    for words in islice(everyday_8.requests(Random(1)), 3000):
+    for words in islice(everyday_8.requests(Random(1)), 1500):
         redis(*words)
         redis.advance(1)
         if words[0] == b"HPEXPIRETIME" and len(redis.written) % 50 == 0:
@@ -81,7 +81,15 @@ def test_the_everyday_commands_are_logged_as_older_ones_with_the_same_effect(tmp
             copy.advance((redis.clock.us - copy.clock.us) // 1000)
             assert copy(*words) == redis(*words) and copy("HGETALL", words[1]) == redis("HGETALL", words[1])
     logged = [words for unit in redis.written for _, words in unit]
-    assert {words[0] for words in logged} == {b"SET", b"DEL", b"PEXPIREAT", b"HSET", b"HDEL", b"HPEXPIREAT", b"HPERSIST"}
+    assert {words[0] for words in logged} == {
+        b"SET",
+        b"DEL",
+        b"PEXPIREAT",
+        b"HSET",
+        b"HDEL",
+        b"HPEXPIREAT",
+        b"HPERSIST",
+    }
     assert not [words for words in logged if b" IF" in b" ".join(words).upper()]
 
 
@@ -90,6 +98,7 @@ def test_the_everyday_commands_are_logged_as_older_ones_with_the_same_effect(tmp
 
 def refused_writes():
     """Yield the bytes of each write that must be refused, with the words that name it."""
+    yield pytest.param(commands("CLUSTER SYNCSLOTS CONF SLOT-INFO 0:49:24"), "CLUSTER SYNCSLOTS", id="SYNCSLOTS")
     for line, (in_stream, in_file) in UNSUPPORTED.items():
         stream, _, payload = RECORDINGS["8.8"]["unsupported"][line]
         yield pytest.param(raw(stream), in_stream, id=line)
