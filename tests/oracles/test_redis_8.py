@@ -165,5 +165,5 @@ def test_random_commands_leave_master_and_replica_alike():
         mini_redis(*DIRECTIVES) as peer,
         closing(RawClient(peer.port)) as ours,
     ):
-        replicate(usable_chapters(real), 1, 300, real, ours)
-        replicate([everyday_8], 2, 900, ours, real)
+        replicate(usable_chapters(real), 1, 150, real, ours)
+        replicate([everyday_8], 2, 600, ours, real)

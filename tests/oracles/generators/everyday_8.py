@@ -45,7 +45,8 @@ def requests(random: Random) -> Iterator[list[bytes]]:
         yield from pick(
             [
                 *[[request]] * 12,
-                [[b"HPEXPIRE", key, SOON, b"FIELDS", b"2", pick(FIELDS), pick(FIELDS)], request],
+                [[b"HSET", key, b"lasting", b"1"], [b"HPEXPIRE", key, SOON, b"FIELDS", b"2", *random.sample(FIELDS, 2)],
+                 request],
                 [pick([[b"DEL", key], [b"PEXPIRE", key, SOON]]), request],
                 [[b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *request]],
                 [[b"WATCH", key], request, [b"MULTI"], request, [b"EXEC"]],
