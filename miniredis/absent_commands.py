@@ -17,11 +17,12 @@ ERRORS = {
     b"module|loadex": NO_MODULES,
     b"module|unload": NO_MODULES,
     b"failover": MISSING.format("FAILOVER", "SENTINEL FAILOVER, or CLIENT PAUSE WRITE, WAIT and REPLICAOF"),
+    b"cluster|syncslots": OF_REDIS_8.format("CLUSTER SYNCSLOTS"),
 }
-"""The missing commands of Redis 7.4."""
+"""The missing commands of Redis 7.4, and a subcommand that a master of Redis 8 sends to its replicas."""
 
 REDIS_8 = {
-    b"hgetex", b"hsetex", b"xackdel", b"xdelex", b"delex", b"digest", b"msetex",
+    b"xackdel", b"xdelex", b"msetex",
     b"vadd", b"vcard", b"vdim", b"vemb", b"vgetattr", b"vinfo", b"vlinks", b"vrandmember", b"vrange", b"vrem",
     b"vsetattr", b"vsim", b"vismember", b"hotkeys", b"increx", b"trimslots", b"xcfgset", b"xidmprecord", b"xnack",
     b"arcount", b"ardel", b"ardelrange", b"arget", b"argetrange", b"argrep", b"arinfo", b"arinsert", b"arlastitems",
