@@ -72,14 +72,15 @@ def bench(no_aims: bool = False) -> None:
     "--quick", is_flag=True, help="Send a fifth of the requests.  It takes two minutes, and the figures are rough."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
+@click.option("--only-jobs", is_flag=True, help="Measure only BullMQ, limits, a script with numbers, and a large set.")
 @json_option
-def redis(quick: bool, rounds: int | None, json_file: Path | None) -> None:
-    """Measure miniredis, redis-server, fakeredis and a baseline: throughput, CPU, bulk load and memory."""
+def redis(quick: bool, rounds: int | None, json_file: Path | None, only_jobs: bool = False) -> None:
+    """Measure miniredis, redis-server, fakeredis and a baseline: throughput, CPU, scripts, bulk load and memory."""
     from lab.bench.redis import rows as benchmark
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds, load_rounds=rounds) if rounds else size
-    show_and_save(benchmark, benchmark.run(size, note), json_file)
+    show_and_save(benchmark, benchmark.run(size, note, only_jobs), json_file)
 
 
 @bench.command("redis-replication", context_settings={"show_default": True})

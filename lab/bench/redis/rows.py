@@ -1,7 +1,7 @@
 """`mini bench redis`: ours beside redis-server, fakeredis and the baseline.
 
-A run has three parts: the rates with and without a pipeline and the append-only file, a bulk load of a million keys, and
-the memory of a stream with a million entries.
+A run has four parts: the rates with and without a pipeline and the append-only file, whole jobs such as those of BullMQ
+(jobs.py), a bulk load of a million keys, and the memory of a stream with a million entries.
 """
 
 import os
@@ -21,6 +21,7 @@ from typing import Any
 from lab.bench.compiler import output_of
 from lab.bench.machine import facts, memory_mb, resident_mb, with_cpu
 from lab.bench.printer import MINI, Aim, compared, heading, judged, medians, of_row, table
+from lab.bench.redis import jobs as redis_jobs
 from lab.bench.redis import streams as redis_streams
 from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.faults.redis.wire import Command, encode
@@ -140,6 +141,7 @@ class Results:
     absent: dict[str, str] = field(default_factory=dict)
     # MB for the entries of a stream, and MB more when all of them are pending.
     stream_mb: dict[str, tuple[float, float]] = field(default_factory=dict)
+    jobs: dict[str, dict[str, Samples]] = field(default_factory=dict)  # by title and server
 
 
 @dataclass(frozen=True)
@@ -156,15 +158,28 @@ QUICK = Size(rounds=3, requests=20_000, load_rounds=1)
 FULL = Size()
 
 
-def run(size: Size, note: Note = lambda _: None) -> Results:
-    """Measure everything.  Raises PeerMissing when redis-benchmark is not installed."""
+def run(size: Size, note: Note = lambda _: None, only_jobs: bool = False) -> Results:
+    """Measure everything, or only the jobs.  Raises PeerMissing when redis-benchmark is not installed."""
     redis.tool("redis-benchmark"), redis.tool("redis-cli")
     results = Results(size.rounds, size.keys)
+    measure_jobs(results, (REAL, OURS), size, note)
+    if only_jobs:
+        return results
     measure_rates(results, "off", OFF, (REAL, OURS, FLOOR, FAKE), size, note)
     measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note)
     measure_loads(results, (REAL, OURS, FLOOR), size, note)
     measure_stream_memory(results, (REAL, OURS), size, note)
     return results
+
+
+def measure_jobs(results: Results, contestants: tuple[Contestant, ...], size: Size, note: Note) -> None:
+    """Measure the rows of jobs.py on each server in turn, in all rounds."""
+    with ExitStack() as running:
+        peers = {}
+        for contestant in contestants:
+            with may_be_absent(contestant.name, results.absent):
+                peers[contestant.name] = running.enter_context(contestant.started(OFF))
+        results.jobs = redis_jobs.run(size.rounds, peers, results.absent, note)
 
 
 def measure_rates(
@@ -271,11 +286,11 @@ def aim(depth: int, test: str) -> tuple[str, float]:
 
 def lines(results: Results) -> list[str]:
     """Return the whole report."""
-    method = f"Medians of {results.rounds} interleaved rounds of redis-benchmark with {CLIENTS} clients."
-    out = heading(f"{method} With -P 1, redis-benchmark itself can be the limit.", results.absent)
+    load = f" of redis-benchmark with {CLIENTS} clients. With -P 1, redis-benchmark itself can be the limit"
+    out = heading(f"Medians of {results.rounds} interleaved rounds{load if results.figures else ''}.", results.absent)
     for persistence, depth in product(("off", "everysec"), (1, 16)):
         out += rates(results, persistence, depth)
-    return out + loads(results) + stream_memory(results)
+    return out + redis_jobs.lines(results.jobs) + loads(results) + stream_memory(results)
 
 
 def rates(results: Results, persistence: str, depth: int) -> list[str]:
@@ -329,4 +344,5 @@ def as_json(results: Results) -> dict[str, Any]:
         for name, each in results.loads.items()
     }
     run = {"rounds": results.rounds, "interpreter": interpreter(), "absent": results.absent}
-    return facts() | run | {"stream_mb": results.stream_mb, "rates": rates, "loads": loads}
+    jobs = {title: {name: vars(each) for name, each in row.items()} for title, row in results.jobs.items()}
+    return facts() | run | {"stream_mb": results.stream_mb, "rates": rates, "loads": loads, "jobs": jobs}
