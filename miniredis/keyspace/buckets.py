@@ -15,18 +15,16 @@ table grows or shrinks.  The reason is that the cursor counts with its bits reve
 `dict.c` dictScan).  In that order, the two halves of a split bucket come directly after each other.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from copy import copy
-from itertools import islice
 from math import floor
 from random import Random
-from typing import Self
+from typing import Any, Self
 
 from xxhash import xxh3_64_intdigest
 
 LOAD = 12  # keys a bucket holds on average before the next is split
 CURSOR_BITS = 64
-FILL_STEP = 2048  # keys
 
 
 class Buckets:
@@ -47,9 +45,9 @@ class Buckets:
         return self.count
 
     @property
-    def lists(self) -> list[list[bytes]]:
-        """The buckets themselves, for an owner that has dropped this index and frees it in steps."""
-        return self._buckets
+    def parts(self) -> list[Any]:
+        """The containers of the keys, for an owner that has dropped this index and frees it in steps."""
+        return [self._buckets]
 
     def add(self, key: bytes) -> None:
         digest = xxh3_64_intdigest(key, self._seed)
@@ -64,17 +62,11 @@ class Buckets:
         while self._full < count:
             self._split_next()
 
-    def fill(self, keys: Collection[bytes]) -> Iterator[None]:
-        """Put `keys` into this empty index, a part at each `next`.  All buckets are made first, so no key has to move."""
-        steps = range(0, len(keys), FILL_STEP)
-        for done in steps:
-            self.reserve(min(done + FILL_STEP, len(keys)))
-            yield
-        remaining = iter(keys)
-        for _ in steps:
-            for key in islice(remaining, FILL_STEP):
-                self.add(key)
-            yield
+    def add_all(self, keys: Collection[bytes]) -> None:
+        """Add `keys`.  Their buckets are made first, so none of them has to move."""
+        self.reserve(self.count + len(keys))
+        for key in keys:
+            self.add(key)
 
     def copy(self) -> Self:
         """Return an equal index with buckets of its own."""
@@ -140,12 +132,17 @@ class Buckets:
             if draw() * longest < len(bucket):
                 return bucket[floor(draw() * len(bucket))]
 
+    # Former names
+
+    @property
+    def lists(self) -> list[list[bytes]]:
+        return self._buckets
+
 
 def index_of(keys: Collection[bytes], seed: int) -> Buckets:
-    """Return a new index of `keys`, which is built in one step."""
+    """Return a new index of `keys`."""
     index = Buckets(seed)
-    for _ in index.fill(keys):
-        pass
+    index.add_all(keys)
     return index
 
 

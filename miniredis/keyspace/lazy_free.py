@@ -105,7 +105,7 @@ def _parts(value: Any) -> Iterator[Any]:
         yield value.groups
         return
     if type(value) is not List and value.index:
-        yield value.index.lists
+        yield from value.index.parts
     if type(value) is Hash and value.deadlines:
         yield from value.deadlines.parts
     yield from (value.scores, value.order) if type(value) is SortedSet else (value,)
@@ -125,7 +125,7 @@ def _empty(parts: Iterable[Any]) -> Iterator[int]:
 
 def _empty_database(database: Database) -> Iterator[int]:
     """Free the keys and values of `database`, some at each `next`, and yield the number of freed elements."""
-    yield from _empty([database.keys.lists, database.expiring.lists, *database.expiring_hashes.parts])
+    yield from _empty([*database.keys.parts, *database.expiring.parts, *database.expiring_hashes.parts])
     for shard in database.all_shards:
         yield from _empty([shard.expires, shard.touched, shard.weights])
         while shard.values:

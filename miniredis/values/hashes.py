@@ -42,10 +42,6 @@ class Hash(IndexedDict[bytes]):
         before = len(self)
         if self.encoding != "hashtable":
             self._make_room(words, settings)
-        if self.index is not None:
-            for field in words[:1] if len(words) == 2 else dict.fromkeys(words[::2]):
-                if field not in self:
-                    self.index.add(field)
         if self.element_bytes is not None:
             for at in range(0, len(words), 2):
                 field, value = words[at], words[at + 1]
@@ -55,6 +51,8 @@ class Hash(IndexedDict[bytes]):
             self[words[0]] = words[1]
         else:
             self.update(zip(words[::2], words[1::2], strict=True))
+        if self.index is not None:
+            self._index_newest(self.index, len(self) - before)
         if len(self) > settings.hash_max_listpack_entries:
             self.encoding = "hashtable"
         return len(self) - before

@@ -8,6 +8,7 @@ A very large one gets it in advance (indexing.py).
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from random import Random
 from typing import TypeVar
 
@@ -27,6 +28,13 @@ class IndexedDict(dict[bytes, V]):
     element_bytes: int | None  # the total length of the keys and values, once keyspace/weights.py has asked for it
     encoding: str
     index: Buckets | None
+
+    def _index_newest(self, index: Buckets, count: int) -> None:
+        """Add the last `count` keys to `index`.  A dict keeps the order of insertion, so those are the new ones."""
+        if count == 1:
+            index.add(next(reversed(self)))
+        elif count:
+            index.add_all(list(islice(reversed(self), count)))
 
     def remove(self, key: bytes) -> bool:
         """Remove `key`, and return whether it existed."""

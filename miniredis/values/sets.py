@@ -58,27 +58,24 @@ class Set(IndexedDict[None]):
         if self.element_bytes is not None:
             members = dict.fromkeys(filterfalse(self.__contains__, members))
             self.element_bytes += sum(map(len, members))
-        if self.encoding == "hashtable":
-            if self.index is None:
-                self.update(dict.fromkeys(members))
-            else:
-                for member in members:
-                    if member not in self:
-                        self[member] = None
-                        self.index.add(member)
-        else:
+        if self.encoding != "hashtable":
+            members = iter(members)  # the loop leaves the rest of them when the set has become a hashtable
             for member in members:
                 if member not in self:
                     self._convert_for(member, settings)
                     self[member] = None
                     if self.encoding == "intset" and len(self) > settings.set_max_intset_entries:
                         self.encoding = "hashtable"
+                    if self.encoding == "hashtable":
+                        break
+        if self.encoding == "hashtable":
+            self.update(dict.fromkeys(members))
+            if self.index is not None:
+                self._index_newest(self.index, len(self) - before)
         return len(self) - before
 
     def _convert_for(self, member: bytes, settings: RedisSettings) -> None:
-        """Convert where Redis would before it adds `member`, which is new."""
-        if self.encoding == "hashtable":
-            return
+        """Convert an intset or a listpack where Redis would, before `member` is added, which is new."""
         if self.encoding == "intset":
             if parse_integer(member) is not None:
                 return
