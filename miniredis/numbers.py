@@ -96,6 +96,8 @@ def format_float(number: float) -> bytes:
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
+    if not exponent and len(fraction) < 7:  # the usual fraction, which both write alike
+        return (sign + mantissa).encode()
     if fraction == "0":
         fraction = ""
     digits = (whole + fraction).lstrip("0")

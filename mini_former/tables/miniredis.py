@@ -75,6 +75,7 @@ NAMES: dict[str, dict[str, str]] = {
     "miniredis.scripting.sandbox": {"mini_infra.former.redis_names": "SANDBOX"},
     "miniredis.scripting.scripts": {
         "mini_infra.former.redis_names": "SHEBANG_FLAGS",
+        "miniredis.scripting.arguments": "EXACT_MAX",
         "miniredis.scripting.sandbox": "DEPTH_MAX",
         "miniredis.scripting.shebang": "ALLOW_STALE DECLARABLE",
     },

@@ -134,6 +134,13 @@ local STRINGS, ARRAYS, MAPS = {[0xD9] = 1, [0xDA] = 2, [0xDB] = 4}, {[0xDC] = 2,
 local function read(data, at, depth)
     local first = byte(data, at)
     if not first then missing() end
+    -- A short string is the most frequent value.  Its size is in its first byte.
+    if first >= 0xA0 and first < 0xC0 then
+        local last = at + first - 0xA0
+        if last > #data then missing() end
+        return sub(data, at + 1, last), last + 1
+    end
+
     -- A number, nil or a boolean.
     if first < 0x80 then return first, at + 1 end
     if first >= 0xE0 then return first - 0x100, at + 1 end
@@ -142,11 +149,11 @@ local function read(data, at, depth)
     local number = NUMBERS[first]
     if number then return number[1](data, at + 1, number[2]), at + 1 + number[2] end
 
-    -- A string.  The size of a short one is in its first byte.
+    -- A longer string.
     local width = STRINGS[first]
-    if width or first >= 0xA0 and first < 0xC0 then
-        local size = width and read_integer(data, at + 1, width) or first - 0xA0
-        at = at + 1 + (width or 0)
+    if width then
+        local size = read_integer(data, at + 1, width)
+        at = at + 1 + width
         if at + size - 1 > #data then missing() end
         return sub(data, at, at + size - 1), at + size
     end

@@ -53,7 +53,8 @@ local redis = {
     REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
     REDIS_VERSION = python.version, REDIS_VERSION_NUM = python.version_number,
 }
-local python_call, python_call_many, DIRECT_MAX = python.call, python.call_many, 200
+-- lupa needs quadratic time for the arguments of a call, so more than DIRECT_MAX of them are passed in a table.
+local python_call, python_call_many, DIRECT_MAX = python.call, python.call_many, 32
 
 function redis.call(...)
     local value, failure, counted                        -- counted: the error is already in the statistics

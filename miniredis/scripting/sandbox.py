@@ -40,6 +40,7 @@ from miniredis.wire.replies import (
 )
 
 DEPTH_MAX = 200  # of a table returned as a reply
+UNPACKED_MAX = 4000  # values that are put on Lua's stack at once; it has room for 8000
 
 TYPE_FIELDS = {b"err", b"ok", b"double", b"big_number", b"verbatim_string", b"map", b"set"}
 """A returned table with one of these fields is not an array, but a reply of that type."""
@@ -74,11 +75,20 @@ class Sandbox:
         self.run: Callable[[Any, Any, Any], Any]
         self.load_library: Callable[[bytes, Callable[..., bytes | None]], bytes | None]
         self.call: Callable[[Any, Any, Any], Any]
+        self._unpack: Callable[[Any, int, int], Any] = self.runtime.eval(b"unpack")
         minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
         self.holds_minus_zero: Callable[[Any], bool] = self.runtime.eval(minus_zero)
         self.used_kib: Callable[[], float] = self.runtime.eval(b"function() return collectgarbage('count') end")
         table = self.table_from({name.encode(): value for name, value in python.items()})
         self.compile, self.run, self.load_library, self.call = load(_program(b"sandbox"))(table, _program)
+
+    def elements(self, table: Any, count: int) -> list[Any]:
+        """Return the first `count` elements of a Lua table.  To read them one by one would take several times as long."""
+        found: list[Any] = []
+        for first in range(1, count + 1, UNPACKED_MAX):
+            values = self._unpack(table, first, min(first + UNPACKED_MAX - 1, count))
+            found += values if type(values) is tuple else [values]
+        return found
 
     # -- a reply as a script sees it ------------------------------------------------------------------------------
 
@@ -119,9 +129,7 @@ class Sandbox:
         return self._array(value, protocol)
 
     def _array(self, values: Any, protocol: int) -> Any:
-        if not set(map(type, values)) <= {bytes, int}:
-            values = [self.from_reply(value, protocol) for value in values]
-        return self.table_from(values)
+        return self.table_from([one if type(one) is bytes else self.from_reply(one, protocol) for one in values])
 
     def _of_resp3(self, value: Any) -> Any:
         """Convert a type that only RESP3 has to a table whose one field names the type.  Return None for other types."""

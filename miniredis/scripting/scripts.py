@@ -10,12 +10,12 @@ Redis handles those other clients from within the same hook (`script.c`, scriptI
 hook calls `engine.serve_while_busy`, which server.py provides.
 
 Next: sandbox.py, for what crosses between Lua and Python, and sandbox.lua, for what a script sees.
+fast.py skips the checks of a call if none can fail.
 """
 
 from __future__ import annotations
 
 import logging
-import math
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
@@ -29,7 +29,8 @@ from miniredis.cluster import routing
 from miniredis.command import Command, Flag, find
 from miniredis.errors import Busy, BusyWithFunction, OutOfMemory, RedisError
 from miniredis.keyspace.slots import key_slot
-from miniredis.numbers import format_float
+from miniredis.scripting.arguments import request_of
+from miniredis.scripting.fast import FastCalls
 from miniredis.scripting.functions import Function
 from miniredis.scripting.random48 import Random48
 from miniredis.scripting.sandbox import Sandbox
@@ -46,8 +47,6 @@ logger = logging.getLogger("miniredis.lua")
 KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 LOG_LEVELS = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
 REPLICATE_AOF, REPLICATE_ALL = 1, 3
-EXACT_MAX = 2**62
-"""An integer above this is printed as a double."""
 
 LONGEST_CODE = 31
 """An error whose first space comes later than after so many bytes has no code."""
@@ -102,6 +101,8 @@ class Scripts:
         self.protocol = 2
         self.replicate = REPLICATE_ALL
         self.dice = Random48(engine.random.getrandbits(48))  # the random generator behind math.random
+        self.fast = FastCalls(self, self._call)
+        self.call = self.fast.call if engine.settings.fast_paths else self._call
         self.sandbox = self.new_sandbox()
         self.running_in = self.sandbox  # functions have a sandbox of their own
 
@@ -110,7 +111,7 @@ class Scripts:
         major, minor, patch = map(int, self.engine.version.split("."))
         return Sandbox(
             {
-                "call": self._call,
+                "call": self.call,
                 "call_many": self._call_many,
                 "may_call": self._may_call,
                 "tick": self._tick,
@@ -192,6 +193,7 @@ class Scripts:
         self.spent_instructions = 0
         if not caller.in_exec:
             engine.told_time_us = None
+        self.fast.begin()
         try:
             result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))
             if type(result) is tuple:
@@ -199,6 +201,7 @@ class Scripts:
             return sandbox.to_reply(result, self.protocol)
         finally:
             self.running, self.function_request = None, ()
+            self.fast.end()
             if self.busy:
                 self.busy = False
                 engine.guards.discard("busy")
@@ -274,7 +277,7 @@ class Scripts:
     def _call(self, *words: Any) -> Any:
         """Serve redis.call and redis.pcall.  Return the reply for Lua, or (None, error text, whether it was counted)."""
         try:
-            request = [word if type(word) is bytes else _argument(word) for word in words]
+            request = request_of(words)
             if not request:
                 raise RedisError("ERR Please specify at least one argument for this redis lib call")
         except RedisError as error:
@@ -283,15 +286,17 @@ class Scripts:
             reply = self._execute(request)
         except RedisError as error:
             reply = error
-        if type(reply) is bytes or type(reply) is int:
-            return reply
+        return self.for_lua(reply)
+
+    def for_lua(self, reply: Any) -> Any:
+        """Return the reply of a command as `_call` passes it to Lua."""
         if isinstance(reply, RedisError):
             return None, reply.text.encode("latin-1", "replace"), True
         return self.running_in.from_reply(reply, self.protocol)
 
     def _call_many(self, count: int, words: Any) -> Any:
-        """Serve a redis.call or redis.pcall whose words come in a table, because they do not fit on Lua's stack."""
-        return self._call(*(words[index] for index in range(1, count + 1)))
+        """Serve a redis.call or redis.pcall whose `count` words come in a table.  sandbox.lua says why."""
+        return self.call(*self.running_in.elements(words, count))
 
     def _execute(self, request: list[bytes]) -> Any:
         """Carry out a command of the running script.  Raises RedisError if the script may not call it."""
@@ -358,7 +363,7 @@ class Scripts:
         if not words:
             return None, b"ERR Please specify at least one argument for this redis lib call"
         try:
-            request = [word if type(word) is bytes else _argument(word) for word in words]
+            request = request_of(words)
         except RedisError as error:
             return None, error.text.encode()
         command = find(request, self.engine.commands)
@@ -379,6 +384,7 @@ class Scripts:
             if elapsed_us < threshold_ms * 1000 and not (budget and self.spent_instructions > budget):
                 return None
             self.busy = True
+            self.fast.end()  # other clients are served from now on, and they may change the server's state
             engine.guards.add("busy")
             logger.warning(
                 "Slow script detected: still in execution after %d milliseconds. You can try killing the script using the "
@@ -400,6 +406,7 @@ class Scripts:
 
     def _set_replication(self, where: int) -> None:
         self.replicate = where
+        self.fast.end()
 
 
 @cache
@@ -414,15 +421,6 @@ def _traits(command: Command) -> tuple[bool, bool, bool]:
         bool(flags & (Flag.WRITE | Flag.MAY_REPLICATE)),
         bool(flags & Flag.DENYOOM),
     )
-
-
-def _argument(word: Any) -> bytes:
-    """Return the text of a Lua number, as a command is given it.  Raises RedisError for a value that is not a number."""
-    if type(word) is int and -EXACT_MAX <= word <= EXACT_MAX:
-        return b"%d" % word
-    if type(word) is int or type(word) is float:
-        return b"-nan" if word != word and math.copysign(1, word) < 0 else format_float(float(word))
-    raise RedisError("ERR Lua redis lib command arguments must be strings or integers")
 
 
 keep_former_names(globals())

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from miniredis.keyspace import buckets, glob
+from miniredis.keyspace import glob
 from miniredis.persistence import aof, listpack, rdb
 from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.values import indexing
@@ -60,7 +60,7 @@ def test_a_half_parsed_request_goes_on_after_authentication(kind):
 def redis(monkeypatch):
     """Return a server on which the keys `set`, `hash` and `zset` count as large."""
     monkeypatch.setattr(indexing, "UNINDEXED_MAX", LARGE)
-    monkeypatch.setattr(buckets, "FILL_STEP", 7)
+    monkeypatch.setattr(indexing, "FILL_STEP", 7)
     redis = Redis(
         set_max_intset_entries=4, set_max_listpack_entries=4, hash_max_listpack_entries=4, zset_max_listpack_entries=4
     )

@@ -1,0 +1,99 @@
+"""A fast path for `redis.call`.  You may skip this file: `Scripts._call` gives the same replies, and `fast-paths no` uses
+only that.  docs/benchmarks/redis.md says what the fast paths gain.
+
+For most calls no check can fail, and that is known when the script begins.  `call` runs them without the checks, and does
+the work of `Session.carry_out` and `Engine.call` itself.  A call still takes the plain path if
+
+  - the server is a replica or a node of a cluster, replays its log, or refuses writes for any reason,
+  - the server has a monitor, or a client that tracks keys,
+  - the script is busy, or has called `redis.set_repl`,
+  - the user's permissions depend on the arguments of the request, or
+  - the command is not allowed in this script, may block, needs the session, or has two words.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from miniredis.command import CommandTable, Flag
+from miniredis.errors import RedisError
+from miniredis.scripting.arguments import request_of
+from miniredis.wire.requests import Request
+
+Scripts = Any  # of scripts.py, whose import would put this module into the engine's import cycle
+
+
+class FastCalls:
+    """Serves the usual calls of one server's scripts, and passes the others to `plain_call`."""
+
+    def __init__(self, scripts: Scripts, plain_call: Callable[..., Any]) -> None:
+        self.scripts, self.engine, self.plain_call = scripts, scripts.engine, plain_call
+        rows = self.engine.commands.values()
+        self.ordinary = {row for row in rows if not (row.takes_session or row.flags & (Flag.NOSCRIPT | Flag.BLOCKING))}
+        self.reading = {row for row in self.ordinary if not row.flags & (Flag.WRITE | Flag.MAY_REPLICATE)}
+        self.allowed = self.ordinary  # for the running script
+        self.permitted: CommandTable = {}  # for its user, whatever the arguments are; empty while this path is off
+
+    def begin(self) -> None:
+        """Decide which commands of the script that begins need no check."""
+        scripts, engine = self.scripts, self.engine
+        may_refuse = scripts.memory_full or engine.write_error or engine.replication.may_refuse or engine.cluster
+        if not (may_refuse or engine.loading or engine.obeying or engine.monitors or engine.tracked):
+            self.permitted = engine.acl.unchecked_commands(scripts.session.account)
+            self.allowed = self.reading if scripts.read_only else self.ordinary
+
+    def end(self) -> None:
+        """Send all calls down the plain path, until the next script begins."""
+        self.permitted = {}
+
+    def call(self, *words: Any) -> Any:
+        """Serve redis.call and redis.pcall, as `Scripts._call` does."""
+        # Choose the fast or the plain path.
+        count = len(words)
+        command = self.permitted.get(words[0]) if count else None
+        if command is None or command not in self.allowed or not command.fewest <= count <= command.most:
+            return self.plain_call(*words)
+        request: Request = words
+        for word in words:
+            if type(word) is not bytes:
+                try:
+                    request = request_of(words)
+                except RedisError:
+                    return self.plain_call(*words)
+                break
+
+        # Run the command.  CPython calls a function much faster if the arguments are spelled out.
+        scripts, engine = self.scripts, self.engine
+        database, dirty = scripts.session.database, engine.dirty
+        handler: Any = command.handler
+        started_us = engine.clock.monotonic_us()
+        try:
+            if count == 2:
+                reply = handler(database, request[1])
+            elif count == 3:
+                reply = handler(database, request[1], request[2])
+            elif count == 4:
+                reply = handler(database, request[1], request[2], request[3])
+            else:
+                reply = handler(database, *request[1:])
+        except RedisError as error:
+            reply = error
+        except Exception as error:
+            reply = engine.fault(command, error)
+        spent_us = engine.clock.monotonic_us() - started_us
+
+        # Log what it has changed.
+        if command.writes:
+            scripts.wrote = True
+            if (engine.propagate_to or engine.replicate_to) and engine.dirty != dirty and not engine.replaced:
+                engine.pending.append((database.index, request))
+        engine.replaced = False
+
+        # Count the call, and convert its reply.
+        kind = type(reply)
+        if (kind is int or kind is bytes) and spent_us < engine.ordinary_us:
+            engine.stats.commands[command.name][spent_us] += 1
+            return reply
+        scripts.session.count(command, request, spent_us, reply)
+        return scripts.for_lua(reply)
