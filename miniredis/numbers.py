@@ -56,6 +56,8 @@ def integer_between(text: bytes, low: int, high: int, error: str | None = None) 
 
 def parse_float(text: bytes | bytearray) -> float | None:
     """Read all of `text` as strtod does, or return None.  Hexadecimal and infinity are valid; spaces and NaN are not."""
+    if text.isdigit():
+        return float(text)
     text = bytes(text)
     if not _CONVERSION.fullmatch(text):
         return None

@@ -13,15 +13,20 @@ the work of `Session.carry_out` and `Engine.call` itself.  A call still takes th
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any
 
 from miniredis.command import CommandTable, Flag
 from miniredis.errors import RedisError
 from miniredis.scripting.arguments import request_of
+from miniredis.wire.replies import OK
 from miniredis.wire.requests import Request
+from serving.clock import SystemClock
 
 Scripts = Any  # of scripts.py, whose import would put this module into the engine's import cycle
+
+OK_FIELDS = {b"ok": b"OK"}
 
 
 class FastCalls:
@@ -34,6 +39,11 @@ class FastCalls:
         self.reading = {row for row in self.ordinary if not row.flags & (Flag.WRITE | Flag.MAY_REPLICATE)}
         self.allowed = self.ordinary  # for the running script
         self.permitted: CommandTable = {}  # for its user, whatever the arguments are; empty while this path is off
+        # The system's clock can be read by a function of C, which saves two Python calls for each command.
+        self.now_ns = time.monotonic_ns if type(self.engine.clock) is SystemClock else self._nanoseconds
+
+    def _nanoseconds(self) -> int:
+        return int(1000 * self.engine.clock.monotonic_us())
 
     def begin(self) -> None:
         """Decide which commands of the script that begins need no check."""
@@ -64,10 +74,10 @@ class FastCalls:
                 break
 
         # Run the command.  CPython calls a function much faster if the arguments are spelled out.
-        scripts, engine = self.scripts, self.engine
+        scripts, engine, now_ns = self.scripts, self.engine, self.now_ns
         database, dirty = scripts.session.database, engine.dirty
         handler: Any = command.handler
-        started_us = engine.clock.monotonic_us()
+        started = now_ns()
         try:
             if count == 2:
                 reply = handler(database, request[1])
@@ -81,7 +91,7 @@ class FastCalls:
             reply = error
         except Exception as error:
             reply = engine.fault(command, error)
-        spent_us = engine.clock.monotonic_us() - started_us
+        spent_us = (now_ns() - started) // 1000
 
         # Log what it has changed.
         if command.writes:
@@ -90,10 +100,12 @@ class FastCalls:
                 engine.pending.append((database.index, request))
         engine.replaced = False
 
-        # Count the call, and convert its reply.
+        # Count the call, and convert its reply.  The most frequent kinds need no further call.
         kind = type(reply)
-        if (kind is int or kind is bytes) and spent_us < engine.ordinary_us:
+        if spent_us < engine.ordinary_us and (kind is int or kind is bytes or kind is list or reply is OK):
             engine.stats.commands[command.name][spent_us] += 1
-            return reply
+            if kind is list:
+                return scripts.running_in.array(reply, scripts.protocol)
+            return scripts.running_in.table_from(OK_FIELDS) if reply is OK else reply
         scripts.session.count(command, request, spent_us, reply)
         return scripts.for_lua(reply)

@@ -100,7 +100,7 @@ class Sandbox:
         if value is None or value is NULL_ARRAY:
             return False if protocol == 2 else None
         if kind is list:
-            return self._array(value, protocol)
+            return self.array(value, protocol)
         if kind is Status:
             return self.table_from({b"ok": value.encode()})
         if kind is bool:
@@ -126,10 +126,14 @@ class Sandbox:
             value = [item for pair in value.items() for item in pair]
         elif kind is Pairs and protocol == 2:
             value = [item for pair in value for item in pair]
-        return self._array(value, protocol)
+        return self.array(value, protocol)
 
-    def _array(self, values: Any, protocol: int) -> Any:
-        return self.table_from([one if type(one) is bytes else self.from_reply(one, protocol) for one in values])
+    def array(self, values: Any, protocol: int) -> Any:
+        """Convert the elements of a reply, and return them in a Lua table."""
+        null = False if protocol == 2 else None
+        return self.table_from(
+            [one if type(one) is bytes else null if one is None else self.from_reply(one, protocol) for one in values]
+        )
 
     def _of_resp3(self, value: Any) -> Any:
         """Convert a type that only RESP3 has to a table whose one field names the type.  Return None for other types."""

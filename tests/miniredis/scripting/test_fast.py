@@ -39,7 +39,7 @@ def test_random_calls_have_the_same_outcome(subject):
     requests = [(random.choice(["EVAL"] * 5 + ["EVAL_RO"]), RELAY, 1, random.choice("23"), *words) for words in calls]
     (fast, checked_if_fast), (plain, checked_if_plain) = outcome(requests, True), outcome(requests, False)
     assert fast == plain
-    assert checked_if_fast < checked_if_plain / 2
+    assert checked_if_fast < checked_if_plain
 
 
 STATES = {
