@@ -15,7 +15,7 @@ from math import floor
 from random import Random
 from typing import Any, Self
 
-from xxhash import xxh3_64_intdigest
+from xxhash import xxh3_64_digest, xxh3_64_intdigest
 
 from miniredis.keyspace.buckets import LOAD, Buckets
 
@@ -57,8 +57,8 @@ class DeferredBuckets(Buckets):
             super().add_all(keys)
             return
         backlogs, seed = self._backlogs, self._seed
-        for key in keys:
-            backlogs[xxh3_64_intdigest(key, seed) % BACKLOGS].append(key)
+        for key in keys:  # The last byte of the digest is the hash % BACKLOGS, without the cost of a large int.
+            backlogs[xxh3_64_digest(key, seed)[7]].append(key)
         self._waiting += len(keys)
         self.count += len(keys)
         self.reserve(self.count)

@@ -128,7 +128,9 @@ def run(rounds: int, peers: Mapping[str, Peer], absent: dict[str, str], note: No
     for library in sorted({job.library for job in JOBS.values() if job.library}):
         if not is_installed(library):
             absent[library] = "it is not installed; lab/bench/README.md says how to get it"
-    return collect(rounds, {title: job for title, job in JOBS.items() if job.library not in absent}, peers, measure, note)
+    return collect(
+        rounds, {title: job for title, job in JOBS.items() if job.library not in absent}, peers, measure, note
+    )
 
 
 def lines(figures: Mapping[str, Measured]) -> list[str]:

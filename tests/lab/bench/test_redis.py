@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.bench.redis import replication
+from lab.bench.redis import jobs, replication
 from lab.bench.redis import rows as redis
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 from lab.processes.peer import running
@@ -90,6 +90,7 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
         lambda results, kind, *_: results.figures.update({(kind, 1, "GET", "mini"): Figures([5.0], [2.0])}),
     )
     monkeypatch.setattr(redis, "measure_loads", lambda *_: None)
+    monkeypatch.setattr(redis, "measure_jobs", lambda *_: None)
     file = tmp_path / "figures.json"
     result = CliRunner().invoke(main, ["bench", "redis", "--quick", "--json", str(file)])
     assert result.exit_code == 0, result.output
@@ -97,6 +98,25 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
     assert [(row["test"], row["requests_per_s"]) for row in json.loads(file.read_text())["rates"]] == [
         ("GET", [5.0])
     ] * 2
+
+
+@pytest.mark.slow
+def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(jobs, "MEMBERS", 2000)
+    monkeypatch.setattr(jobs, "JOBS", {title: job._replace(count=2) for title, job in jobs.JOBS.items()})
+    monkeypatch.setattr(jobs, "NODE_MODULES", tmp_path)
+    monkeypatch.delenv("NODE_PATH", raising=False)
+    file = tmp_path / "figures.json"
+    result = CliRunner().invoke(main, ["bench", "redis", "--only-jobs", "--rounds", "1", "--json", str(file)])
+    assert result.exit_code == 0, result.output
+    assert (
+        "- bullmq did not take part: it is not installed" in result.output
+        and "CPU <=3 of redis-server" in result.output
+    )
+    measured = json.loads(file.read_text())["jobs"]
+    libraries = {"", "limits"} if jobs.is_installed("limits") else {""}
+    assert list(measured) == [title for title, job in jobs.JOBS.items() if job.library in libraries]
+    assert all(row[name]["cpu_us"][0] > 0 for row in measured.values() for name in ("redis-server", "mini"))
 
 
 @pytest.mark.slow
