@@ -39,7 +39,7 @@ class Job(NamedTuple):
     """One row."""
 
     prepare: Callable[[Redis, int, int], Work]  # takes a client, the server's port and a count; the result is measured
-    count: int  # of jobs in one measurement
+    repeats: int  # jobs in one measurement
     library: str = ""  # the client library, if it may be missing
     times_max: int = 0  # the aim: at most so many times the CPU time of redis-server
 
@@ -119,8 +119,8 @@ def measure(peer: Peer, job: Job) -> dict[str, float]:
     with Redis("127.0.0.1", peer.port, protocol=2, socket_timeout=DEADLINE_S) as client:
         client.flushall()
         client.eval("return 1", 0)  # miniredis starts Lua for its first script
-        _, cpu_s = with_cpu([peer.child], job.prepare(client, peer.port, job.count))
-    return {"rates": job.count / cpu_s, "cpu_us": 1e6 * cpu_s / job.count}
+        _, cpu_s = with_cpu([peer.child], job.prepare(client, peer.port, job.repeats))
+    return {"rates": job.repeats / cpu_s, "cpu_us": 1e6 * cpu_s / job.repeats}
 
 
 def run(rounds: int, peers: Mapping[str, Peer], absent: dict[str, str], note: Note) -> dict[str, dict[str, Samples]]:

@@ -103,7 +103,7 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
 @pytest.mark.slow
 def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(jobs, "MEMBERS", 2000)
-    monkeypatch.setattr(jobs, "JOBS", {title: job._replace(count=2) for title, job in jobs.JOBS.items()})
+    monkeypatch.setattr(jobs, "JOBS", {title: job._replace(repeats=2) for title, job in jobs.JOBS.items()})
     monkeypatch.setattr(jobs, "NODE_MODULES", tmp_path)
     monkeypatch.delenv("NODE_PATH", raising=False)
     file = tmp_path / "figures.json"
