@@ -84,18 +84,15 @@ class Gossiping:
     def _send(self, link: Link, type_: Type) -> None:
         """Send a message that tells of some random nodes, and of all suspected ones."""
         cluster, myself = self.cluster, self.view.myself
-        known = [node for node in self.view.others if not node.has_no_address]
+        known = [node for node in self.view.others if not node.has_no_address or node.is_suspected or node.has_failed]
         chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
         chosen += [node for node in known if node.is_suspected and node not in chosen]
-        message = cluster.message(type_, gossip=[self._entry(node) for node in chosen], hostname=myself.hostname)
+        ahead_ms = cluster.engine.clock.now_ms() - cluster.running_ms()
+        message = cluster.message(type_, gossip=[_entry(node, ahead_ms) for node in chosen], hostname=myself.hostname)
         if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would log a warning for each of these
             message.shard_id = myself.shard_id
             message.bans = {id_: max(0, until - cluster.running_ms()) // 1000 for id_, until in self.bans.items()}
         link.send(message)
-
-    def _entry(self, node: Node) -> Gossip:
-        sent_s, received_s = (self.cluster.wall_ms(at) // 1000 % 2**32 for at in (node.ping_sent_at, node.pong_at))
-        return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)
 
     # -- meeting and forgetting -------------------------------------------------------------------------------------
 
@@ -190,8 +187,11 @@ class Gossiping:
 
     def _is_overtaken(self, sender: Node, message: Message) -> bool:
         """Return whether `message` is older than what is known of `sender`.  Its two links do not keep one order."""
-        epoch = message.current_epoch if message.master else message.config_epoch
-        return bool(sender.slots) and epoch < sender.config_epoch
+        if not sender.slots or message.config_epoch >= sender.config_epoch:
+            return False
+        # A master that has become a replica may name an older epoch.  But not for its own slots, as it did as a candidate.
+        was_candidate = message.current_epoch == sender.config_epoch and bool(message.slots & sender.slots)
+        return not message.master or message.current_epoch < sender.config_epoch or was_candidate
 
     def _learn_role(self, sender: Node, message: Message) -> None:
         sender.is_master, sender.master = not message.master, self.view.nodes.get(message.master)
@@ -258,3 +258,10 @@ class Gossiping:
             self.cluster.follow(claimant)
         elif lost and shard_master is view.myself:
             self.cluster.delete_keys(lost)
+
+
+def _entry(node: Node, ahead_ms: int) -> Gossip:
+    """Return what a message tells of `node`.  The wall clock is `ahead_ms` ahead of the node's times."""
+    sent_s = 0 if node.ping_sent_at is None else (node.ping_sent_at + ahead_ms) // 1000 % 2**32
+    received_s = 0 if node.pong_at == NEVER else (node.pong_at + ahead_ms) // 1000 % 2**32
+    return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)

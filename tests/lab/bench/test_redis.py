@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.bench.redis import jobs, replication
+from lab.bench.redis import cluster, jobs, replication
 from lab.bench.redis import rows as redis
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 from lab.processes.peer import running
@@ -109,14 +109,21 @@ def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypa
     file = tmp_path / "figures.json"
     result = CliRunner().invoke(main, ["bench", "redis", "--only-jobs", "--rounds", "1", "--json", str(file)])
     assert result.exit_code == 0, result.output
-    assert (
-        "- bullmq did not take part: it is not installed" in result.output
-        and "CPU <=3 of redis-server" in result.output
-    )
+    assert "- bullmq did not take part: it is not installed" in result.output
+    assert "CPU <=3 of redis-server" in result.output
     measured = json.loads(file.read_text())["jobs"]
     libraries = {"", "limits"} if jobs.is_installed("limits") else {""}
     assert list(measured) == [title for title, job in jobs.JOBS.items() if job.library in libraries]
     assert all(row[name]["cpu_us"][0] > 0 for row in measured.values() for name in ("redis-server", "mini"))
+
+
+@pytest.mark.slow
+def test_a_cluster_is_measured_and_judged(monkeypatch):
+    monkeypatch.setattr(cluster, "SERVERS", {"mini": REAL.start})
+    monkeypatch.setattr(cluster, "ROWS", {"SET, -P 16": ("SET", 16)})
+    monkeypatch.setattr(cluster, "TURNS", 2)
+    report = "\n".join(cluster.run(1, 2000, lambda _: None))
+    assert report.count("| SET, -P 16") == 2 and "mini µs" in report
 
 
 @pytest.mark.slow
