@@ -56,6 +56,8 @@ def integer_between(text: bytes, low: int, high: int, error: str | None = None) 
 
 def parse_float(text: bytes | bytearray) -> float | None:
     """Read all of `text` as strtod does, or return None.  Hexadecimal and infinity are valid; spaces and NaN are not."""
+    if text.isdigit():
+        return float(text)
     text = bytes(text)
     if not _CONVERSION.fullmatch(text):
         return None
@@ -96,6 +98,8 @@ def format_float(number: float) -> bytes:
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
+    if not exponent and len(fraction) < 7:  # the usual fraction, which both write alike
+        return (sign + mantissa).encode()
     if fraction == "0":
         fraction = ""
     digits = (whole + fraction).lstrip("0")
