@@ -5,6 +5,7 @@ import secrets
 import shlex
 import sys
 from pathlib import Path
+from textwrap import fill
 from time import monotonic
 from typing import TYPE_CHECKING
 
@@ -31,9 +32,16 @@ Try it:
 @click.command(epilog=EPILOG, no_args_is_help=True)
 @click.argument("subject", type=Choice(list(SOLUTIONS)))
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
-@click.option("--stage", type=int, metavar="N", help="Show this task.  With a COMMAND, check only this stage.")
+@click.option("--stage", metavar="N", help="Show this task, such as 3 or 5a.  With a COMMAND, check only this stage.")
 @click.option("--starter", "wants_starter", is_flag=True, help="Write my_SUBJECT.py, with the arguments and the codec.")
 @click.option("--solution", is_flag=True, help="Print our one-file server.")
+@click.option(
+    "--repeat",
+    type=click.IntRange(1),
+    default=1,
+    metavar="N",
+    help="Check N times with new seeds, or until a stage fails.",
+)
 @click.option("--seed", type=int, help="Draw the same keys and values as in an earlier run.")
 @click.option(
     "--timeout-factor", type=click.IntRange(1, 1000), default=1, help="Multiply all time limits, for a slow program."
@@ -41,9 +49,10 @@ Try it:
 def build(
     subject: str,
     command: tuple[str, ...],
-    stage: int | None,
+    stage: str | None,
     wants_starter: bool,
     solution: bool,
+    repeat: int,
     seed: int | None,
     timeout_factor: int,
 ) -> None:
@@ -52,9 +61,8 @@ def build(
     Without a COMMAND, this shows the stages and a task.  With one, it starts your program and checks stage after stage.
     The exit code is 0 if they pass, and 1 if one fails.
     """
-    numbers = range(1, len(tasks.titles(subject)) + 1)
-    if stage not in (None, *numbers):
-        raise click.BadParameter(f"the stages are 1 to {numbers[-1]}.", param_hint="--stage")
+    if not (labels := tasks.labels(subject, stage)):
+        raise click.BadParameter(f"the stages are {', '.join(tasks.titles(subject))}.", param_hint="--stage")
     if wants_starter + solution + bool(command) > 1:
         raise click.UsageError("Give only one of --starter, --solution and a COMMAND.")
     if solution:
@@ -64,9 +72,10 @@ def build(
     elif not command:
         show_task(subject, stage)
     else:
-        options = cluster.Options(command, secrets.randbelow(10_000) if seed is None else seed, timeout_factor)
-        for number in [stage] if stage else numbers:
-            check(subject, number, options)
+        first_seed = secrets.randbelow(10_000) if seed is None else seed
+        for run in range(repeat):
+            for label in labels:
+                check(subject, label, cluster.Options(command, first_seed + run, timeout_factor), repeat)
         if not stage:
             click.echo(f"\nAll stages pass.  To compare yours with ours: {mini()} build {subject} --solution")
 
@@ -81,37 +90,43 @@ def write_starter(subject: str) -> None:
     click.echo(f"Begin at the TODO in {path}.  To check it:\n  {mini()} build {subject} -- python3 {path}")
 
 
-def show_task(subject: str, stage: int | None) -> None:
+def show_task(subject: str, stage: str | None) -> None:
     if stage is None:
         click.echo(drawable(tasks.introduction(subject)) + "\n")
-        click.echo(table(["stage", "task"], enumerate(tasks.titles(subject), 1)) + "\n")
-    click.echo(drawable(tasks.task(subject, stage or 1)))
+        click.echo(table(["stage", "task"], tasks.titles(subject).items()) + "\n")
+    click.echo(drawable("\n\n".join(tasks.task(subject, label) for label in tasks.labels(subject, stage or "1"))))
     click.echo(f"\nTo check your program:  {mini()} build {subject} -- COMMAND")
     if stage is None:
         click.echo(f"To read another task:   {mini()} build {subject} --stage 2")
         click.echo(f"To begin in Python:     {mini()} build {subject} --starter")
 
 
-def check(subject: str, number: int, options: cluster.Options) -> None:
+def check(subject: str, label: str, options: cluster.Options, repeat: int) -> None:
     """Check one stage and print its verdict.  Exit if it fails."""
 
     def show_progress(text: str) -> None:
         if sys.stdout.isatty():
             click.echo(f"\r{text[: WIDTH - 1]:{WIDTH - 1}}\r", nl=False)
 
-    began, title = monotonic(), f"{number}. {tasks.titles(subject)[number - 1]}"
+    began, title = monotonic(), f"{label}. {tasks.titles(subject)[label]}"
     try:
-        passed, text = asyncio.run(checker.run_stage(checker.stages_of(subject)[number - 1], options, show_progress))
+        text, rules, evidence = asyncio.run(
+            checker.run_stage(checker.stages_of(subject)[label], options, show_progress)
+        )
     except asyncio.CancelledError:
         raise click.Abort from None
     finally:
         show_progress("")
-    if passed:
+    if not evidence:
         click.echo(f"{click.style('pass', fg='green')}  {title:22}{monotonic() - began:5.1f} s  {text}".rstrip())
         return
-    same_stage = f"{mini()} build {subject} --stage {number}"
-    slower = f" --timeout-factor {options.timeout_factor}" if options.timeout_factor > 1 else ""
+    for rule in rules:
+        click.echo(f"{click.style('  ok', fg='green')}  " + fill(rule, WIDTH - 6).replace("\n", "\n      "))
+    same_stage = f"{mini()} build {subject} --stage {label}"
+    numbers = {"--repeat": repeat, "--timeout-factor": options.timeout_factor}
+    flags = "".join(f" {flag} {number}" for flag, number in numbers.items() if number > 1)
     click.echo(f"{click.style('FAIL', fg='red')}  {title}\n{drawable(text)}\n")
     click.echo(f"The task:   {same_stage}")
-    click.echo(f"Try again:  {same_stage} --seed {options.seed}{slower} -- {shlex.join(options.command)}")
+    click.echo(f"Evidence:   {evidence / 'log.txt'}")
+    click.echo(f"Try again:  {same_stage} --seed {options.seed}{flags} -- {shlex.join(options.command)}")
     sys.exit(1)

@@ -6,15 +6,16 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from tempfile import TemporaryDirectory
 from time import monotonic
 from typing import Any, NamedTuple, Self, TypeVar
 
 from lab.processes.child import reserved_port
-from lab.processes.links import Links
 
 from .failure import Failure, NoReply, Retriable
+from .log import Log
+from .network import Network
 from .node import HOST, Node
+from .output import Output
 
 T = TypeVar("T")
 START_S, REPLY_S, EVENTUALLY_S = 10, 10, 20
@@ -23,7 +24,7 @@ POLL_S = 0.03
 
 
 class Stage(NamedTuple):
-    """One row of a subject's table.  The check may return what it has counted."""
+    """One row of a subject's table, for one heading of its page.  The check may return what it has counted."""
 
     check: Callable[["Cluster"], Coroutine[Any, Any, str | None]]
     nodes: int
@@ -40,71 +41,115 @@ class Options:
 
 
 class Cluster:
-    """The nodes of one stage, with empty folders and a relay on each link.  `cleanup` removes all of that."""
+    """The nodes of one stage, with empty folders in `root` and a relay on each link.  `cleanup` ends nodes and relays."""
 
-    def __init__(self, stage: Stage, options: Options, cleanup: ExitStack) -> None:
-        self.rule = "The program starts, and listens on its port."  # what is being checked; a failure begins with it
+    def __init__(self, stage: Stage, options: Options, root: Path, cleanup: ExitStack) -> None:
+        self.log, self.cleanup, self.seed = Log(), cleanup, options.seed
+        self.rules: list[str] = []
         self.events: list[str] = []  # what the checker has done to the nodes
-        self.random, self.cleanup = Random(options.seed), cleanup
+        self.random = Random(options.seed)
         self.start_s, self.reply_s = START_S * options.timeout_factor, stage.reply_s * options.timeout_factor
         self.eventually_s = EVENTUALLY_S * options.timeout_factor
         self.all = range(stage.nodes)
         self.ports = [reserved_port(cleanup) for _ in self.all]
-        self._links = Links()
-        cleanup.callback(self._links.close)
-        for index in self.all:
-            self._links.place(str(index), {"port": self.ports[index]})
-        root = Path(cleanup.enter_context(TemporaryDirectory(prefix="mini-build-", ignore_cleanup_errors=True)))
+        self._network, self._isolated = Network(self.ports, cleanup), set[int]()
         self.nodes: list[Node] = []
         for index, port in enumerate(self.ports):
-            (folder := root / str(index)).mkdir()
+            (folder := root / f"node-{index}").mkdir()
             peers = [self.peer_port(index, other) for other in self.all]
-            arguments = ["--port", port, "--dir", folder, "--peers", *peers]
-            self.nodes.append(Node(index, port, [*options.command, *map(str, arguments)]))
+            command = [*options.command, *map(str, ["--port", port, "--dir", folder, "--peers", *peers])]
+            self.nodes.append(Node(index, port, folder, command, Output(self.log, index)))
             cleanup.callback(self.nodes[index].kill)
+        self.rule = "The program starts, and listens on its port."
+
+    @property
+    def rule(self) -> str:
+        """The rule that is being checked.  When a check sets the next one, this one has passed."""
+        return self.rules[-1]
+
+    @rule.setter
+    def rule(self, text: str) -> None:
+        if self.rules[-1:] != [text]:
+            self.rules.append(text)
+            self.log.add("rule", [], text)
+
+    def random_for(self, purpose: str) -> Random:
+        """Return a generator that depends only on the seed and `purpose`.  `random` also depends on retries and timing."""
+        return Random(f"{self.seed} {purpose}")
 
     def draw(self, prefix: str) -> str:
         """Return a new key or value, which the program cannot know in advance."""
         return f"{prefix}-{self.random.getrandbits(40):010x}"
 
     def peer_port(self, source: int, target: int) -> int:
-        return self._links.dial(str(source), str(target), "port")
+        return self.ports[target] if source == target else self._network.relays[source, target].port
 
     def is_healthy(self, index: int) -> bool:
-        """Return whether a node is neither killed nor isolated."""
-        return self.nodes[index].process is not None and str(index) not in self._links.sides
+        """Return whether a node is neither killed, nor frozen, nor isolated."""
+        return index in self._network.running and not self.nodes[index].is_frozen and index not in self._isolated
+
+    def note(self, text: str, *indexes: int) -> None:
+        """Record what the checker has done to these nodes.  A `{}` in the text becomes their names."""
+        self.events.append(text.replace("{}", f"node {'+'.join(map(str, indexes))}"))
+        self.log.add("fault", indexes, self.events[-1])
 
     # -- faults
 
     async def start(self, *indexes: int) -> None:
         """Start nodes on the folders that they have, and wait until they listen."""
         if self.events:
-            self._note("restarted", indexes)
+            self.note("restarted {}", *indexes)
         for index in indexes:
             self.nodes[index].start()
-            self._links.set_running(str(index), True)
+        self._network.running.update(indexes)
+        self._network.adjust()
         advice = "If it is only slow, compile it first, or use --timeout-factor."
         await self._wait_for_ports(indexes, True, f"does not listen on {{}} after {self.start_s:g} s. {advice}")
 
     async def kill(self, *indexes: int) -> None:
-        self._note("killed", indexes)
         for index in indexes:
             self.nodes[index].kill()
-            self._links.set_running(str(index), False)
+        self.note("killed {}", *indexes)
+        self._network.running.difference_update(indexes)
+        self._network.adjust()
         problem = "still listens on {} after kill -9. A forked process has left its process group; please end it."
         await self._wait_for_ports(indexes, False, problem)
 
+    def freeze(self, *indexes: int) -> None:
+        """Stop these nodes with SIGSTOP.  Their connections stay open, and the kernel still accepts new ones."""
+        self.note("froze {}", *indexes)
+        for index in indexes:
+            self.nodes[index].set_frozen(True)
+
+    def resume(self, *indexes: int) -> None:
+        self.note("resumed {}", *indexes)
+        for index in indexes:
+            self.nodes[index].set_frozen(False)
+
     def isolate(self, *indexes: int) -> None:
         """Put a network partition between these nodes and the others.  Clients still reach both sides."""
-        self._note("isolated", indexes)
-        self._links.cut(list(map(str, indexes)))
+        self.note("isolated {}", *indexes)
+        self._isolated.update(indexes)
+        self._network.cut |= {frozenset((one, other)) for one in indexes for other in self.all if other not in indexes}
+        self._network.adjust()
+
+    def cut(self, one: int, other: int) -> None:
+        """Hold all bytes between two nodes.  Both still reach the others."""
+        self.note(f"cut the link {one}-{other}", one, other)
+        self._network.cut.add(frozenset((one, other)))
+        self._network.adjust()
+
+    def delay(self, one: int, other: int, seconds: float) -> None:
+        """Delay all bytes between two nodes, in each direction."""
+        self.note(f"delayed the link {one}-{other} by {seconds:g} s", one, other)
+        self._network.delays_s[frozenset((one, other))] = seconds
+        self._network.adjust()
 
     def heal(self) -> None:
-        self.events.append("healed the network")
-        self._links.heal(list(map(str, self.all)))
-
-    def _note(self, verb: str, indexes: Sequence[int]) -> None:
-        self.events.append(f"{verb} node {'+'.join(map(str, indexes))}")
+        """End all network partitions, cuts and delays.  The bytes that were held arrive now."""
+        self.note("healed the network")
+        self._isolated, self._network.cut, self._network.delays_s = set(), set(), {}
+        self._network.adjust()
 
     async def _wait_for_ports(self, indexes: Sequence[int], listening: bool, problem: str) -> None:
         deadline = monotonic() + self.start_s

@@ -9,6 +9,7 @@ from lab.faults.redis.wire import Streams
 
 from .cluster import Cluster
 from .failure import Failure, NoReply
+from .log import TEXT_MAX
 from .node import HOST
 
 T = TypeVar("T")
@@ -30,9 +31,9 @@ class Reply(Generic[T]):
     raw: bytes
     value: T
 
-    def expect(self, holds: object, expected: str, otherwise: type[Failure] = Failure) -> None:
+    def expect(self, holds: object, expected: str, otherwise: type[Failure] = Failure, write: str = "") -> None:
         if not holds:
-            raise otherwise(self.node, sent=self.sent, expected=expected, received=self.received)
+            raise otherwise(self.node, write, sent=self.sent, expected=expected, received=self.received)
 
 
 class RecordingReader(asyncio.StreamReader):
@@ -59,7 +60,15 @@ class Connection:
         self, sent: str, data: bytes, read: Callable[[Streams], Awaitable[T]], expected: str, split: bool = False
     ) -> Reply[T]:
         """Send `data`, which `sent` describes, and read the reply.  With `split`, the bytes arrive in several pieces."""
-        sent = f"to node {self.node}{', in pieces' * split}: {sent}"
+
+        def record(reply: Reply[T]) -> None:
+            entry.text, entry.reply = reply.sent.removeprefix(address)[:TEXT_MAX], reply.received[:TEXT_MAX]
+
+        entry, address = (
+            self.cluster.log.add("request", [self.node], sent),
+            f"to node {self.node}{', in pieces' * split}: ",
+        )
+        sent = address + sent
         cuts = [2, len(data) // 2, len(data) - 1] if split else []
         kind: type[Failure] = NoReply
         try:
@@ -77,8 +86,14 @@ class Connection:
             kind, problem = Failure, f"The reply is malformed: {error}."
         else:
             raw, self._reader.recorded = self._reader.recorded, b""
-            return Reply(self.node, sent, self._show(raw), raw, value)
+            reply = Reply(self.node, sent, self._show(raw), raw, value)
+            entry.reply_time_s, entry.is_answered = self.cluster.log.now_s(), True
+            asyncio.get_running_loop().call_soon(
+                record, reply
+            )  # by then, the caller has put the reply into better words
+            return reply
         received = self._show(self._reader.recorded) or "nothing"
+        entry.reply_time_s, entry.reply = self.cluster.log.now_s(), problem[:TEXT_MAX]
         self.close()
         raise kind(self.node, sent=sent, expected=expected, received=received, problem=problem)
 

@@ -2,11 +2,14 @@
 
 
 class Failure(Exception):
-    """The learner's program has broken a rule.  `details` become the lines of the report, such as `expected`."""
+    """The learner's program has broken a rule.  `details` become the lines of the report, such as `expected`.
 
-    def __init__(self, node: int | None = None, **details: str) -> None:
+    `write` names a lost write by words of its request, such as its drawn value.  The report finds that request in the log.
+    """
+
+    def __init__(self, node: int | None = None, write: str = "", **details: str) -> None:
         super().__init__(details)
-        self.node, self.details = node, details
+        self.node, self.write, self.details = node, write, details
 
 
 class Retriable(Failure):

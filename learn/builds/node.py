@@ -6,6 +6,7 @@ import signal
 import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 import psutil
 
@@ -13,19 +14,20 @@ from lab.processes.lifeline import Lifeline
 from serving.taken_ports import is_answered
 
 from .failure import Failure
+from .output import Output
 
 HOST = "127.0.0.1"
-OUTPUT_BYTES_MAX, TAIL_BYTES = 10_000_000, 4096
+OUTPUT_BYTES_MAX = 10_000_000
 PROCESSES_MAX = 100
 
 
 class Node:
-    """Starts and kills the program, and keeps the end of its output.  Use it on a running event loop."""
+    """Starts, freezes and kills the program, and reads its output.  Use it on a running event loop."""
 
-    def __init__(self, index: int, port: int, command: Sequence[str]) -> None:
-        self.index, self.port, self.command = index, port, command
+    def __init__(self, index: int, port: int, folder: Path, command: Sequence[str], output: Output) -> None:
+        self.index, self.port, self.folder, self.command, self.output = index, port, folder, command, output
         self.process: subprocess.Popen[bytes] | None = None
-        self.tail, self._output_bytes = b"", 0
+        self.is_frozen, self._output_bytes = False, 0
         self._cleanup = ExitStack()
 
     def start(self) -> None:
@@ -35,6 +37,7 @@ class Node:
         self._cleanup.callback(lifeline.close)
         self._cleanup.callback(os.close, reading)
         self._cleanup.callback(loop.remove_reader, reading)
+        self._cleanup.callback(self._read_last_output, reading)
         loop.add_reader(reading, self._read_output, reading)
         try:
             self.process = subprocess.Popen(
@@ -54,10 +57,24 @@ class Node:
 
     def _read_output(self, pipe: int) -> None:
         data = os.read(pipe, 1 << 16)
-        self.tail = (self.tail + data)[-TAIL_BYTES:]
+        self.output.receive(data)
         self._output_bytes += len(data)
         if not data or self._output_bytes > OUTPUT_BYTES_MAX:
             asyncio.get_running_loop().remove_reader(pipe)
+
+    def _read_last_output(self, pipe: int) -> None:
+        os.set_blocking(pipe, False)
+        with suppress(BlockingIOError):
+            self._read_output(pipe)
+        self.output.end()
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        """Send SIGSTOP or SIGCONT to the group.  The lifeline stays awake, so that it can still end a frozen node."""
+        self.is_frozen = is_frozen
+        for pid in members_of(self.process.pid) if self.process else []:
+            with suppress(psutil.Error):
+                if "mini-lifeline" not in (member := psutil.Process(pid)).cmdline():
+                    member.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
 
     def kill(self) -> None:
         """Send SIGKILL to the group.  Its id is still ours even if the program has ended, because the lifeline is in it."""
@@ -65,7 +82,7 @@ class Node:
             with suppress(ProcessLookupError, PermissionError):  # macOS raises the second for a group of zombies
                 os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()
-        self.process = None
+        self.process, self.is_frozen = None, False
         self._cleanup.close()
 
     def listens(self) -> bool:
@@ -78,18 +95,20 @@ class Node:
         if (code := self.process.poll()) == 0:
             return "has exited with code 0. It must serve until it is killed, and must not fork into the background."
         if code is not None:
-            advice = " Does it set SO_REUSEADDR, and use --port?" if b"already in use" in self.tail else ""
+            is_taken = any("already in use" in line for line in self.output.last_lines)
+            advice = " Does it set SO_REUSEADDR, and use --port?" if is_taken else ""
             return f"has exited with code {code}.{advice}" if code > 0 else f"has died: {signal.strsignal(-code)}."
         if self._output_bytes > OUTPUT_BYTES_MAX:
             return f"has printed more than {OUTPUT_BYTES_MAX // 10**6} MB. Does a loop go on after its connection ends?"
-        if size_of_group(self.process.pid) > PROCESSES_MAX:
+        if len(members_of(self.process.pid)) > PROCESSES_MAX:
             return f"has forked more than {PROCESSES_MAX} processes."
         return None
 
 
-def size_of_group(group: int) -> int:
-    size = 0
+def members_of(group: int) -> list[int]:
+    members = []
     for pid in psutil.pids():
         with suppress(OSError):
-            size += os.getpgid(pid) == group
-    return size
+            if os.getpgid(pid) == group:
+                members.append(pid)
+    return members

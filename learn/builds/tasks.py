@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from string import ascii_lowercase
 from textwrap import fill, indent
 
 from lab.terminal import WIDTH
@@ -13,12 +14,18 @@ CHAPTER_LINK = re.compile(r"In the chapter: \[(?P<phrase>.+)\]\(\.\./(?P<page>.+
 
 def sections(page: str) -> dict[str, str]:
     """Return the text under each heading of a page."""
-    _, *parts = re.split(r"^##? (?:\d\. )?(.+)\n", (FOLDER / page).read_text(encoding="utf-8"), flags=re.MULTILINE)
+    _, *parts = re.split(r"^##? (.+)\n", (FOLDER / page).read_text(encoding="utf-8"), flags=re.MULTILINE)
     return dict(zip(parts[::2], parts[1::2], strict=True))
 
 
-def titles(subject: str) -> list[str]:
-    return list(sections(f"{subject}.md"))[1:]
+def titles(subject: str) -> dict[str, str]:
+    """Return the title of each stage by its label.  A label is a number such as 4, or that of a step such as 5a."""
+    return dict(heading.split(". ", 1) for heading in list(sections(f"{subject}.md"))[1:])
+
+
+def labels(subject: str, stage: str | None) -> list[str]:
+    """Return the labels that a learner means.  A number means all its steps, and None means all stages."""
+    return [label for label in titles(subject) if stage in (None, label, label.rstrip(ascii_lowercase))]
 
 
 def introduction(subject: str) -> str:
@@ -26,9 +33,10 @@ def introduction(subject: str) -> str:
     return laid_out(title, text) + "\n\n" + laid_out("Your program", sections("README.md")["Your program"])
 
 
-def task(subject: str, number: int) -> str:
-    title, text = list(sections(f"{subject}.md").items())[number]
-    return laid_out(f"Stage {number}: {title}", CHAPTER_LINK.sub(quote_chapter, text))
+def task(subject: str, label: str) -> str:
+    title = titles(subject)[label]
+    text = sections(f"{subject}.md")[f"{label}. {title}"]
+    return laid_out(f"Stage {label}: {title}", CHAPTER_LINK.sub(quote_chapter, text))
 
 
 def quote_chapter(link: re.Match[str]) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from mini_infra.learn.builds import SOLUTIONS
+from mini_infra.learn.builds import SOLUTIONS, tasks
 from tests.learn.builds.checking import PYTHON, build
 from tests.learn.nano.rules import FOLDER
 
@@ -11,4 +11,4 @@ from tests.learn.nano.rules import FOLDER
 @pytest.mark.parametrize("subject", SOLUTIONS)
 def test_the_one_file_server_passes_all_stages(subject):
     result = build(subject, "--timeout-factor", 5, "--", *PYTHON, FOLDER / SOLUTIONS[subject])
-    assert (result.exit_code, result.output.count("pass  ")) == (0, 8), result.output
+    assert (result.exit_code, result.output.count("pass  ")) == (0, len(tasks.titles(subject))), result.output

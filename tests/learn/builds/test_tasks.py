@@ -24,12 +24,12 @@ FIRST_ANSWERS = {
 
 @each_subject
 def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter(subject):
-    assert len(tasks.titles(subject)) == len(checker.stages_of(subject)) == 8
+    assert list(checker.stages_of(subject)) == [label for stage in "12345678" for label in tasks.labels(subject, stage)]
     for stage in range(1, 9):
         text = build(subject, "--stage", stage).output
         assert re.search(r"redis-cli|redis-benchmark|curl|kcat", text) and re.search(r"learn/\d-\w+.md: [A-Z]", text)
         assert max(map(len, text.splitlines())) <= 80
-    assert all(words in build(subject).output for words in ("--peers", "Stage 1: ", *tasks.titles(subject)))
+    assert all(words in build(subject).output for words in ("--peers", "Stage 1: ", *tasks.titles(subject).values()))
 
 
 @each_subject
@@ -57,7 +57,9 @@ def test_a_learners_file_is_never_overwritten(tmp_path, monkeypatch):
     assert (build("kv", "--starter").exit_code, Path("my_kv.py").read_text()) == (1, "mine")
 
 
-@pytest.mark.parametrize("words", ["rediss", "kv --stage 0", "kv --stage 9", "kv --solution -- true"])
+@pytest.mark.parametrize(
+    "words", ["rediss", "kv --stage 0", "kv --stage 9", "kv --stage 1a", "kv --repeat 0", "kv --solution -- true"]
+)
 def test_wrong_arguments_are_a_usage_error(words):
     assert build(*words.split()).exit_code == 2
 
