@@ -127,6 +127,6 @@ def check(subject: str, label: str, options: cluster.Options, repeat: int) -> No
     flags = "".join(f" {flag} {number}" for flag, number in numbers.items() if number > 1)
     click.echo(f"{click.style('FAIL', fg='red')}  {title}\n{drawable(text)}\n")
     click.echo(f"The task:   {same_stage}")
-    click.echo(f"Evidence:   {evidence / 'log.txt'}")
+    click.echo(f"Evidence:   {evidence / 'run.html'}")
     click.echo(f"Try again:  {same_stage} --seed {options.seed}{flags} -- {shlex.join(options.command)}")
     sys.exit(1)

@@ -15,6 +15,7 @@ from serving.open_files import allow_many_files
 from . import tasks
 from .cluster import Cluster, Options, Stage
 from .failure import Failure
+from .page import Page
 from .report import report
 
 WATCH_S = 0.1
@@ -34,15 +35,17 @@ def stages_of(subject: str) -> dict[str, Stage]:
 async def run_stage(stage: Stage, options: Options, show_rule: Callable[[str], None]) -> Verdict:
     """Check a stage.  Raises CancelledError after SIGTERM or SIGHUP."""
     allow_many_files()  # the relays hold many connections during a network partition
-    with ExitStack() as removal:
+    with ExitStack() as removal, ExitStack() as cleanup:
         removal.callback(shutil.rmtree, folder := Path(mkdtemp(prefix="mini-build-")), ignore_errors=True)
+        cluster = Cluster(stage, options, folder, cleanup)
         try:
-            with ExitStack() as cleanup:
-                cluster = Cluster(stage, options, folder, cleanup)
-                return Verdict(await check_and_watch(stage, cluster, show_rule) or "", cluster.rules, None)
+            return Verdict(await check_and_watch(stage, cluster, show_rule) or "", cluster.rules, None)
         except Failure as failure:
             removal.pop_all()
+            for node in cluster.nodes:
+                node.output.end()
             (folder / "log.txt").write_text(cluster.log.as_text(), encoding="utf-8")
+            (folder / "run.html").write_text(Page(cluster, failure).html(), encoding="utf-8")
             passed = [rule for rule in dict.fromkeys(cluster.rules[1:]) if rule != cluster.rule]
             return Verdict(report(cluster, failure), passed, folder)
 

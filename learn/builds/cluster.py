@@ -60,6 +60,7 @@ class Cluster:
             command = [*options.command, *map(str, ["--port", port, "--dir", folder, "--peers", *peers])]
             self.nodes.append(Node(index, port, folder, command, Output(self.log, index)))
             cleanup.callback(self.nodes[index].kill)
+        self.states = [(0.0, ["healthy" for _ in self.all])]  # the time of each fault, and all nodes' states after it
         self.rule = "The program starts, and listens on its port."
 
     @property
@@ -84,52 +85,57 @@ class Cluster:
     def peer_port(self, source: int, target: int) -> int:
         return self.ports[target] if source == target else self._network.relays[source, target].port
 
+    def state_of(self, index: int) -> str:
+        if index not in self._network.running:
+            return "dead"
+        return "frozen" if self.nodes[index].is_frozen else "isolated" if index in self._isolated else "healthy"
+
     def is_healthy(self, index: int) -> bool:
-        """Return whether a node is neither killed, nor frozen, nor isolated."""
-        return index in self._network.running and not self.nodes[index].is_frozen and index not in self._isolated
+        return self.state_of(index) == "healthy"
 
     def note(self, text: str, *indexes: int) -> None:
         """Record what the checker has done to these nodes.  A `{}` in the text becomes their names."""
         self.events.append(text.replace("{}", f"node {'+'.join(map(str, indexes))}"))
-        self.log.add("fault", indexes, self.events[-1])
+        entry = self.log.add("fault", indexes, self.events[-1])
+        self.states.append((entry.time_s, [self.state_of(index) for index in self.all]))
 
     # -- faults
 
     async def start(self, *indexes: int) -> None:
         """Start nodes on the folders that they have, and wait until they listen."""
-        if self.events:
-            self.note("restarted {}", *indexes)
         for index in indexes:
             self.nodes[index].start()
         self._network.running.update(indexes)
         self._network.adjust()
+        if self.events:
+            self.note("restarted {}", *indexes)
         advice = "If it is only slow, compile it first, or use --timeout-factor."
         await self._wait_for_ports(indexes, True, f"does not listen on {{}} after {self.start_s:g} s. {advice}")
 
     async def kill(self, *indexes: int) -> None:
         for index in indexes:
             self.nodes[index].kill()
-        self.note("killed {}", *indexes)
         self._network.running.difference_update(indexes)
         self._network.adjust()
+        self.note("killed {}", *indexes)
         problem = "still listens on {} after kill -9. A forked process has left its process group; please end it."
         await self._wait_for_ports(indexes, False, problem)
 
     def freeze(self, *indexes: int) -> None:
         """Stop these nodes with SIGSTOP.  Their connections stay open, and the kernel still accepts new ones."""
-        self.note("froze {}", *indexes)
         for index in indexes:
             self.nodes[index].set_frozen(True)
+        self.note("froze {}", *indexes)
 
     def resume(self, *indexes: int) -> None:
-        self.note("resumed {}", *indexes)
         for index in indexes:
             self.nodes[index].set_frozen(False)
+        self.note("resumed {}", *indexes)
 
     def isolate(self, *indexes: int) -> None:
         """Put a network partition between these nodes and the others.  Clients still reach both sides."""
-        self.note("isolated {}", *indexes)
         self._isolated.update(indexes)
+        self.note("isolated {}", *indexes)
         self._network.cut |= {frozenset((one, other)) for one in indexes for other in self.all if other not in indexes}
         self._network.adjust()
 
@@ -147,9 +153,9 @@ class Cluster:
 
     def heal(self) -> None:
         """End all network partitions, cuts and delays.  The bytes that were held arrive now."""
-        self.note("healed the network")
         self._isolated, self._network.cut, self._network.delays_s = set(), set(), {}
         self._network.adjust()
+        self.note("healed the network")
 
     async def _wait_for_ports(self, indexes: Sequence[int], listening: bool, problem: str) -> None:
         deadline = monotonic() + self.start_s

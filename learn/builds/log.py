@@ -14,7 +14,7 @@ ENTRIES_MAX = 20_000  # of each kind, for each node; so a node that floods its o
 TEXT_MAX = 1000
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Entry:
     """One event.  Only a request has the last three fields."""
 

@@ -1,4 +1,4 @@
-"""The links between the nodes.  Each node reaches each other node through a relay of its own, which can hold or delay bytes."""
+"""The links between the nodes.  A node reaches each other one through a relay, which can hold or delay bytes."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack

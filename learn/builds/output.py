@@ -61,7 +61,7 @@ class Output:
                 self._log.add("traceback" if is_traceback else "output", [self._node], self.last_lines[-1])
 
     def end(self) -> None:
-        """Finish the last line and the last traceback, because the process has ended."""
+        """Finish the last line and the last traceback, because the process or the stage has ended."""
         self.receive(b"\n")
         for traceback in self.tracebacks:
             traceback.has_ended = True

@@ -27,7 +27,7 @@ def tracebacks(cluster: Cluster) -> list[Traceback]:
 
 
 def report(cluster: Cluster, failure: Failure) -> str:
-    """Return the broken rule and the details.  Then comes any node's traceback, or else the output of the node that failed."""
+    """Return the broken rule and the details.  Then comes any node's traceback, or else the failed node's output."""
     heading, output = "", []
     if found := tracebacks(cluster):
         others = f" (and node {'+'.join(str(each.node) for each in found[1:])} later)" * (len(found) > 1)
