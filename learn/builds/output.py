@@ -29,7 +29,7 @@ class Traceback:
     def take(self, line: str) -> bool:
         """Return whether a line belongs to this traceback, and keep it if it is worth showing."""
         if self.is_python:
-            self.has_ended = not line.startswith(" ")  # the error's own line is the last
+            self.has_ended = not line.startswith(" ") or line.strip(" -") == "+"  # the error, or the end of a group
             if not PYTHON_DECORATION.match(line):
                 self.lines = [*self.lines, line][-SHOWN_LINES:]
             return True

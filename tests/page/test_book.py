@@ -68,6 +68,15 @@ def test_a_phone_reaches_a_section_through_the_contents_and_its_answers_are_fold
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
+def test_on_a_phone_a_wide_picture_scrolls_and_the_contents_have_the_smallest_headings(page):
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.goto("learn/7-kafka.md")
+    assert page.locator("main img").evaluate_all("all => all.every(each => each.width > 0.7 * each.naturalWidth)")
+    assert page.evaluate("document.documentElement.scrollWidth") <= 390
+    press(page, "Contents")
+    expect(page.get_by_role("navigation").get_by_role("link", name="the high watermark")).to_be_visible()
+
+
 def test_a_one_file_server_can_be_saved(page):
     page.goto(name := "learn/nano/nano_redis.py")
     with page.expect_download() as download:

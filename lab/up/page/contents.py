@@ -10,7 +10,7 @@ BUILDS = [f"learn/builds/{name}.md" for name in ("README", "redis", "kv", "kafka
 PARTS = {
     "Chapters": [FIRST_PAGE, "learn/[1-9]-*.md", "learn/which-one.md"],
     "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md"],
-    "Reference": ["learn/map.md", "GLOSSARY.md", *(f"{server}/README.md" for server in SERVERS)],
+    "Reference": ["learn/map.md", "learn/asyncio.md", "GLOSSARY.md", *(f"{server}/README.md" for server in SERVERS)],
 }
 
 

@@ -104,7 +104,7 @@ def _contents(name: str, tokens: list[Token], files: Mapping[str, Path], top: st
     parts = {part: pages_of(part, files) for part in PARTS}
     if tokens and not any(name in pages for pages in parts.values()):
         parts = {"This page": [name]} | parts
-    headings = [token for token in tokens if token.type == "heading_open" and token.tag in ("h2", "h3")]
+    headings = [token for token in tokens if token.type == "heading_open" and token.tag in ("h2", "h3", "h4")]
     for part, pages in parts.items():
         yield f"<b>{part}</b>"
         for page in pages:

@@ -19,13 +19,14 @@ table shows every copy of it.
   merge   The phone reads all siblings, and puts their union with that context."""
 NOTATION = """\
 a:2 is a dot, the name of one write: the actor a made it, with the counter 2.
+An actor stands for the node that has numbered the write.
 A counter is one more than the highest that the actor has seen.
-The vector a:1 b:2 has seen a's writes up to 1, and b's up to 2.
+The version vector a:1 b:2 has seen a's writes up to 1, and b's up to 2.
 Siblings are the writes that no other has replaced.
 A node in brackets is a fallback, which stands in for an unreachable owner."""
 CLOSING = """\
 The two later writes had both seen a:1, so they replaced it.  Neither had seen
-the other, so both stayed.  No clock was asked, and nothing was lost.  Only the
+the other, so both stayed.  No time was asked, and nothing was lost.  Only the
 application can merge siblings, and its write replaces all that it has read."""
 
 
@@ -72,7 +73,8 @@ async def siblings(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     union = dict.fromkeys(item for cart in sorted(carts) for item in cart.split())
     await cluster.call(phone, "KV.PUT", "cart", b" ".join(union), context)
     await show("merge")
-    yield Table("The copies of the cart", ["after", "nodes", "vector", "siblings"], rows)
+    title = f"The copies of the cart; the actor a is the node {phone}, and b is {laptop}"
+    yield Table(title, ["after", "nodes", "version vector", "siblings"], rows)
     yield CLOSING
 
 
