@@ -26,6 +26,10 @@ failure can lose any record.  So can a lost folder, unless it is a broker's and 
 With fewer than MIN_ISR in-sync replicas nothing is committed, and a new leader serves no reads.  While the controller is
 down, no leader or ISR changes.
 
+What works.  The clients kcat, confluent-kafka, kafka-python, aiokafka and kafkajs can produce, consume alone or in a
+group, and create topics.  A topic has no settings, and its replication factor is the number of brokers.  A broker prints
+why it refuses anything else.
+
 Left out, and where the full server has it:
     segments, retention, search by time, logs larger than memory    minikafka/log/
     checksums, and any look inside a batch                          minikafka/records/
@@ -101,12 +105,16 @@ class Code(IntEnum):
 
 
 class KafkaError(Exception):
-    """Carries the Code for a response."""
+    """Carries the Code for a response, and a reason to print.  Errors that clients handle by themselves have no reason."""
+
+    def __init__(self, code: Code, reason: str = "") -> None:
+        super().__init__(code)
+        self.code, self.reason = code, reason
 
 
-def require(condition: object, otherwise: Code) -> None:
+def require(condition: object, otherwise: Code, reason: str = "") -> None:
     if not condition:
-        raise KafkaError(otherwise)
+        raise KafkaError(otherwise, reason)
 
 
 # One thread runs everything, so the state can change under a function only at an `await`.  Many requests wait for such a
@@ -213,7 +221,7 @@ class Log:
         if previous and (previous.sequence, previous.count) == (new.sequence, new.count):
             return previous
         expected = previous.sequence + previous.count if previous else 0
-        require(new.sequence == expected, Code.OUT_OF_ORDER_SEQUENCE_NUMBER)
+        require(new.sequence == expected, Code.OUT_OF_ORDER_SEQUENCE_NUMBER, f"the next sequence number is {expected}")
         return None
 
 
@@ -440,7 +448,7 @@ class Controller:
             with exit_on_disk_error():
                 draft = self.path.with_suffix(".new")
                 draft.write_text(json.dumps(current))
-                draft.replace(self.path)  # a crash leaves the old file or the new one
+                draft.replace(self.path)  # kill -9 leaves the old file or the new one; a power failure may not
             self.saved = current
 
 
@@ -455,6 +463,7 @@ class Broker:
         self.alive: dict[int, Message] = {}  # the `process` of each broker that the controller hears from
         self.replicas: dict[str, Replica] = {}  # by the name of the partition, such as "orders-2"
         self.wanted_topics = {OFFSETS_TOPIC: 1}  # with their numbers of partitions
+        self.confirmed_at = 0.0  # our roles were still right at this time
         self.coordinator = Coordinator(self)
 
     async def heartbeat_forever(self, tasks: asyncio.TaskGroup) -> None:
@@ -462,6 +471,7 @@ class Broker:
         while True:
             leaders = [replica.leader for replica in self.replicas.values() if replica.leader]
             proposals = {each.name: (each.state.version, isr) for each in leaders if (isr := each.propose_isr())}
+            asked_at = monotonic()
             cluster = await controller.call(process=self.process, topics=self.wanted_topics, proposals=proposals)
             if cluster:  # without a reply, every replica keeps its role
                 self.alive = {process["node_id"]: process for process in cluster["brokers"]}
@@ -470,6 +480,7 @@ class Broker:
                         self.replicas[name] = Replica(self.node_id, self.folder / f"{name}.log")
                         tasks.create_task(self.replicas[name].follow_forever(self.ports))
                     self.replicas[name].update(PartitionState(**state))
+                self.confirmed_at = asked_at
                 wake_waiters()
             for group in self.coordinator.groups.values():
                 group.remove_silent_members()
@@ -487,10 +498,10 @@ class Broker:
 
     async def produce(self, request: Message) -> Message:
         async def append(partition: str, fields: Message) -> Message:
-            require(partition != f"{OFFSETS_TOPIC}-0", Code.INVALID_TOPIC_EXCEPTION)
-            require(len(fields["records"]) <= MAX_BATCH_BYTES, Code.MESSAGE_TOO_LARGE)
+            require(partition != f"{OFFSETS_TOPIC}-0", Code.INVALID_TOPIC_EXCEPTION, "this topic is internal")
+            require(len(fields["records"]) <= MAX_BATCH_BYTES, Code.MESSAGE_TOO_LARGE, "a batch has at most 2 MiB")
             batches = decode_batches(fields["records"])
-            require(len(batches) == 1, Code.CORRUPT_MESSAGE)
+            require(len(batches) == 1, Code.CORRUPT_MESSAGE, "send one whole batch for each partition")
             acks_all, timeout = request["acks"] == -1, request["timeout_ms"] / 1000
             return {"offset": await self.leader_of(partition).produce(batches[0], acks_all, timeout), "timestamp": -1}
 
@@ -504,11 +515,13 @@ class Broker:
             return leader is not None and leader.high_watermark > fields["offset"]
 
         async def read(partition: str, fields: Message) -> Message:
-            leader = self.leader_of(partition)
+            leader, now = self.leader_of(partition), monotonic()
             end = leader.readable_end()
-            require(fields["offset"] >= 0, Code.OFFSET_OUT_OF_RANGE)
-            # A consumer that is ahead of us may have read from our successor.  "Out of range" would make it jump.
-            require(fields["offset"] <= leader.log.end, Code.NOT_LEADER_OR_FOLLOWER)
+            if not 0 <= fields["offset"] <= leader.log.end:
+                # The consumer may have read from our successor, and "out of range" makes it jump.  So ask who leads first.
+                await leader.wait_as_leader(lambda: self.confirmed_at > now, BROKER_TIMEOUT)
+                require(self.confirmed_at > now, Code.NOT_LEADER_OR_FOLLOWER)
+                raise KafkaError(Code.OFFSET_OUT_OF_RANGE, f"{partition} has no offset {fields['offset']}")
             batches = leader.log.read(fields["offset"], end, fields["max_bytes"])
             return {"high_watermark": end, "last_stable_offset": end, "records": encode_batches(batches)}
 
@@ -522,13 +535,13 @@ class Broker:
 
         async def look_up(partition: str, fields: Message) -> Message:
             offsets = {earliest: 0, latest: self.leader_of(partition).readable_end()}
-            require(fields["timestamp"] in offsets, Code.INVALID_REQUEST)
+            require(fields["timestamp"] in offsets, Code.INVALID_REQUEST, "there is no search by time")
             return {"offset": offsets[fields["timestamp"]], "timestamp": -1}
 
         return await for_each_partition(request, look_up)
 
     async def init_producer_id(self, request: Message) -> Message:
-        require(not request["transactional_id"], Code.INVALID_REQUEST)
+        require(not request["transactional_id"], Code.INVALID_REQUEST, "there are no transactions")
         return {"producer_id": secrets.randbits(63)}
 
     async def metadata(self, request: Message) -> Message:
@@ -560,17 +573,21 @@ class Broker:
     async def create_topics(self, request: Message) -> Message:
         async def create(topic: Message) -> Message:
             count = DEFAULT_PARTITIONS if topic["partition_count"] == -1 else topic["partition_count"]
-            require(f"{topic['name']}-0" not in self.replicas, Code.TOPIC_ALREADY_EXISTS)
-            require(1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS)
-            require(topic["replication_factor"] in (-1, len(self.ports) - 1), Code.INVALID_REPLICATION_FACTOR)
-            require(not (topic["assignments"] or topic["configs"] or request["validate_only"]), Code.INVALID_REQUEST)
+            require(f"{topic['name']}-0" not in self.replicas, Code.TOPIC_ALREADY_EXISTS, f"{topic['name']} exists")
+            require(1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS, f"a topic has 1 to {MAX_PARTITIONS} partitions")
+            brokers = len(self.ports) - 1
+            reason = f"every broker has every partition, so the replication factor must be {brokers} or -1"
+            require(topic["replication_factor"] in (-1, brokers), Code.INVALID_REPLICATION_FACTOR, reason)
+            extras = topic["assignments"] or topic["configs"] or request["validate_only"]
+            require(not extras, Code.INVALID_REQUEST, "assignments, configs and validate_only are left out")
             await self.ensure_topic(topic["name"], count)
             return {}
 
         return {"topics": [topic | await or_error(create(topic)) for topic in request["topics"]]}
 
     async def ensure_topic(self, topic: str, partition_count: int) -> None:
-        require(re.fullmatch(r"[a-zA-Z0-9._-]{1,200}", topic), Code.INVALID_TOPIC_EXCEPTION)  # it becomes a file name
+        is_file_name = re.fullmatch(r"[a-zA-Z0-9._-]{1,200}", topic)
+        require(is_file_name, Code.INVALID_TOPIC_EXCEPTION, "a topic's name has 1 to 200 letters, digits, '.', '_' or '-'")
         self.wanted_topics.setdefault(topic, partition_count)
         await wait_until(lambda: f"{topic}-0" in self.replicas, BROKER_TIMEOUT)
         require(f"{topic}-0" in self.replicas, Code.LEADER_NOT_AVAILABLE)
@@ -601,7 +618,9 @@ async def or_error(response: Awaitable[Message]) -> Message:
     try:
         return await response
     except KafkaError as error:
-        return {"error": error.args[0]}
+        if error.reason:
+            say(f"refused with {error.code.name}: {error.reason}")
+        return {"error": error.code, "error_message": error.reason}  # only CreateTopics has a field for the reason
 
 
 # ---- 5. Consumer groups: each partition is read by one member.  When members come or go, the group *rebalances*:
@@ -632,7 +651,7 @@ class Group:
 
     async def join(self, member_id: str, member: Member, timeout: float) -> Message:
         """Wait until all members have joined.  At the timeout, go on without the missing ones."""
-        require(self.common_strategies(member), Code.INCONSISTENT_GROUP_PROTOCOL)
+        require(self.common_strategies(member), Code.INCONSISTENT_GROUP_PROTOCOL, "the members share no strategy")
         self.members[member_id] = member
         self.start_rebalance(f"{member_id} joins")
         generation = self.generation
@@ -756,7 +775,7 @@ class Coordinator:
         return await for_each_partition(request, commit)
 
     async def offset_fetch(self, request: Message) -> Message:
-        require(request["topics"] is not None, Code.INVALID_REQUEST)
+        require(request["topics"] is not None, Code.INVALID_REQUEST, "name the partitions whose offsets you want")
         with self.leading_offsets() as leader:
             commits = map(json_of_batch, leader.log.read(0, leader.readable_end(), max_bytes=sys.maxsize))
         latest = {partition: offset for group, partition, offset in commits if group == request["group"]}
@@ -976,6 +995,7 @@ client kcat to produce ten records, to list the leaders, and to consume in a gro
     kcat -b 127.0.0.1:{1},127.0.0.1:{2} -L
     kcat -b 127.0.0.1:{1},127.0.0.1:{2} -G packers -X auto.offset.reset=earliest -e orders
 Then kill the leader of partition 0, and repeat all three.  Restart it, and watch it return to the ISR.
+Records, leaders and the group's offsets outlast this run.  To begin afresh, stop it and delete {folder}/kafka-*.
 """
 
 
@@ -1006,7 +1026,7 @@ def run_cluster(folder: Path, peers: list[int]) -> None:
             nodes.append(subprocess.Popen(command))
             cleanup.callback(nodes[-1].kill)
             print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
-        print(TRY_IT.format(*peers), flush=True)
+        print(TRY_IT.format(*peers, folder=folder), flush=True)
         while all(node.poll() != 1 for node in nodes):
             time.sleep(0.2)
         sys.exit(1)
