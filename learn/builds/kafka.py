@@ -1,37 +1,35 @@
-"""The checks of `mini build kafka`.  They may demand only what kafka.md has told the learner."""
+"""The checks of `mini build kafka`.  They may demand only what kafka.md has told the learner.
 
-import asyncio
+Stage 5 is in kafka_groups.py, and stages 6 and 7 are in kafka_replication.py.
+"""
+
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Sequence
 from functools import partial
 
 from minikafka.wire.errors import ErrorCode
 
-from ..nano.nano_kafka import APIS
-from .cluster import QUICK_REPLY_S, Cluster, Load, Stage, together
-from .failure import Failure, Retriable
-from .kafka_client import BROKERS, Batch, Member, Partition, bootstrap
-from .kafka_wire import KEYS, Response, ask, ask_on, connect, expect, part
-
-EARLIEST, LATEST = -2, -1
-
-
-def new_partition(cluster: Cluster) -> Partition:
-    return Partition(cluster, cluster.draw("topic"))
-
-
-async def soon(request: Callable[[], Awaitable[object]]) -> None:
-    """Make a request when the one that runs beside it has had the time to arrive."""
-    await asyncio.sleep(0.2)
-    await request()
-
-
-async def expect_offered(cluster: Cluster, *apis: str) -> None:
-    cluster.rule = f"ApiVersions lists {', '.join(apis)}."
-    reply = expect(await ask(cluster, 1, "ApiVersions"))
-    for api in apis:
-        entry, version = part(reply, "apis", key=KEYS[api]), APIS[KEYS[api]].versions[0]
-        entry.expect(entry.value["min"] <= version <= entry.value["max"], f"a range with version {version}")
+from . import kafka_groups as groups
+from . import kafka_replication as replication
+from .cluster import QUICK_REPLY_S, REPLY_S, Cluster, Load, Stage, together
+from .failure import Retriable
+from .kafka_client import (
+    BROKERS,
+    EARLIEST,
+    LATEST,
+    Batch,
+    Partition,
+    at_leaders,
+    fetch,
+    in_sync,
+    list_offsets,
+    new_partitions,
+    new_partitions_of_one_leader,
+    send,
+    values_from,
+    verify,
+)
+from .kafka_wire import KEYS, Response, ask, ask_on, connect, expect, expect_offered, part, soon
 
 
 async def versions(cluster: Cluster) -> None:
@@ -47,198 +45,181 @@ async def versions(cluster: Cluster) -> None:
 
 
 async def metadata(cluster: Cluster) -> None:
-    async def describe() -> Response:
-        return part(await ask(cluster, 1, "Metadata", topics=[{"name": topic}], auto_create=0), "topics", name=topic)
+    async def describe(*names: str) -> Response:
+        return await ask(cluster, 1, "Metadata", topics=[{"name": name} for name in names], auto_create=0)
 
     await expect_offered(cluster, "Metadata")
-    topic = cluster.draw("topic")
+    unknown = cluster.draw("topic")
     cluster.rule = "Without auto_create, an unknown topic gets error 3."
-    expect(await describe(), error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    expect(part(await describe(unknown), "topics", name=unknown), error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     cluster.rule = "With auto_create, a new topic gets three partitions, each with a leader."
-    for index in range(3):
-        await Partition(cluster, topic, index).leader()
-    cluster.rule = "A topic that was created is known from then on."
-    expect(await describe())
+    partitions = await new_partitions(cluster)
+    cluster.rule = "A topic that was created is known from then on, and no other."
+    reply = await describe(partitions[0].topic, unknown, partitions[-1].topic)
+    expect(part(reply, "topics", name=unknown), error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    for partition in partitions:
+        topic = expect(part(reply, "topics", name=partition.topic))
+        topic.expect(len(topic.value["partitions"]) == 3, "three partitions")
+    cluster.rule = "A null `topics` asks for all topics."
+    await expect_listed(partitions)
+
+
+async def expect_listed(partitions: Sequence[Partition]) -> None:
+    reply = await ask(partitions[0].cluster, 1, "Metadata", topics=None, auto_create=0)
+    for partition in partitions:
+        partition.within(reply)
 
 
 async def log(cluster: Cluster) -> None:
-    async def long_poll(offset: int) -> None:
-        reply = await first.at_leader(partial(first.fetch, offset, wait_ms=int(2000 * cluster.reply_s)))
+    async def write(partitions: Sequence[Partition]) -> None:
+        ends = {each: each.end for each in partitions}
+        batches = {each: Batch(cluster, random.randrange(2, 6)) for each in partitions}
+        for each, reply in (await at_leaders(send, batches)).items():
+            highest = each.allowed.total() - len(batches[each].values)  # above the end only after a refusal or a timeout
+            reply.expect(ends[each] <= reply.value["offset"] <= highest, f"offset={ends[each]}")
+
+    async def read(partitions: Sequence[Partition]) -> None:
+        offsets = {each: random.randrange(each.end) for each in partitions}
+        for each, reply in (await at_leaders(fetch, offsets)).items():
+            values_from(offsets[each], reply)
+            expect_end(each, reply, "high_watermark", "last_stable_offset")
+
+    async def list_ends(partitions: Sequence[Partition]) -> None:
+        for each, reply in (await at_leaders(list_offsets, dict.fromkeys(partitions, LATEST))).items():
+            expect_end(each, reply, "offset")
+
+    async def long_poll(partitions: Sequence[Partition]) -> None:
+        waiting = partial(fetch, wait_ms=int(2000 * cluster.reply_s))
+        reply = (await at_leaders(waiting, {each: each.end for each in partitions}))[partitions[-1]]
         reply.expect(reply.value["records"], "the records that another client has sent 0.2 s later")
 
     await expect_offered(cluster, "Produce", "Fetch", "ListOffsets")
-    first = new_partition(cluster)
-    partitions = [first, Partition(cluster, first.topic, 1), new_partition(cluster)]
     cluster.rule = "Each record gets the next offset of its partition, from 0."
+    partitions, random = await new_partitions(cluster), cluster.random_for("workload")
     for partition in partitions * 3:
-        await partition.produce(Batch(cluster, cluster.random.randrange(2, 6)), offset=len(partition.acknowledged))
+        await write([partition])
     cluster.rule = "Fetch returns the records with their offsets."
-    for partition in partitions:
-        await partition.verify()
-    end = len(first.acknowledged)
+    await verify(partitions)
     cluster.rule = "A fetch from the middle of a batch returns that batch."
-    await first.read(1, end)
+    await (first := partitions[0]).read(1, first.end)
     cluster.rule = "ListOffsets and Fetch tell where the log begins and ends."
     await first.at_leader(partial(first.list_offset, EARLIEST), offset=0)
-    await first.at_leader(partial(first.list_offset, LATEST), offset=end)
-    await first.at_leader(partial(first.fetch, end, wait_ms=50), high_watermark=end, records=[])
-    cluster.rule = "A fetch at the end of the log waits until there is a record."
-    await together([long_poll(end), soon(first.produce)])
+    await first.at_leader(partial(first.list_offset, LATEST), offset=first.end)
+    await first.at_leader(partial(first.fetch, first.end, wait_ms=50), high_watermark=first.end, records=[])
+    cluster.rule = "One request may name several topics and partitions."
+    for operation in random.sample([write, read, list_ends] * 8, 24):
+        await operation(random.sample(partitions, random.randint(2, len(partitions))))
+    await verify(partitions)
+    cluster.rule = "A fetch at the end of its logs waits until one of them has a record."
+    pair = await new_partitions_of_one_leader(cluster, 2)
+    for wanted in pair[:1], pair:
+        await together([long_poll(wanted), soon(wanted[-1].produce)])
+
+
+def expect_end(partition: Partition, reply: Response, *names: str) -> None:
+    """Expect the end of the log in these fields.  It may also count records whose Produce has got an error."""
+    for name in names:
+        reply.expect(partition.end <= reply.value[name] <= partition.allowed.total(), f"{name}={partition.end}")
 
 
 async def crash(cluster: Cluster) -> str:
-    partition = new_partition(cluster)
     cluster.rule = "Every acknowledged record keeps its offset through kill -9."
+    partitions = await new_partitions(cluster)
     for _ in range(2):
-        async with Load(cluster, partition.produce) as load:
-            await load.progress(20)
+        async with replication.load_on(partitions) as load:
+            await load.progress(30)
             await cluster.kill(*cluster.all)
         await cluster.start(*cluster.all)
-        await partition.verify()
-    return f"0 of {len(partition.acknowledged)} records lost"
-
-
-async def groups(cluster: Cluster) -> None:
-    async def rejoin(member: Member) -> Response:
-        await cluster.eventually(partial(member.heartbeat, error=ErrorCode.REBALANCE_IN_PROGRESS))
-        return await member.join()
-
-    await expect_offered(cluster, "FindCoordinator", "JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup")
-    await expect_offered(cluster, "OffsetCommit", "OffsetFetch")
-    partition, group, offset = new_partition(cluster), cluster.draw("group"), cluster.random.randrange(1, 50)
-    first, second = Member(partition, group), Member(partition, group, session_ms=6000)
-    cluster.rule = "The only member of a group leads it, and gets its own assignment."
-    await partition.produce(Batch(cluster, 50))
-    await assign([first], [await first.join()])
-    cluster.rule = "OffsetFetch returns what that group has committed, or -1."
-    await first.commit(offset, old_generation := first.generation)
-    await first.fetch_offset(offset=offset)
-    await Member(partition, cluster.draw("group")).fetch_offset(offset=-1)
-    cluster.rule = "A second member causes a rebalance, and each gets its assignment."
-    await assign([first, second], await together([rejoin(first), second.join()]))
-    cluster.rule = "A commit from an earlier generation is refused."
-    await first.commit(0, old_generation, error=ErrorCode.ILLEGAL_GENERATION)
-    cluster.rule = "A member that is silent for its session timeout of 6 s is removed."
-    await assign([first], [await rejoin(first)])
-    cluster.rule = "A member that has left is unknown."
-    await first.leave()
-    await first.heartbeat(error=ErrorCode.UNKNOWN_MEMBER_ID)
-    cluster.rule = "A committed offset survives kill -9."
+        result = await verify(partitions)
+    cluster.rule = "A topic is known after a restart, before a client names it."
     await cluster.kill(*cluster.all)
     await cluster.start(*cluster.all)
-    await cluster.eventually(partial(first.fetch_offset, offset=offset))
+    await cluster.eventually(partial(expect_listed, partitions))
+    return result
 
 
-async def assign(members: list[Member], joins: list[Response]) -> None:
-    """Finish a rebalance.  The leader sends its SyncGroup last, so the others have to wait for their assignments."""
-    ids, leader_id = [member.id for member in members], joins[0].value["leader"]
-    joins[0].expect(ids.count(leader_id) == 1, f"exactly one of {ids} as the leader")
-    leader, leaders_join = members[ids.index(leader_id)], joins[ids.index(leader_id)]
-    leaders_join.expect(len(leaders_join.value["members"]) == len(members), f"the members {ids}")
-    for member, join in zip(members, joins, strict=True):
-        expect(join, generation=leader.generation, leader=leader_id)
-        part(leaders_join, "members", member_id=member.id, subscription=member.subscription)
-    await together(soon(partial(leader.sync, members)) if each is leader else each.sync() for each in members)
-    await together(member.heartbeat() for member in members)
+class Producer:
+    """An idempotent producer, which numbers its records in each partition."""
 
+    def __init__(self, cluster: Cluster, reply: Response) -> None:
+        self.cluster, self.id, self.epoch = cluster, reply.value["producer_id"], reply.value["epoch"]
+        self.sequences: Counter[Partition] = Counter()
 
-async def expect_no_commit(partition: Partition, isolated: int, end: int) -> None:
-    """Write to an isolated leader, whose committed records end at `end`."""
-    cluster = partition.cluster
-    cluster.rule = "An isolated leader acknowledges nothing with acks=all."
-    reply = await partition.send(Batch(cluster), isolated, timeout_ms=500)
-    reply.expect(reply.value["error"], "an error, such as 7 (REQUEST_TIMED_OUT)")
-    cluster.rule = "Consumers see no record that only the leader has."
-    reply = await partition.fetch(end, isolated)
-    reply.expect(not reply.value["records"], "no records")
-    reply = await partition.list_offset(LATEST, isolated)
-    reply.expect(reply.value["error"] or reply.value["offset"] <= end, f"offset={end}")
-
-
-async def replication(cluster: Cluster) -> None:
-    async def write_to_followers() -> None:
-        for follower in set(BROKERS) - {await partition.leader()}:
-            expect(await partition.send(Batch(cluster), follower), error=ErrorCode.NOT_LEADER_OR_FOLLOWER)
-
-    partition = new_partition(cluster)
-    cluster.rule = "A partition has three replicas, and all are in sync."
-    await partition.leader_of_full_isr()
-    cluster.rule = "The leader takes writes, and a follower refuses them with error 6."
-    await cluster.eventually(write_to_followers, despite=Retriable)
-    cluster.rule = "A record is acknowledged only when consumers can read it."
-    end = len(await partition.verify())
-    cluster.isolate(leader := await partition.leader())
-    await expect_no_commit(partition, leader, end)
-    cluster.rule = "After a network partition, writes are committed again."
-    cluster.heal()
-    await partition.verify()
-
-
-async def failover(cluster: Cluster) -> str:
-    """Three failovers, after which the first leader has led again, whichever replicas the controller prefers."""
-    partition = new_partition(cluster)
-    cluster.rule = "A partition has three replicas, and all are in sync."
-    end = len(await partition.verify())
-    cluster.isolate(first := await partition.leader_of_full_isr())
-    await expect_no_commit(partition, first, end)  # this leaves records in its log that it must drop later
-    cluster.rule = "An isolated leader is replaced, and no acknowledged record is lost."
-    for _ in range(3):
-        await partition.produce()
-    await partition.verify()
-    await expect_no_commit(partition, first, end)
-    cluster.rule = "The old leader returns to the ISR."
-    cluster.heal()
-    second = await partition.leader_of_full_isr()
-    cluster.rule = "A dead leader is replaced by a broker that has the same records."
-    await cluster.kill(second)
-    await partition.verify()
-    cluster.rule = "A broker that has missed records, or kept wrong ones, does not lead."
-    await cluster.kill(await partition.leader())
-    await cluster.start(second)
-    await partition.verify()
-    return f"0 of {len(partition.acknowledged)} records lost"
+    def next_batch(self, partition: Partition, count: int = 2) -> Batch:
+        self.sequences[partition] += count
+        return Batch(self.cluster, count, (self.id, self.epoch, self.sequences[partition] - count))
 
 
 async def idempotence(cluster: Cluster) -> str:
-    async def new_producer() -> tuple[int, int]:
-        reply = expect(await ask(cluster, bootstrap(cluster), "InitProducerId", timeout_ms=60_000))
-        reply.expect(reply.value["producer_id"] >= 0, "a producer_id of 0 or more")
-        return reply.value["producer_id"], reply.value["epoch"]
+    async def new_producer(broker: int) -> Producer:
+        async def attempt() -> Response:
+            return expect(await ask(cluster, broker, "InitProducerId", timeout_ms=60_000))
+
+        producer = Producer(cluster, reply := await cluster.eventually(attempt, despite=Retriable))
+        reply.expect(producer.id >= 0 and producer.id not in ids, f"a producer_id of 0 or more, and none of {ids}")
+        ids.append(producer.id)
+        return producer
+
+    async def retry_all() -> None:
+        for partition, batch, offset in stored:
+            await partition.produce(batch, offset=offset)
+
+    async def skip_a_number() -> None:
+        early = Batch(cluster, 2, (one.id, one.epoch, one.sequences[first] + 1))
+        await first.at_leader(partial(first.send, early), error=ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER)
 
     async def write() -> None:
         """Send the same batch until it is acknowledged, and only then make the next."""
-        await partition.produce(batches[-1])
-        batches.append(Batch(cluster, 2, (*steady, 2 * len(batches))))
+        nonlocal pending
+        await first.produce(pending)
+        pending = steady.next_batch(first)
 
     await expect_offered(cluster, "InitProducerId")
-    partition = new_partition(cluster)
-    cluster.rule = "A retried batch gets its first offset, and is not stored again."
-    retrying, steady = [await cluster.eventually(new_producer, despite=Retriable) for _ in range(2)]
-    retried, batches = Batch(cluster, 3, (*retrying, 0)), [Batch(cluster, 2, (*steady, 0))]
-    await partition.produce(retried, offset=0)
-    await partition.produce(Batch(cluster, 2, (*retrying, 3)), offset=3)
-    await partition.produce(retried, offset=0)
+    cluster.rule = "Each producer gets an id of its own, from any broker."
+    ids: list[int] = []
+    one, other, steady = [await new_producer(broker) for broker in BROKERS]
+    cluster.rule = "A retry of any of a producer's last five batches gets its first offset."
+    partitions, random, stored = await new_partitions_of_one_leader(cluster, 2), cluster.random_for("workload"), []
+    first, pending = partitions[0], steady.next_batch(partitions[0])
+    for producer, partition in random.sample([(one, first), (other, first), (one, partitions[1])] * 5, 15):
+        batch = producer.next_batch(partition, random.randint(1, 3))
+        stored.append((partition, batch, await partition.produce(batch)))
+    await retry_all()
+    await verify(partitions)
     cluster.rule = "A batch that skips a sequence number gets error 45."
-    early = Batch(cluster, 2, (*retrying, 6))
-    await partition.at_leader(partial(partition.send, early), error=ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    await skip_a_number()
+
     cluster.rule = "A retry is not acknowledged while only the leader has the batch."
-    cluster.isolate(leader := await partition.leader_of_full_isr())
+    cluster.isolate(leader := await in_sync(partitions))
     for _ in range(2):
-        reply = await partition.send(batches[0], leader, timeout_ms=200)
-        reply.expect(reply.value["error"], "an error, such as 7 (REQUEST_TIMED_OUT)")
+        await replication.expect_unacknowledged(first, pending, leader)
     cluster.heal()
+    cluster.rule = "A batch that has timed out is stored once, however often it is sent."
+    await write()
+    await verify(partitions)
+
     cluster.rule = "A new leader knows the sequence numbers of each producer."
     async with Load(cluster, write, clients=1) as load:
-        for _ in range(2):
-            await load.progress(20)
-            await cluster.kill(leader := await partition.leader_of_full_isr())
-            await partition.produce(retried, offset=0)
-            await load.progress(20)
-            await cluster.start(leader)
-    cluster.rule = "Each acknowledged record is in the log exactly once."
-    if twice := [value for value, count in Counter(await partition.verify()).items() if count > 1]:
-        raise Failure(await partition.leader(), problem=f"Duplicated records: {len(twice)}, such as {twice[0]}.")
-    return f"0 of {len(partition.acknowledged)} records lost, and 0 duplicated"
+        await load.progress()
+        cluster.isolate(leader := await in_sync(partitions))
+        await replication.expect_unacknowledged(partitions[1], dropped := other.next_batch(partitions[1]), leader)
+        await retry_all()
+        await skip_a_number()
+        await verify(partitions)
+        cluster.heal()
+        await replication.make_leader(leader, partitions)
+        await retry_all()
+        cluster.rule = "A batch that an old leader has dropped is new when it is sent again."
+        await partitions[1].produce(dropped)
+        await verify(partitions)
+        cluster.rule = "The sequence numbers and the producers' ids outlast a restart."
+        await cluster.kill(*cluster.all)
+        await cluster.start(*cluster.all)
+        await retry_all()
+        await load.progress()
+    for broker in BROKERS:
+        await new_producer(broker)
+    return f"{await verify(partitions)}, and 0 duplicated"
 
 
 STAGES = [
@@ -246,8 +227,14 @@ STAGES = [
     Stage(metadata, nodes=4, reply_s=QUICK_REPLY_S),
     Stage(log, nodes=4),
     Stage(crash, nodes=4),
-    Stage(groups, nodes=4),
-    Stage(replication, nodes=4),
-    Stage(failover, nodes=4),
+    Stage(groups.offsets, nodes=4),
+    Stage(groups.one_member, nodes=4),
+    Stage(groups.rebalance, nodes=4, reply_s=2 * REPLY_S),  # a JoinGroup is held for a whole session timeout
+    Stage(replication.agreement, nodes=4),
+    Stage(replication.high_watermark, nodes=4),
+    Stage(replication.isr, nodes=4),
+    Stage(replication.election, nodes=4),
+    Stage(replication.truncation, nodes=4),
+    Stage(replication.controller_faults, nodes=4),
     Stage(idempotence, nodes=4),
 ]

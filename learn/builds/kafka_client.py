@@ -1,21 +1,26 @@
-"""The checker's Kafka client.  Like a real one, it finds leaders and coordinators, and retries while they change."""
+"""The checker's Kafka client.  Like a real one, it finds leaders, and retries while they change.
+
+A `Partition` is also the model of a log.  It remembers what was sent, and what was acknowledged or shown to a consumer.
+"""
 
 import struct
 import time
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from lab.faults.kafka.wire import batch_of, records_of
-from lab.plurals import count_of
 
-from .cluster import Cluster
+from .cluster import Cluster, together
 from .failure import Failure, Retriable
-from .kafka_wire import Response, ask, expect, part, show
+from .kafka_wire import Message, Response, ask, expect, part, show
 from .node import HOST
 
+T = TypeVar("T")
 BROKERS = (1, 2, 3)
+EARLIEST, LATEST = -2, -1
 
 
 def bootstrap(cluster: Cluster) -> int:
@@ -35,29 +40,31 @@ class Batch:
     """New records.  `producer` is the id, the epoch and the first sequence number of an idempotent producer."""
 
     def __init__(self, cluster: Cluster, count: int = 2, producer: tuple[int, int, int] = (-1, -1, -1)) -> None:
-        self.values = [cluster.draw("v") for _ in range(count)]
+        self.values, self.is_idempotent = [cluster.draw("v") for _ in range(count)], producer[2] >= 0
         self.data = batch_of([value.encode() for value in self.values], int(1000 * time.time()), producer)
-        self.about = count_of(count, "records") + (f" from sequence {producer[2]}" if producer[2] >= 0 else "")
+        self.about = show(self.values) + (f" from sequence {producer[2]}" if self.is_idempotent else "")
 
 
-@dataclass
+@dataclass(eq=False)
 class Partition:
-    """One partition of a topic, and the offsets and values that were acknowledged in it."""
-
     cluster: Cluster
     topic: str
     index: int = 0
-    acknowledged: set[tuple[int, str]] = field(default_factory=set)
+    committed: set[tuple[int, str]] = field(default_factory=set)  # offsets and values that were acknowledged or fetched
+    allowed: Counter[str] = field(default_factory=Counter)  # how often the log may have each value; a retry may add one
 
-    def nested(self, **fields: Any) -> list[Any]:
-        """Return the `topics` of a request for this partition."""
-        return [{"name": self.topic, "partitions": [{"index": self.index, **fields}]}]
+    @property
+    def end(self) -> int:
+        """The offset after the last record that is known to be committed."""
+        return max(self.committed, default=(-1, ""))[0] + 1
 
     def within(self, reply: Response) -> Response:
         """Return the part of a response that is about this partition."""
         return part(part(reply, "topics", name=self.topic), "partitions", index=self.index)
 
-    async def describe(self, broker: int) -> tuple[int, Response]:
+    # -- Metadata
+
+    async def describe(self, broker: int, in_sync: int | None = None) -> tuple[int, Response]:
         """Return the healthy node that leads according to one broker, and the partition's part of that Metadata."""
         reply = await ask(self.cluster, broker, "Metadata", topics=[{"name": self.topic}], auto_create=1)
         expect(part(reply, "topics", name=self.topic))
@@ -65,25 +72,40 @@ class Partition:
         state.expect(state.value["leader"] in listed, f"a leader that is among the brokers {listed}", Retriable)
         node = node_at(self.cluster, part(reply, "brokers", node_id=state.value["leader"]))
         state.expect(self.cluster.is_healthy(node), f"another leader than node {node}", Retriable)
+        state.expect(in_sync in (None, len(state.value["isr"])), f"{in_sync} brokers in the isr", Retriable)
         return node, state
 
-    async def leader(self) -> int:
-        node, _ = await self.cluster.eventually(lambda: self.describe(bootstrap(self.cluster)), despite=Retriable)
+    async def leader(self, in_sync: int | None = None) -> int:
+        """Wait until a healthy node leads, with so many replicas in the ISR if that is given."""
+        node, _ = await self.cluster.eventually(lambda: self.describe(bootstrap(self.cluster), in_sync), despite=Retriable)
         return node
 
     async def leader_of_full_isr(self) -> int:
         """Wait until all brokers name the same leader and a full ISR.  One broker alone may be out of date."""
 
         async def attempt() -> int:
-            leader = await self.leader()
+            leaders = []
             for broker in BROKERS:
-                node, state = await self.describe(broker)
+                node, state = await self.describe(broker, in_sync=3)
+                leaders.append(node)
                 state.expect(len(state.value["replicas"]) == 3, "three replicas")
-                state.expect(len(state.value["isr"]) == 3, "three brokers in the isr", Retriable)
-                state.expect(node == leader, f"node {leader} as the leader, as node 1 says", Retriable)
-            return leader
+                state.expect(node == leaders[0], f"node {leaders[0]} as the leader, as node 1 says", Retriable)
+            return leaders[0]
 
         return await self.cluster.eventually(attempt, despite=Retriable)
+
+    # -- one request to one node
+
+    async def send(self, batch: Batch, node: int, timeout_ms: int = 0) -> Response:
+        return (await send({self: batch}, node, timeout_ms))[self]
+
+    async def fetch(self, offset: int, node: int, wait_ms: int = 0) -> Response:
+        return (await fetch({self: offset}, node, wait_ms))[self]
+
+    async def list_offset(self, timestamp: int, node: int) -> Response:
+        return (await list_offsets({self: timestamp}, node))[self]
+
+    # -- requests to the leader, with retries
 
     async def at_leader(self, request: partial[Any], **expected: Any) -> Response:
         """Call `request` with the leader's node, until its response has no retriable error."""
@@ -93,116 +115,145 @@ class Partition:
 
         return await self.cluster.eventually(attempt, despite=Retriable)
 
-    async def send(self, batch: Batch, node: int, acks: int = -1, timeout_ms: int = 0) -> Response:
-        timeout_ms, topics = timeout_ms or int(500 * self.cluster.reply_s), self.nested(records=batch.data)
-        reply = await ask(self.cluster, node, "Produce", acks=acks, timeout_ms=timeout_ms, topics=topics)
-        reply.sent += f", which are {batch.about}"
-        return self.within(reply)
-
     async def produce(self, batch: Batch | None = None, **expected: Any) -> int:
         """Write a batch with acks=all, and return its offset."""
-        batch = batch or Batch(self.cluster)
-        offset: int = (await self.at_leader(partial(self.send, batch), **expected)).value["offset"]
-        self.acknowledged.update(enumerate(batch.values, offset))
+        offset: int = (await self.at_leader(partial(self.send, batch or Batch(self.cluster)), **expected)).value["offset"]
         return offset
-
-    async def fetch(self, offset: int, node: int, wait_ms: int = 0) -> Response:
-        """Fetch once.  In the result, `records` are the offsets and values from `offset` on."""
-        limits = {"replica_id": -1, "max_wait_ms": wait_ms, "min_bytes": 1, "max_bytes": 1 << 20}
-        topics = self.nested(offset=offset, max_bytes=1 << 20)
-        reply = self.within(await ask(self.cluster, node, "Fetch", **limits, topics=topics))
-        try:
-            records = [(each.offset, each.value.decode()) for each in records_of(reply.value["records"])]
-        except (ValueError, IndexError, struct.error) as error:
-            expected = "the producer's batches, in which only base_offset and leader_epoch have changed"
-            raise Failure(node, sent=reply.sent, expected=expected, received=str(error)) from None
-        reply.received = show(reply.value | {"records": records})
-        reply.value["records"] = [record for record in records if record[0] >= offset]
-        return reply
-
-    async def list_offset(self, timestamp: int, node: int) -> Response:
-        topics = self.nested(timestamp=timestamp)
-        return self.within(await ask(self.cluster, node, "ListOffsets", replica_id=-1, topics=topics))
 
     async def read(self, start: int, end: int) -> list[str]:
         """Return the values from the offset `start` up to `end` or further."""
         values: list[str] = []
         while (offset := start + len(values)) < end:
-            reply = await self.at_leader(partial(self.fetch, offset))
-            offsets = [each for each, _ in reply.value["records"]]
-            is_gapless = offsets and offsets == list(range(offset, offset + len(offsets)))
-            reply.expect(is_gapless, f"the records from offset {offset} on, as Produce has acknowledged {end - 1}")
-            values += [value for _, value in reply.value["records"]]
+            values += values_from(offset, await self.at_leader(partial(self.fetch, offset)))
         return values
 
-    async def verify(self) -> Sequence[str]:
-        """Expect every acknowledged record at its offset, and return the whole log.
-
-        A new leader's high watermark may lag at first.  So this writes one more record, and reads up to that one.
-        """
+    async def verify(self) -> None:
+        """Expect that a write succeeds, and that the log up to it has every committed record, and nothing that is not allowed."""
+        committed = set(self.committed)
         log = await self.read(0, await self.produce(Batch(self.cluster, 1)) + 1)
-        if lost := sorted(self.acknowledged - set(enumerate(log))):
-            (offset, value), leader = lost[0], await self.leader()
+        leader = await self.leader()
+        sent = f"to node {leader}: Fetch, for all of partition {self.index} of {self.topic}"
+        if lost := sorted(committed - set(enumerate(log))):
+            offset, value = lost[0]
             raise Failure(
                 leader,
-                lost=f"{len(lost)} of {len(self.acknowledged)} records",
-                sent=f"to node {leader}: Fetch, for all of partition {self.index}",
+                write=value,
+                lost=f"{len(lost)} of {len(committed)} records that were acknowledged or fetched",
+                sent=sent,
                 expected=f"{value} at offset {offset}",
                 received=f"{dict(enumerate(log)).get(offset, 'nothing')} at offset {offset}",
             )
-        return log
+        for value in Counter(log) - self.allowed:
+            expected = "each record once" if self.allowed[value] else "only records that were sent to this partition"
+            offsets = [offset for offset, each in enumerate(log) if each == value]
+            raise Failure(leader, sent=sent, expected=expected, received=f"{value} at the offsets {offsets}")
 
 
-class Member:
-    """A member of a consumer group.  Each method takes the fields that it is to expect in the response."""
+def values_from(offset: int, reply: Response) -> list[str]:
+    """Return the values of a fetch from an offset that is committed."""
+    offsets = [each for each, _ in reply.value["records"]]
+    is_gapless = offsets and offsets == list(range(offset, offset + len(offsets)))
+    reply.expect(is_gapless, f"the records from offset {offset} on, without a gap, as Produce has acknowledged them")
+    return [value for _, value in reply.value["records"]]
 
-    def __init__(self, partition: Partition, group: str, session_ms: int = 120_000) -> None:
-        self.cluster, self.partition, self.group, self.session_ms = partition.cluster, partition, group, session_ms
-        self.id, self.generation = "", -1
-        # In the consumers' own format, both mean: version 0, no topics, and four bytes for the application.
-        self.subscription, self.assignment = (
-            struct.pack(">hii", 0, 0, 4) + self.cluster.random.randbytes(4) for _ in range(2)
-        )
 
-    async def _ask(self, api: str, expected: dict[str, Any], **fields: Any) -> Response:
-        async def attempt() -> Response:
-            address = expect(await ask(self.cluster, bootstrap(self.cluster), "FindCoordinator", group=self.group))
-            reply = await ask(self.cluster, node_at(self.cluster, address), api, group=self.group, **fields)
-            is_nested = "topics" in reply.value and not reply.value.get("error")
-            return expect(self.partition.within(reply) if is_nested else reply, **expected)
+# ---- Several partitions in one request
 
-        return await self.cluster.eventually(attempt, despite=Retriable)
+Responses = dict[Partition, Response]
 
-    async def join(self) -> Response:
-        reply = await self._ask(
-            "JoinGroup",
-            {"strategy": "range"},
-            session_timeout_ms=self.session_ms,
-            rebalance_timeout_ms=120_000,
-            member_id=self.id,
-            protocol_type="consumer",
-            strategies=[{"name": "range", "subscription": self.subscription}],
-        )
-        reply.expect(reply.value["member_id"], "a member_id")
-        reply.expect(reply.value["generation"] > self.generation, f"a generation above {self.generation}")
-        self.id, self.generation = reply.value["member_id"], reply.value["generation"]
-        return reply
 
-    async def sync(self, members: Sequence["Member"] = ()) -> None:
-        """Expect our assignment.  The group's leader sends those of all `members`."""
-        shares = [{"member_id": member.id, "assignment": member.assignment} for member in members]
-        expected = {"assignment": self.assignment}
-        await self._ask("SyncGroup", expected, generation=self.generation, member_id=self.id, assignments=shares)
+def nested(requests: Mapping[Partition, Message]) -> list[Message]:
+    """Return the `topics` of a request that has these fields for each partition."""
+    topics: dict[str, list[Message]] = {}
+    for partition, fields in requests.items():
+        topics.setdefault(partition.topic, []).append({"index": partition.index, **fields})
+    return [{"name": name, "partitions": partitions} for name, partitions in topics.items()]
 
-    async def heartbeat(self, **expected: Any) -> None:
-        await self._ask("Heartbeat", expected, generation=self.generation, member_id=self.id)
 
-    async def leave(self) -> None:
-        await self._ask("LeaveGroup", {}, member_id=self.id)
+async def send(batches: Mapping[Partition, Batch], node: int, timeout_ms: int = 0) -> Responses:
+    """Send one Produce with acks=all."""
+    for partition, batch in batches.items():
+        partition.allowed.update(value for value in batch.values if not (batch.is_idempotent and partition.allowed[value]))
+    cluster, topics = partition.cluster, nested({each: {"records": batch.data} for each, batch in batches.items()})
+    timeout_ms, about = timeout_ms or int(500 * cluster.reply_s), " and ".join(batch.about for batch in batches.values())
+    reply = await ask(cluster, node, "Produce", f" with {about}", acks=-1, timeout_ms=timeout_ms, topics=topics)
+    replies = {partition: partition.within(reply) for partition in batches}
+    for partition, each in replies.items():
+        if not each.value["error"]:
+            partition.committed.update(enumerate(batches[partition].values, each.value["offset"]))
+    return replies
 
-    async def commit(self, offset: int, generation: int, **expected: Any) -> None:
-        fields = {"generation": generation, "member_id": self.id, "retention_ms": -1}
-        await self._ask("OffsetCommit", expected, **fields, topics=self.partition.nested(offset=offset))
 
-    async def fetch_offset(self, **expected: Any) -> None:
-        await self._ask("OffsetFetch", expected, topics=self.partition.nested())
+async def fetch(offsets: Mapping[Partition, int], node: int, wait_ms: int = 0) -> Responses:
+    """Send one Fetch.  In each result, `records` are the offsets and values from the wanted offset on."""
+    limits: Message = {"replica_id": -1, "max_wait_ms": wait_ms, "min_bytes": 1, "max_bytes": 1 << 20}
+    topics = nested({partition: {"offset": offset, "max_bytes": 1 << 20} for partition, offset in offsets.items()})
+    reply = await ask(next(iter(offsets)).cluster, node, "Fetch", **limits, topics=topics)
+    replies = {partition: partition.within(reply) for partition in offsets}
+    for partition, each in replies.items():
+        try:
+            records = [(record.offset, record.value.decode()) for record in records_of(each.value["records"])]
+        except (ValueError, IndexError, struct.error) as error:
+            expected = "the producer's batches, in which only base_offset and leader_epoch have changed"
+            raise Failure(node, sent=reply.sent, expected=expected, received=str(error)) from None
+        each.received = show(each.value | {"records": records})
+        each.value["records"] = [record for record in records if record[0] >= offsets[partition]]
+        partition.committed.update(records)
+    reply.received = show(reply.value)
+    return replies
+
+
+async def list_offsets(timestamps: Mapping[Partition, int], node: int) -> Responses:
+    topics = nested({partition: {"timestamp": timestamp} for partition, timestamp in timestamps.items()})
+    reply = await ask(next(iter(timestamps)).cluster, node, "ListOffsets", replica_id=-1, topics=topics)
+    return {partition: partition.within(reply) for partition in timestamps}
+
+
+async def at_leaders(
+    request: Callable[[Mapping[Partition, T], int], Awaitable[Responses]], arguments: Mapping[Partition, T]
+) -> Responses:
+    """Send a request for all partitions to the leader of the first.  Go on likewise with those that it has refused."""
+
+    async def attempt() -> None:
+        rest = {partition: argument for partition, argument in arguments.items() if partition not in done}
+        replies = await request(rest, await next(iter(rest)).leader())
+        done.update({partition: reply for partition, reply in replies.items() if not reply.value["error"]})
+        for reply in replies.values():
+            expect(reply)
+
+    done: Responses = {}
+    await next(iter(arguments)).cluster.eventually(attempt, despite=Retriable)
+    return done
+
+
+# ---- The partitions of a stage
+
+
+async def new_partitions(cluster: Cluster) -> list[Partition]:
+    """Create two topics, and return all partitions of one, and the first of the other."""
+    topic = cluster.draw("topic")
+    partitions = [*(Partition(cluster, topic, index) for index in range(3)), Partition(cluster, cluster.draw("topic"))]
+    for partition in partitions:
+        await partition.leader()
+    return partitions
+
+
+async def new_partitions_of_one_leader(cluster: Cluster, count: int) -> list[Partition]:
+    """Create topics until one broker leads `count` of their partitions, and return those."""
+    led_by: dict[int, list[Partition]] = {broker: [] for broker in BROKERS}
+    while len(most := max(led_by.values(), key=len)) < count:
+        topic = cluster.draw("topic")
+        for partition in (Partition(cluster, topic, index) for index in range(3)):
+            led_by[await partition.leader()].append(partition)
+    return most[:count]
+
+
+async def verify(partitions: Sequence[Partition]) -> str:
+    """Verify each partition, and return the result of a stage that ends with this."""
+    await together(partition.verify() for partition in partitions)
+    return f"0 of {sum(len(partition.committed) for partition in partitions)} records lost"
+
+
+async def in_sync(partitions: Sequence[Partition]) -> int:
+    """Wait until each partition has a full ISR, and return the leader of the first."""
+    return [await partition.leader_of_full_isr() for partition in partitions][0]

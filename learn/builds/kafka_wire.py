@@ -1,6 +1,8 @@
 """Kafka requests for the checker.  The layouts are those of nano_kafka.py, but this decoder trusts nothing."""
 
+import asyncio
 import struct
+from collections.abc import Awaitable, Callable
 from contextlib import closing
 from io import BytesIO
 from typing import Any
@@ -35,13 +37,13 @@ def connect(cluster: Cluster, node: int) -> Connection:
     return Connection(cluster, node, show=lambda data: data[:80].hex(" ", -4))
 
 
-async def ask(cluster: Cluster, node: int, api: str, **fields: Any) -> Response:
-    """Send one request on a connection of its own."""
+async def ask(cluster: Cluster, node: int, api: str, about: str = "", /, **fields: Any) -> Response:
+    """Send one request on a connection of its own.  In a report, `about` follows the name of the request."""
     with closing(connect(cluster, node)) as connection:
-        return await ask_on(connection, api, fields)
+        return await ask_on(connection, api, fields, about=about)
 
 
-async def ask_on(connection: Connection, api: str, fields: Message, version: int = -1, split: bool = False) -> Response:
+async def ask_on(connection: Connection, api: str, fields: Message, version: int = -1, split: bool = False, about: str = "") -> Response:
     """Send a request, by default in the version that the tasks describe."""
 
     async def read(streams: Streams) -> Message:
@@ -58,11 +60,13 @@ async def ask_on(connection: Connection, api: str, fields: Message, version: int
     body = encode(parse_schema(layout.request), fields)
     if layout.request.startswith("transactional_id"):  # that must be null, which `encode` cannot write
         body = string(None) + body.removeprefix(string(""))
+    if api == "Metadata" and fields["topics"] is None:
+        body = encode("i32", -1) + body.removeprefix(encode("i32", 0))
     if version not in layout.versions:
         body = b"\0\x05mini\x021\0"  # the rest of a newer ApiVersions request: the client's name and version
     frame = encode("bytes", struct.pack(">hhi", KEYS[api], version, correlation_id) + string("mini") + body)
     expected = "a size of 4 bytes, and then that many bytes: the correlation_id and the response"
-    reply = await connection.exchange(f"{api} v{version} {show(fields)}", frame, read, expected, split)
+    reply = await connection.exchange(f"{api} v{version}{about} {show(fields)}", frame, read, expected, split)
     reply.received = show(reply.value)
     return reply
 
@@ -99,6 +103,10 @@ def show(value: Any, name: str = "") -> str:
             return " ".join(f"{key}={show(each, key)}" for key, each in value.items() if key not in NOT_SHOWN)
         case list():
             return f"[{', '.join(map(show, value))}]"
+        case (offset, record):
+            return f"{offset}:{record}"
+        case None:
+            return "null"
         case bytes():
             return f"<{len(value)} bytes>" if name == "records" else f"0x{value.hex()}"
         case int() if name == "error" and value in ERROR_NAMES:
@@ -120,3 +128,17 @@ def part(reply: Response, array: str, **identity: object) -> Response:
     found = [each for each in reply.value[array] if identity.items() <= each.items()]
     reply.expect(len(found) == 1, f"in {array}, one element with {show(identity)}")
     return Reply(reply.node, reply.sent, show(found[0]), reply.raw, found[0])
+
+
+async def expect_offered(cluster: Cluster, *apis: str) -> None:
+    cluster.rule = f"ApiVersions lists {', '.join(apis)}."
+    reply = expect(await ask(cluster, 1, "ApiVersions"))
+    for api in apis:
+        entry, version = part(reply, "apis", key=KEYS[api]), APIS[KEYS[api]].versions[0]
+        entry.expect(entry.value["min"] <= version <= entry.value["max"], f"a range with version {version}")
+
+
+async def soon(request: Callable[[], Awaitable[object]]) -> None:
+    """Make a request when the one that runs beside it has had the time to arrive."""
+    await asyncio.sleep(0.2)
+    await request()

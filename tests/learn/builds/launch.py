@@ -29,6 +29,7 @@ def minikafka(index, folder, peers):
         "num.partitions": 3,
         "default.replication.factor": 3,
         "min.insync.replicas": 2,
+        "replica.lag.time.max.ms": 4000,
         **{f"mini.dial.{other}": f"{HOST}:{peers[other]}" for other in {1, 2, 3} - {index}},
     }
     subprocess.run(kafka_nodes.command_of(properties))

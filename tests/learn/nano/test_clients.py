@@ -112,6 +112,10 @@ def test_three_kafka_clients_resume_from_each_others_commits(tmp_path):
         admin.create_topics([confluent_kafka.admin.NewTopic("t", 2)])["t"].result()
         with pytest.raises(confluent_kafka.KafkaException, match="TOPIC_EXCEPTION"):
             admin.create_topics([confluent_kafka.admin.NewTopic("../t", 1)])["../t"].result()
+        with pytest.raises(confluent_kafka.KafkaException, match="replication factor must be 3"):
+            admin.create_topics([confluent_kafka.admin.NewTopic("single", 1, 1)])["single"].result()
+        beyond = run("kcat", "-b", broker, "-C", "-t", "t", "-p", 0, "-o", 100, "-e", "-X", "auto.offset.reset=error")
+        assert "Offset out of range" in beyond.stderr and "t-0 has no offset 100" in cluster.nodes[1].log.read_text()
         with closing(kafka.KafkaProducer(bootstrap_servers=broker, compression_type="gzip")) as producer:
             producer.send("t", b"first").get(60)
             with closing(kafka.KafkaConsumer("t", **group, consumer_timeout_ms=60_000)) as consumer:

@@ -191,12 +191,22 @@ async def test_a_broker_that_restarts_quickly_leaves_the_isr_or_gets_a_new_epoch
     assert (after["isr"], after["epoch"]) == ([2], before["epoch"] + 1)
 
 
-@rule(doubt=("log.end, Code.NOT_LEADER_OR_FOLLOWER", "log.end, Code.OFFSET_OUT_OF_RANGE"))
-async def test_a_stale_leader_does_not_reset_a_consumer_that_is_ahead(nano, folder):
-    broker, fields = nano.Broker(1, folder, [0, 1, 2]), {"index": 0, "offset": 5}
+@rule(
+    doubt=("require(self.confirmed_at > now,", "require(True,"),
+    question=("await leader.wait_as_leader(lambda: self.confirmed_at > now, BROKER_TIMEOUT)", "pass"),
+)
+async def test_only_a_leader_that_the_controller_confirms_resets_a_consumer_that_is_ahead(nano, folder):
+    async def fetch_ahead():
+        await broker.fetch({"max_wait_ms": 0, "topics": [{"name": "t", "partitions": [fields := {"index": 0, "offset": 5}]}]})
+        return fields["error"].name
+
+    broker = nano.Broker(1, folder, [0, 1, 2])
     broker.replicas["t-0"] = replica(nano, folder)
-    await broker.fetch({"max_wait_ms": 0, "topics": [{"name": "t", "partitions": [fields]}]})
-    assert fields["error"].name == "NOT_LEADER_OR_FOLLOWER"
+    assert await fetch_ahead() == "NOT_LEADER_OR_FOLLOWER"
+    fetch = await started(fetch_ahead())
+    broker.confirmed_at = nano.monotonic()
+    nano.wake_waiters()
+    assert await fetch == "OFFSET_OUT_OF_RANGE"
 
 
 @rule(generation=("generation == self.generation,", "True,"), barrier=("all(each.is_joining", "any(each.is_joining"))
