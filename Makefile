@@ -22,7 +22,7 @@ endif
 
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-conventions test-all test-slow test-tools test-thorough \
-        test-java test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
+        build-mutants test-java test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
         real-redis real-kafka record-kafka bench-kafka real-rabbit real-rabbit-4 record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list the targets
@@ -106,6 +106,9 @@ test-slow: test-tools  ## the slow tier alone
 
 test-thorough: test-tools  ## the tests that draw seeds or random input, with many more of them
 	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier check --tier slow
+
+build-mutants: setup  ## break the one-file servers, and see whether `mini build` notices; ONLY=kv takes one; about an hour
+	$(BIN)/python -m tests.learn.builds.mutants $(or $(ONLY),redis kv kafka)
 
 test-tools: bytecode peers $(VENV)/riak $(VENV)/.page
 
