@@ -42,6 +42,7 @@ class Learner(Reader):
             except AssertionError:
                 if time.monotonic() > deadline:
                     raise
+            time.sleep(0.2)
 
     def start(self, command, shown):
         """Start servers on ports that the kernel chooses, and learn which default port each of them replaces."""
