@@ -53,7 +53,6 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
-from time import monotonic
 from typing import Any, TypedDict
 from urllib.parse import parse_qsl, unquote
 
@@ -186,17 +185,20 @@ class Membership:
     """Each node counts up its own heartbeat, and swaps all counters that it knows with a random peer.
 
     A node whose counter stands still is taken for down.  That may be wrong, so it only decides whom we ask first.
+    Silence is counted in our own rounds of gossip, so a node that was frozen does not take all others for down.
     """
 
     def __init__(self, name: str, nodes: list[str]) -> None:
         self.name = name
         self.heartbeats = dict.fromkeys(nodes, 0)
-        self.advanced_at = dict.fromkeys(nodes, monotonic())
+        self.rounds = 0
+        self.advanced_at = dict.fromkeys(nodes, self.rounds)
         self.down: set[str] = set()
 
     def beat(self) -> None:
+        self.rounds += 1
         self.absorb({self.name: self.heartbeats[self.name] + 1})
-        down = {node for node, at in self.advanced_at.items() if monotonic() - at > FAILURE_TIMEOUT}
+        down = {node for node, at in self.advanced_at.items() if (self.rounds - at) * GOSSIP_INTERVAL > FAILURE_TIMEOUT}
         for node in sorted(down ^ self.down):
             say(f"gossip: {node} is {'down' if node in down else 'up'}")
         self.down = down
@@ -205,7 +207,7 @@ class Membership:
         """Keep the higher counter of each node, and return all.  A restarted node learns its own counter this way."""
         for node, heartbeat in heartbeats.items():
             if heartbeat > self.heartbeats[node]:
-                self.heartbeats[node], self.advanced_at[node] = heartbeat, monotonic()
+                self.heartbeats[node], self.advanced_at[node] = heartbeat, self.rounds
         return self.heartbeats
 
 
@@ -441,6 +443,9 @@ class Journal:
     def __init__(self, path: Path) -> None:
         self.path = path
         path.touch()
+        if os.name == "posix":  # Windows cannot open a folder
+            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            os.close(folder)
 
     def recover(self) -> list[Any]:
         """Return all records.  Cut off a last line that a crash has torn: nobody got a reply for that one."""

@@ -21,13 +21,14 @@ that is too slow or too large for every backend counts against all their breaker
 Left out, and where the full server has it:
     keep-alive, streamed bodies, WebSockets, routes    lb/l7/
     HTTP/2                                             lb/http2/
-    consistent hashing, two random choices             lb/balancing/
+    a hash ring, two random choices                    lb/balancing/
     a retry budget                                     lb/retries.py
     a cache                                            lb/cache/
 """
 
 import argparse
 import asyncio
+import hashlib
 import logging
 import shlex
 import signal
@@ -35,7 +36,6 @@ import socket
 import subprocess
 import sys
 import time
-import zlib
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -51,6 +51,7 @@ CHECK_INTERVAL = 1.0
 CHECKS_TO_CHANGE = 2  # so many health checks in a row must agree, or one hiccup would remove a backend
 FAILURES_TO_OPEN = 3
 COOL_DOWN = 5.0
+MEASURE_AFTER_ROUNDS = 3  # see least_response_time; a round is as many picks as there are backends
 MAX_BODY_BYTES = 16 << 20
 
 IDEMPOTENT = {"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"}  # twice has the same effect as once: RFC 9110, 9.2.2
@@ -149,8 +150,11 @@ def weighted_round_robin(backends: list[Backend], client_ip: str) -> Backend:
 
 
 def ip_hash(backends: list[Backend], client_ip: str) -> Backend:
-    """Keep a client on one backend.  If the number of backends changes, most clients move."""
-    return backends[zlib.crc32(client_ip.encode()) % len(backends)]
+    """Keep a client on one backend: the one whose hash with the client's address is highest.  This is rendezvous hashing.
+
+    If a backend leaves the rotation, only its own clients move.  With `hash % len(backends)`, most clients would.
+    """
+    return max(backends, key=lambda each: hashlib.sha256(f"{client_ip} {each.port}".encode()).digest())
 
 
 def least_connections(backends: list[Backend], client_ip: str) -> Backend:
@@ -165,6 +169,10 @@ def weighted_least_connections(backends: list[Backend], client_ip: str) -> Backe
 
 def least_response_time(backends: list[Backend], client_ip: str) -> Backend:
     """Pick the shortest expected wait.  The danger is that a backend which fails at once looks fast."""
+    # Only a request measures a backend.  So one that looks slow must get a few, or it would look slow forever.
+    neglected = round_robin(backends, client_ip)
+    if max(each.picked_at for each in backends) - neglected.picked_at >= MEASURE_AFTER_ROUNDS * len(backends):
+        return neglected
     return min(backends, key=lambda each: ((each.connections + 1) * each.response_time, each.picked_at))
 
 

@@ -20,6 +20,9 @@ Messages are lost if no binding matches them, or if they are dead letters that n
 queue, and an exclusive or auto-delete queue is deleted when its client goes.  With *auto-ack*, a message is deleted as it
 is sent, so a crash on either side loses it.  There is one node, so all is lost with its disk.
 
+The requests are the METHODS of part 6.  Any other is refused, and the broker prints why.  It works with pika, aio-pika and
+amqplib, and with RabbitMQ's tutorials.  Those declare quorum queues, which have only one replica on this single node.
+
 Left out, and where the full server has it:
     TTL, length limits, priorities, the x-death header    minirabbit/queues/
     headers exchanges, bindings between exchanges         minirabbit/routing/
@@ -405,6 +408,12 @@ class Channel:
     def on_queue_declare(self, request: Fields) -> None:
         name, arguments = request.queue or f"amq.gen-{secrets.token_hex(8)}", decode_arguments(request.arguments)
         durable = request.durable and not request.exclusive
+        if arguments.get("x-queue-type") == "quorum":
+            is_lasting = durable and not request.auto_delete
+            require(
+                is_lasting, Code.PRECONDITION_FAILED, "a quorum queue cannot be transient, exclusive or auto-delete"
+            )
+            say(f"{name!r} is a quorum queue, but there is only one node, so it has one replica")
         settings = [durable, request.auto_delete, arguments]
         if name not in self.broker.queues and not request.passive:
             self.broker.commit(["queue", name, *settings], durable)
@@ -629,10 +638,14 @@ def decode_arguments(table: bytes) -> dict[str, str]:
     source, arguments = BytesIO(table), {}
     while source.tell() < len(table):
         name, is_string = decode("str", source), source.read(1) == b"S"
-        is_known = name in ("x-dead-letter-exchange", "x-dead-letter-routing-key")
+        is_known = name in ("x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type")
         require(is_known and is_string, Code.NOT_IMPLEMENTED, f"queue argument {name!r}")
         arguments[name] = decode("bytes", source).decode("latin-1")
         require(len(arguments[name]) < 256, Code.PRECONDITION_FAILED, f"{name} is too long")
+    queue_type = arguments.setdefault("x-queue-type", "classic")
+    require(queue_type in ("classic", "quorum"), Code.NOT_IMPLEMENTED, f"queue type {queue_type!r}")
+    if queue_type == "classic":  # that is the default, so it equals a declaration without a type
+        del arguments["x-queue-type"]
     return arguments
 
 
@@ -692,6 +705,9 @@ class Journal:
     def __init__(self, path: Path) -> None:
         self.path = path
         path.touch()
+        if os.name == "posix":  # Windows cannot open a folder
+            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            os.close(folder)
 
     def recover(self) -> list[Any]:
         """Return all records.  Cut off a last line that a crash has torn: nobody got a reply for that one."""

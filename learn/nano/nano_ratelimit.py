@@ -243,6 +243,9 @@ class Journal:
     def __init__(self, path: Path) -> None:
         self.path = path
         path.touch()
+        if os.name == "posix":  # Windows cannot open a folder
+            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            os.close(folder)
 
     def recover(self) -> list[Any]:
         """Return all records.  Cut off a last line that a crash has torn: nobody got a reply for that one."""

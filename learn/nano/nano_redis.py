@@ -14,6 +14,9 @@ follow a write with `WAIT 1 0`: wait for one replica, without a timeout.  If tha
 Data is lost in a failover if the client did not WAIT, because replication is asynchronous.  Data is also lost if the master
 restarts with an empty folder: the replica copies that too.  A published message reaches only the current subscribers.
 
+The commands are the `do_` methods of part 4.  Any other is refused, and the node prints why.  It works with redis-cli,
+redis-py, ioredis and node-redis.  There are no transactions, so redis-py needs `pipeline(transaction=False)`.
+
 Left out, and where the full server has it:
     other types, transactions, blocking pops    miniredis/commands/
     a memory limit in bytes, sampled LRU        miniredis/keyspace/
@@ -40,6 +43,7 @@ from asyncio import StreamReader, StreamWriter
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
@@ -49,6 +53,7 @@ HOST = "127.0.0.1"
 MAX_KEYS = 10_000
 SNAPSHOT_EVERY = 1000  # changes
 MAX_BYTES = 256 << 20  # of an argument, and of a connection's unsent output
+ROLE_FILE = "master.json"  # has the port of a replica's master, or null
 
 Change = list[Any]  # for example ["del", "cart"]
 
@@ -143,6 +148,14 @@ def replace_file(path: Path, data: bytes) -> None:
     with exit_on_disk_error():
         write_and_fsync(draft, "wb", data)
         draft.replace(path)
+        fsync_folder(path.parent)
+
+
+def fsync_folder(folder: Path) -> None:
+    """Make the names of a folder's files durable.  The fsync of a file covers only its content."""
+    if os.name == "posix":  # Windows cannot open a folder
+        os.fsync(descriptor := os.open(folder, os.O_RDONLY))
+        os.close(descriptor)
 
 
 @contextmanager
@@ -169,8 +182,8 @@ class Node:
         self.following: asyncio.Task[None] | None = None  # only a replica has this task
 
         # A promoted replica must restart as a master, or the old master's data would replace its own.
-        self.role_file = folder / "master.json"
-        self.set_master(json.loads(self.role_file.read_text()) if self.role_file.exists() else initial_master)
+        self.role_file = folder / ROLE_FILE
+        self.set_master(saved_master(folder, initial_master))
 
     def commit(self, change: Change) -> None:
         """Log a change, apply it, and send it to the replicas without waiting for them."""
@@ -250,6 +263,10 @@ class Node:
             del self.replicas[replica]
 
 
+def saved_master(folder: Path, initial_master: int | None) -> int | None:
+    return json.loads((folder / ROLE_FILE).read_text()) if (folder / ROLE_FILE).exists() else initial_master
+
+
 # ---- 4. The commands: GET is the method `do_get`, and its parameters are the command's arguments
 
 OK = Status("OK")
@@ -261,9 +278,14 @@ class Client:
     def __init__(self, node: Node, reader: StreamReader, writer: StreamWriter) -> None:
         self.node, self.reader, self.writer = node, reader, writer
         self.channels: set[str] = set()
+        self.protocol = 2  # the version of RESP, which HELLO can raise
+        self.after_multi = False
 
     async def execute(self, name: str, arguments: list[str]) -> object:
         """Run a command and return its reply.  No other command runs meanwhile, except during WAIT and SYNC."""
+        if name == "multi" or self.after_multi:  # a client sends a whole transaction at once, and no part of it may run
+            self.after_multi = name not in ("exec", "discard")
+            raise CommandError("ERR this server has no transactions; send the commands without MULTI")
         command = getattr(self, f"do_{name}", None)
         if command is None:
             raise CommandError(f"ERR unknown command {name!r}")
@@ -281,11 +303,20 @@ class Client:
     def do_ping(self) -> object:
         return Status("PONG")
 
+    def do_hello(self, protocol: str = "") -> object:
+        if protocol not in ("", "2", "3"):
+            raise CommandError("NOPROTO unsupported protocol version")
+        self.protocol = int(protocol or self.protocol)
+        return {"server": "nano_redis", "proto": self.protocol}
+
+    def do_info(self, *sections: str) -> object:
+        return f"loading:0\r\nrole:{'slave' if self.node.following else 'master'}\r\n"  # clients look for Redis's words
+
     def do_get(self, key: str) -> object:
         return self.node.lookup(key, str)
 
     def do_set(self, key: str, value: str, *options: str) -> object:
-        match [option.upper() for option in options]:
+        match [option.upper() for option in options if option.upper() != "NX"]:
             case []:
                 expires_at = None
             case ["EX", seconds] if integer(seconds) > 0:
@@ -294,6 +325,8 @@ class Client:
                 expires_at = now_ms() + integer(milliseconds)
             case _:
                 raise CommandError("ERR syntax error")
+        if "NX" in map(str.upper, options) and self.node.lookup(key) is not None:  # NX: only if it does not exist
+            return None
         self.node.commit(["set", key, value, expires_at])
         return OK
 
@@ -311,6 +344,14 @@ class Client:
         for each in found:
             self.node.commit(["del", each])
         return len(found)
+
+    def do_exists(self, key: str, *more: str) -> object:
+        return sum(self.node.lookup(each) is not None for each in (key, *more))
+
+    def do_keys(self, pattern: str) -> object:
+        """Return the keys that match a pattern of the shell, such as cart:*."""
+        keyspace, pattern = self.node.keyspace, pattern.replace("[^", "[!")
+        return [key for key in keyspace.values if fnmatchcase(key, pattern) and not keyspace.is_expired(key)]
 
     def do_expire(self, key: str, seconds: str) -> object:
         if (value := self.node.lookup(key)) is None:
@@ -356,13 +397,13 @@ class Client:
     def do_subscribe(self, channel: str, *more: str) -> object:
         for each in (channel, *more):
             self.channels.add(each)
-            send(self.writer, encode(["subscribe", each, len(self.channels)]))
+            send(self.writer, encode(("subscribe", each, len(self.channels)), self.protocol))
         return ALREADY_SENT
 
     def do_publish(self, channel: str, message: str) -> object:
         subscribers = [client for client in self.node.clients if channel in client.channels]
         for client in subscribers:
-            send(client.writer, encode(["message", channel, message]))
+            send(client.writer, encode(("message", channel, message), client.protocol))
         return len(subscribers)
 
     def do_save(self) -> object:
@@ -421,10 +462,15 @@ async def read_length(reader: StreamReader, marker: bytes) -> int:
     return int(line[1:])
 
 
-def encode(reply: object) -> bytes:
+def encode(reply: object, protocol: int = 2) -> bytes:
+    """Encode a reply.  Version 3 has types of its own for a map, for nil, and for a push, which is a tuple here."""
     match reply:
-        case list():
-            return b"*%d\r\n" % len(reply) + b"".join(map(encode, reply))
+        case list() | tuple():
+            marker = b">" if protocol == 3 and isinstance(reply, tuple) else b"*"
+            return marker + b"%d\r\n" % len(reply) + b"".join(map(encode, reply))
+        case dict():
+            head = b"%%%d\r\n" % len(reply) if protocol == 3 else b"*%d\r\n" % (2 * len(reply))
+            return head + b"".join(encode(name) + encode(value) for name, value in reply.items())
         case Status():
             text = f"+{reply}"
         case CommandError():
@@ -434,7 +480,7 @@ def encode(reply: object) -> bytes:
         case str():
             text = f"${len(reply)}\r\n{reply}"
         case _:
-            text = "$-1"  # nil
+            text = "_" if protocol == 3 else "$-1"  # nil
     return f"{text}\r\n".encode("latin-1")
 
 
@@ -456,9 +502,10 @@ async def serve(node: Node, reader: StreamReader, writer: StreamWriter) -> None:
             try:
                 reply = await client.execute(name.lower(), arguments)
             except CommandError as error:
+                say(f"refused {name!r}: {error}")
                 reply = error
             if reply is not ALREADY_SENT:
-                send(writer, encode(reply))
+                send(writer, encode(reply, client.protocol))
     except (ValueError, asyncio.LimitOverrunError):
         send(writer, b"-ERR Protocol error\r\n")
     except (OSError, EOFError):
@@ -474,17 +521,22 @@ TRY_IT = """
 Try, in another terminal:
     redis-cli -p {0} set greeting hello ex 600
     redis-cli -p {1} get greeting
-Then kill the master, which is the first node, and promote the replica:
+Then kill the master, which is {0}, and promote the replica:
     redis-cli -p {1} replicaof no one
 When you have restarted the old master, there are two masters.  This ends that, and discards the old one's data:
     redis-cli -p {0} replicaof 127.0.0.1 {1}
+The nodes keep their data and their roles in {folder}.  To begin afresh, end this program and delete their folders there.
 """
+
+
+def first_master(port: int, peers: list[int]) -> int | None:
+    return None if port == peers[0] else peers[0]
 
 
 async def run_node(port: int, folder: Path, peers: list[int]) -> None:
     listener = socket.create_server((HOST, port))  # first, so that a second start fails before it touches the files
     folder.mkdir(parents=True, exist_ok=True)
-    node = Node(folder, initial_master=None if port == peers[0] else peers[0])
+    node = Node(folder, first_master(port, peers))
     await asyncio.start_server(lambda reader, writer: serve(node, reader, writer), sock=listener)
     say("ready")
     await node.expire_forever()
@@ -493,6 +545,7 @@ async def run_node(port: int, folder: Path, peers: list[int]) -> None:
 def run_cluster(folder: Path, peers: list[int]) -> None:
     """Run each node as a process, until Ctrl-C or until one of them exits with an error."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    masters = [port for port in peers if not saved_master(folder / f"redis-{port}", first_master(port, peers))]
     with ExitStack() as cleanup, suppress(KeyboardInterrupt):
         nodes = []
         for port in peers:
@@ -501,7 +554,9 @@ def run_cluster(folder: Path, peers: list[int]) -> None:
             nodes.append(subprocess.Popen(command))
             cleanup.callback(nodes[-1].kill)
             print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
-        print(TRY_IT.format(*peers), flush=True)
+        if len(masters) != 1:
+            print(f"\nThe last run has left {len(masters)} masters.  The last of these commands makes a replica.")
+        print(TRY_IT.format(*sorted(peers, key=lambda port: port not in masters), folder=folder), flush=True)
         while all(node.poll() != 1 for node in nodes):
             time.sleep(0.2)
         sys.exit(1)

@@ -25,7 +25,7 @@ class Bug(NamedTuple):
 
 BUGS = [
     Bug("redis", 1, "one command for each connection", "stays open",
-        {"send(writer, encode(reply))": "send(writer, encode(reply)); break"}),
+        {"encode(reply, client.protocol))": "encode(reply, client.protocol)); break"}),
     Bug("redis", 2, "a value is read up to its line end", "any bytes",
         {'await reader.readexactly(await read_length(reader, b"$") + len(b"\\r\\n"))':
          "await reader.readline() and await reader.readline()"}),

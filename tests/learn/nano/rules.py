@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import stat
 import sys
 from pathlib import Path
 from types import ModuleType
@@ -16,7 +17,7 @@ FOLDER = Path(__file__).parents[3] / "learn/nano"
 def fails_without(server, **bugs):
     """Decorate `async def test(nano, folder)`.  A bug is a piece of the server's source and its replacement.
 
-    `nano` is the server's module.  `nano.synced` lists the size that a file had at each fsync.
+    `nano` is the server's module.  `nano.synced` lists the size that a file had at each fsync, and "folder" for a folder.
     """
 
     def decorate(check):
@@ -29,7 +30,7 @@ def fails_without(server, **bugs):
             monkeypatch.setitem(sys.modules, "nano", nano := ModuleType("nano"))
             exec(compile(source, path, "exec"), vars(nano))
             nano.synced = []
-            monkeypatch.setattr(os, "fsync", lambda file: nano.synced.append(os.fstat(file.fileno()).st_size))
+            monkeypatch.setattr(os, "fsync", lambda file: nano.synced.append(size_or_folder(file)))
 
             async def on_host():
                 now = nano.monotonic = asyncio.get_running_loop().time
@@ -49,6 +50,11 @@ def fails_without(server, **bugs):
         return test
 
     return decorate
+
+
+def size_or_folder(file):
+    status = os.fstat(file if isinstance(file, int) else file.fileno())
+    return "folder" if stat.S_ISDIR(status.st_mode) else status.st_size
 
 
 async def started(coroutine):

@@ -24,7 +24,8 @@ pytestmark = pytest.mark.slow
 
 COMMANDS = """ping; get a; set a 1; incr a; incrby a -5; incrby a x; ttl a; expire a 1000; expire no 1; ttl no; set a b;
 ttl a; incr a; set a b ex; lpush a 1; rpush l a b; lpush l c d; lrange l 0 -1; lrange l 1 2; lrange l -9 -2; lrange l 3 1;
-get l; lpop l; rpop l; lpop no; del a a l no; rpush l x; lpop l; ttl l; set e 1; expire e -1; get e; get; publish c m; save"""
+get l; lpop l; rpop l; lpop no; del a a l no; rpush l x; lpop l; ttl l; set e 1; expire e -1; get e; get; publish c m; save;
+set n 1 nx; set n 2 ex 900 NX; get n; set m 1 nx ex 900; exists n n no; keys n*; keys [^n]; keys no; hello 4"""
 
 
 def test_redis_cli_gets_the_replies_of_redis_server(tmp_path):
@@ -60,6 +61,10 @@ def test_redis_py_with_its_defaults_and_through_the_balancer_at_layer_4(tmp_path
             assert direct.get(b"\xff") == value
             with pytest.raises(redis.ResponseError, match="unknown command"):
                 direct.hget("a", "b")
+            with pytest.raises(redis.ResponseError, match="no transactions"):
+                direct.pipeline().incr("n").execute()
+            assert direct.pipeline(transaction=False).get("n").incr("n").execute() == [None, 1]
+            assert direct.info() == {"loading": 0, "role": "master"}
 
 
 def test_pika_routes_through_each_exchange_type_and_gets_errors(tmp_path):
@@ -73,6 +78,9 @@ def test_pika_routes_through_each_exchange_type_and_gets_errors(tmp_path):
             for key in "a.*", "a.b", "c":
                 channel.basic_publish(kind, key, b"")
             assert channel.queue_delete(queue).method.message_count == expected
+        channel.queue_declare("hello", durable=True, arguments={"x-queue-type": "quorum"})
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="cannot be transient"):
+            connection.channel().queue_declare("brief", arguments={"x-queue-type": "quorum"})
         with pytest.raises(pika.exceptions.UnroutableError):
             channel.basic_publish("", "nowhere", b"", mandatory=True)
         with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="NOT_FOUND"):

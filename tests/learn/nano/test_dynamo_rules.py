@@ -98,7 +98,15 @@ async def test_a_read_or_a_merkle_tree_repairs_a_stale_home(nano, folder):
 @rule(news=("heartbeat > self.heartbeats[node]", "heartbeat >= self.heartbeats[node]"))
 async def test_old_gossip_keeps_no_node_alive(nano, folder):
     members = nano.Membership("a", ["a", "b", "c"])
-    await asyncio.sleep(nano.FAILURE_TIMEOUT + 1)
-    members.absorb({"b": 1, "c": 0})
-    members.beat()
+    for heartbeat in range(round(nano.FAILURE_TIMEOUT / nano.GOSSIP_INTERVAL) + 1):
+        members.absorb({"b": heartbeat, "c": 0})
+        members.beat()
     assert members.down == {"c"}
+
+
+@rule(own_rounds=("self.rounds += 1", "self.rounds = asyncio.get_running_loop().time() / GOSSIP_INTERVAL"))
+async def test_a_node_that_was_frozen_takes_nobody_for_down(nano, folder):
+    members = nano.Membership("a", ["a", "b", "c"])
+    await asyncio.sleep(10 * nano.FAILURE_TIMEOUT)
+    members.beat()
+    assert members.down == set()

@@ -44,6 +44,20 @@ async def test_the_picks_of_each_algorithm_while_no_connection_ends(nano, folder
     assert len({nano.ip_hash(pool.backends, f"192.0.2.{host}") for host in range(20)}) == 3
 
 
+@rule(rendezvous=('{each.port}".encode()', '{backends.index(each)}".encode()'))
+async def test_ip_hash_moves_only_the_clients_of_a_backend_that_has_left(nano, folder):
+    backends, clients = [nano.Backend(port, 1) for port in (1, 2, 3)], [f"192.0.2.{host}" for host in range(60)]
+    moved = [each for each in clients if nano.ip_hash(backends, each) != nano.ip_hash(backends[1:], each)]
+    assert moved == [each for each in clients if nano.ip_hash(backends, each) == backends[0]]
+
+
+@rule(measuring=("return neglected", "pass"))
+async def test_least_response_time_measures_a_slow_backend_again(nano, folder):
+    pool = nano.Pool([nano.Backend(name, 1) for name in "AB"], nano.least_response_time)
+    pool.backends[0].response_time = 2.0
+    assert "".join(next(pool.attempts("")).port for _ in range(14)) == "BBBBBBA" * 2
+
+
 @rule(
     caution=("may_have_arrived = True", "pass"),
     retry_after_refusal=("may_have_arrived = False", "may_have_arrived = True"),

@@ -56,3 +56,16 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
         program.stop()
         for port in ports:
             until(lambda port=port: stack.enter_context(socket.socket()).connect_ex((HOST, port)))
+
+
+@pytest.mark.slow
+def test_the_commands_that_redis_prints_follow_the_roles_of_the_last_run(tmp_path):
+    with ExitStack() as stack:
+        first, second = ports = [reserved_port(stack) for _ in range(2)]
+        for port, master in (first, second), (second, "null"):
+            (tmp_path / f"redis-{port}").mkdir()
+            (tmp_path / f"redis-{port}/master.json").write_text(str(master))
+        (program := Child("redis", command("redis", "--dir", tmp_path, "--peers", *ports), tmp_path / "log")).start()
+        stack.callback(program.stop)
+        program.wait_ready(lambda: "afresh" in program.log.read_text(), 60)
+        assert f"-p {second} set greeting" in program.log.read_text()

@@ -65,14 +65,17 @@ async def test_a_key_places_one_order(nano, folder):
 
 
 @rule(
-    fsync=("os.fsync(file)", "pass"), flush=("file.flush()", "pass"), cut=("os.truncate(self.path, len(whole))", "pass")
+    fsync=("os.fsync(file)", "pass"),
+    flush=("file.flush()", "pass"),
+    cut=("os.truncate(self.path, len(whole))", "pass"),
+    folder=("os.fsync(folder :=", "(folder :="),
 )
 async def test_the_journal_syncs_each_record_and_cuts_off_a_torn_one(nano, folder):
     (path := folder / "journal").write_text("1\n[2,")
     journal = nano.Journal(path)
     assert journal.recover() == [1]
     journal.append(3)
-    assert (path.read_text(), nano.synced) == ("1\n3\n", [4])
+    assert (path.read_text(), nano.synced) == ("1\n3\n", ["folder", 4])
 
 
 def test_all_three_journals_are_the_same():

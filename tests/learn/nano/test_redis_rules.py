@@ -41,6 +41,18 @@ async def test_a_write_is_on_disk_before_its_reply_also_after_a_torn_line(nano, 
     assert "torn" not in log.read_text()
 
 
+@rule(folder=("fsync_folder(path.parent)", "pass"))
+async def test_the_name_of_a_new_log_is_durable(nano, folder):
+    await ask(nano, nano.Node(folder, None), "save")
+    assert nano.synced[-2:] == [(folder / "log.jsonl").stat().st_size, "folder"]
+
+
+@rule(refusal=(" or self.after_multi:", ":"))
+async def test_no_part_of_a_refused_transaction_runs(nano, folder):
+    replies = await ask(nano, nano.Node(folder, None), "multi", "incr n", "exec", "incr n")
+    assert replies == ["ERR", "ERR", "ERR", 1]
+
+
 @rule(recency=("self.keyspace.values.move_to_end(key)", "pass"), limit=("self.node.evict()", "pass"))
 async def test_the_least_recently_used_key_is_evicted_for_good(nano, folder):
     nano.MAX_KEYS = 2
