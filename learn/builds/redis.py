@@ -4,74 +4,31 @@ import asyncio
 from contextlib import closing
 from functools import partial
 from time import monotonic
-from typing import Any
 
 from lab.faults.redis import wire
 from lab.plurals import count_of
 
 from .cluster import QUICK_REPLY_S, Cluster, Load, Stage, together
-from .connection import Connection, Reply, as_text
-from .failure import Failure, Retriable
-from .node import HOST
+from .connection import as_text
+from .failure import Retriable
+from .redis_client import (
+    ERROR,
+    LARGE_BYTES,
+    NIL,
+    OK,
+    PONG,
+    WRITES_WITHOUT_EXPIRY,
+    Client,
+    Entry,
+    Model,
+    bulk,
+    integer,
+    read_reply,
+)
 
-Word = bytes | str | int
-OK, PONG, NIL, ERROR = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"-ERR"
-
-
-def bulk(value: Word) -> bytes:
-    (data,) = wire.as_bytes([value])
-    return b"$%d\r\n%b\r\n" % (len(data), data)
-
-
-def integer(number: int) -> bytes:
-    return b":%d\r\n" % number
-
-
-class Client(Connection):
-    async def call(self, *command: Word, gives: bytes = b"", split: bool = False) -> Reply[Any]:
-        """Send a command, and compare the reply with `gives` if that is set.  Of an error, only the first word counts."""
-        words, is_error = wire.as_bytes(command), gives.startswith(b"-")
-        sent, expected = " ".join(as_text(word) or '""' for word in words), as_text(gives + b" ...\r\n" * is_error)
-
-        async def attempt() -> Reply[Any]:
-            reply = await self.exchange(sent, wire.encode(words), read_reply, expected, split)
-            reply.expect(not reply.raw.startswith(b"-LOADING"), expected, Retriable)
-            return reply
-
-        reply = await self.cluster.eventually(attempt, despite=Retriable)
-        reply.expect(reply.raw.startswith(gives) if is_error else gives in (b"", reply.raw), expected)
-        return reply
-
-    async def eventually(self, *command: Word, gives: bytes) -> None:
-        await self.cluster.eventually(partial(self.call, *command, gives=gives))
-
-    async def write(self, *options: Word) -> tuple[str, str]:
-        """Set a new key to a new value, and return both."""
-        key, value = self.cluster.draw("key"), self.cluster.draw("value")
-        await self.call("SET", key, value, *options, gives=OK)
-        return key, value
-
-    async def promote(self) -> None:
-        await self.call("REPLICAOF", "NO", "ONE", gives=OK)
-        self.cluster.events.append(f"promoted node {self.node}")
-
-    async def follow(self, master: int) -> None:
-        reply = await self.call("REPLICAOF", HOST, self.cluster.peer_port(self.node, master))
-        reply.expect(reply.raw.startswith(b"+OK"), as_text(OK))  # Redis adds some words if that is its master already
-        self.cluster.events.append(f"made node {self.node} a replica")
-
-    async def missing(self, writes: dict[str, str]) -> list[str]:
-        return [key for key, value in writes.items() if (await self.call("GET", key)).raw != bulk(value)]
-
-    async def expect_all(self, writes: dict[str, str]) -> None:
-        if lost := await self.missing(writes):
-            reply, expected = await self.call("GET", lost[0]), as_text(bulk(writes[lost[0]]))
-            count = f"{len(lost)} of {len(writes)} writes"
-            raise Failure(self.node, lost=count, sent=reply.sent, expected=expected, received=reply.received)
-
-
-async def read_reply(streams: wire.Streams) -> object:
-    return await wire.Client(streams).receive()
+BRIEF_MS = 700  # the life of a key that expires during a stage
+LAG_S = 0.2
+EACH_WRITE = ("SET number", "INCR", "DEL")  # in this order, each of them changes a key
 
 
 async def ping(cluster: Cluster) -> None:
@@ -106,56 +63,93 @@ async def strings(cluster: Cluster) -> None:
     await client.call("INCR", key, gives=integer(number + 1))
     await client.call("GET", key, gives=bulk(number + 1))
     await client.call("INCR", other, gives=ERROR)
+    cluster.rule = "Each write works after each other write, and a refused one changes nothing."
+    model = Model(cluster, WRITES_WITHOUT_EXPIRY, large=False)
+    for _ in range(2):
+        await model.change(client)
+    await model.compare(client, with_ttl=False)
 
 
-async def clients(cluster: Cluster) -> None:
-    async def read_five(streams: wire.Streams) -> list[object]:
-        return [await read_reply(streams) for _ in range(5)]
+async def count_together(cluster: Cluster, counter: str) -> int:
+    """Let ten clients send pipelines of INCR at the same time, and return how many they have sent.
 
-    async def increment(own: Client) -> None:
-        for _ in range(20):
-            await own.call("INCR", counter)
+    A race needs thousands of them to show.  But a server may fsync each, so the pipelines grow only while it is quick.
+    """
+    clients, total, depth, deadline = [Client(cluster, 0) for _ in range(10)], 0, 5, monotonic() + 1.5
+    while total < 200 or (total < 50_000 and monotonic() < deadline):
+        began, expected = monotonic(), "numbers that no other INCR has got"
+        replies = await together(each.pipeline(depth, "INCR", counter, expected=expected) for each in clients)
+        unused = set(range(total + 1, (total := total + depth * len(clients)) + 1))
+        for reply in replies:
+            for number in reply.value:
+                reply.received = f"among others {number!r}"
+                reply.expect(isinstance(number, int) and number in unused, expected)
+                unused.remove(number)
+        if monotonic() - began < 0.2:
+            depth = min(2 * depth, 640)
+    return total
 
+
+async def clients(cluster: Cluster) -> str:
     client, key, counter = Client(cluster, 0), cluster.draw("key"), cluster.draw("counter")
     cluster.rule = "A command may arrive in pieces."
-    for value in (cluster.draw("value"), cluster.draw("large") * 10_000):
+    for value in (cluster.draw("value"), cluster.draw("large").ljust(LARGE_BYTES, ".")):
         await client.call("SET", key, value, gives=OK, split=True)
         await client.call("GET", key, gives=bulk(value))
     cluster.rule = "Commands that arrive together get their replies in order."
-    pipeline, replies = wire.encode([b"INCR", counter.encode()]) * 5, b"".join(map(integer, range(1, 6)))
-    reply = await client.exchange(f"INCR {counter}, five times", pipeline, read_five, as_text(replies))
+    replies = b"".join(map(integer, range(1, 6)))
+    reply = await client.pipeline(5, "INCR", counter, expected=as_text(replies))
     reply.expect(reply.raw == replies, as_text(replies))
     cluster.rule = "A client that stops in the middle of a command delays nobody."
     await client.exchange("PING, and half a command", wire.encode([b"PING"]) + b"*2\r\n$3", read_reply, as_text(PONG))
-    cluster.events.append("sent half a command on another connection")
+    cluster.note("sent half a command to {} on another connection", 0)
     await Client(cluster, 0).call("PING", gives=PONG)
     client.close()
-    cluster.events.append("closed that")
-    cluster.rule = "INCR is atomic: 10 clients that each add 20 at the same time add 200."
+    cluster.note("closed that", 0)
+    cluster.rule = "INCR is atomic: if 10 clients send it at the same time, each one counts."
     await client.call("DEL", counter, gives=integer(1))
-    await together(increment(Client(cluster, 0)) for _ in range(10))
-    await client.call("GET", counter, gives=bulk(200))
+    total = await count_together(cluster, counter)
+    await client.call("GET", counter, gives=bulk(total))
+    return f"0 of {total} increments lost"
 
 
 async def expiry(cluster: Cluster) -> None:
-    client, counter, began = Client(cluster, 0), cluster.draw("counter"), monotonic()
-    cluster.rule = "TTL returns the seconds that a key has left, and INCR keeps them."
-    seconds = cluster.random.randrange(200, 900)
-    await client.call("SET", counter, 1, "PX", 1000 * seconds, gives=OK)
-    await client.call("INCR", counter, gives=integer(2))
-    reply = await client.call("TTL", counter)
-    reply.expect(reply.value in range(int(seconds - (monotonic() - began)), seconds + 1), f"about :{seconds}")
+    client, model = Client(cluster, 0), Model(cluster)
+    cluster.rule = "TTL returns the seconds that a key has left. INCR keeps them, but SET and DEL do not."
+    for _ in range(2):
+        await model.change(client)
+        await model.compare(client)
+    cluster.rule = "A key that was set with PX 600 is still there after 200 ms."
+    sent_at, (key, value) = monotonic(), await client.write("PX", 600)
+    await asyncio.sleep(0.2)
+    reply = await client.call("GET", key)
+    reply.expect(reply.raw == bulk(value) or monotonic() > sent_at + 0.59, as_text(bulk(value)))
     cluster.rule = "A key that was set with PX 300 is gone for every command after 400 ms."
-    read, deleted, incremented, timed, renewed = [(await client.write("px", 300))[0] for _ in range(5)]
-    await client.call("SET", renewed, value := cluster.draw("value"), gives=OK)
+    read, deleted, incremented, timed, renewed, extended = [(await client.write("px", 300))[0] for _ in range(6)]
+    await model.write(client, "SET text", model.watch(renewed))
+    await model.write(client, "SET PX", model.watch(extended))
     await asyncio.sleep(0.4)
     await client.call("GET", read, gives=NIL)
     await client.call("DEL", deleted, gives=integer(0))
-    await client.call("INCR", incremented, gives=integer(1))
+    await model.write(client, "INCR", model.watch(incremented))
     await client.call("TTL", timed, gives=integer(-2))
-    cluster.rule = "A SET without PX removes the key's earlier expiry time."
-    await client.call("GET", renewed, gives=bulk(value))
-    await client.call("TTL", renewed, gives=integer(-1))
+    cluster.rule = "An earlier expiry time does not touch a key that was written anew."
+    await model.compare(client)
+
+
+async def write_brief_keys(model: Model, client: Client) -> None:
+    """Write keys that live for BRIEF_MS.  The model has them as they will be after that time.
+
+    A server that replays commands can get two of them wrong, because their INCR has another effect at another time.
+    """
+    reborn, incremented, plain = (model.watch(model.cluster.draw("brief")) for _ in range(3))
+    await client.call("SET", reborn, 5, "PX", 1, gives=OK)
+    await asyncio.sleep(0.02)
+    await model.write(client, "INCR", reborn)
+    await client.call("SET", plain, 5, "PX", BRIEF_MS, gives=OK)
+    await client.call("SET", incremented, 5, "PX", BRIEF_MS, gives=OK)
+    if (await client.call("INCR", incremented)).value == 1:  # the machine is so busy that the key has expired already
+        model.entries[incremented] = Entry(b"1")
 
 
 async def crash(cluster: Cluster) -> str:
@@ -163,36 +157,42 @@ async def crash(cluster: Cluster) -> str:
         with closing(Client(cluster, 0)) as writer:
             acknowledged.update([await writer.write()])
 
-    acknowledged: dict[str, str] = {}
-    client, counter, binary = Client(cluster, 0), cluster.draw("counter"), b"a b\r\n\xff\0"
-    for restarts in (1, 2):  # the second finds a program that empties its log at a start, or logs its own replay
-        cluster.rule = "Every acknowledged write survives kill -9."
-        await client.call("INCR", counter, gives=integer(restarts))
-        await client.call("SET", key := cluster.draw("binary"), binary, gives=OK)
-        deleted, _ = await client.write()
-        await client.call("DEL", deleted, gives=integer(1))
-        lasting, value = await client.write("PX", 900_000)
-        async with Load(cluster, write) as load:
-            await load.progress(30)
-            expiring, _ = await client.write("PX", 700)
-            await cluster.kill(0)
-        await asyncio.sleep(0.8)
+    async def restart() -> None:
         await cluster.start(0)
         client.close()
-        cluster.rule = "A key expires on time, even if the server is down at that time."
-        await client.call("GET", expiring, gives=NIL)
-        cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
-        await client.expect_all(acknowledged)
-        for each, reply in {counter: bulk(restarts), key: bulk(binary), deleted: NIL, lasting: bulk(value)}.items():
-            await client.call("GET", each, gives=reply)
+
+    acknowledged: dict[str, str] = {}
+    client, model, brief = Client(cluster, 0), Model(cluster), Model(cluster, (), large=False)
+    cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
+    await model.change(client)
+    counter = model.watch(cluster.draw("counter"))  # so many writes that a server may compact its log
+    model.entries[counter] = Entry(b"%d" % await count_together(cluster, counter))
+    async with Load(cluster, write) as load:
+        await load.progress(30)
+        await write_brief_keys(brief, client)
+        await cluster.kill(0)
+    await asyncio.sleep(BRIEF_MS / 1000 + 0.1)
+    await restart()
+    cluster.rule = "A key expires at the same moment as it would without the restart."
+    await brief.compare(client)
+    cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
+    await client.expect_all(acknowledged)
+    await model.compare(client)
+    cluster.rule = "Further restarts lose nothing either, whichever write comes just before kill -9."
+    last = model.watch(cluster.draw("last"))
+    for kind in EACH_WRITE:
+        await model.change(client)
+        await model.write(client, kind, last)
+        await cluster.kill(0)
+        await restart()
+        await model.compare(client)
+    await client.expect_all(acknowledged)
     return f"0 of {len(acknowledged)} writes lost"
 
 
-async def write_and_see_copied(cluster: Cluster) -> str:
-    """Write a key at node 0, wait until node 1 has it, and return it."""
+async def write_and_see_copied(cluster: Cluster) -> None:
     key, value = await Client(cluster, 0).write()
     await Client(cluster, 1).eventually("GET", key, gives=bulk(value))
-    return key
 
 
 async def first_resync(cluster: Cluster) -> None:
@@ -201,50 +201,122 @@ async def first_resync(cluster: Cluster) -> None:
     await write_and_see_copied(cluster)
 
 
-async def replication(cluster: Cluster) -> None:
-    master, replica, counter = Client(cluster, 0), Client(cluster, 1), cluster.draw("counter")
-    cluster.rule = "The replica, which is node 1, refuses the writes of clients."
-    for command in (("SET", counter, "1"), ("INCR", counter), ("DEL", counter)):
-        await replica.call(*command, gives=b"-READONLY")
-    cluster.rule = "The master's writes reach the replica."
-    deleted = await write_and_see_copied(cluster)
-    await master.call("INCR", counter, gives=integer(1))
-    await replica.eventually("GET", counter, gives=bulk(1))
-    cluster.rule = "A replica that was down catches up, also with an INCR and a DEL."
+async def write_during_resync(cluster: Cluster) -> None:
+    """Restart the replica, and write without a pause while it connects.  Each write is the only INCR of its key."""
+
+    async def keep_writing() -> None:
+        writer = Client(cluster, 0)
+        while len(written) < 400:
+            written[key := cluster.draw("counter")] = "1"
+            await writer.call("INCR", key, gives=integer(1))
+            if len(written) >= 20 and not cluster.is_healthy(1):
+                cluster.heal()
+
+    written: dict[str, str] = {}
     await cluster.kill(1)
-    await master.call("INCR", counter, gives=integer(2))
-    await master.call("DEL", deleted, gives=integer(1))
+    cluster.isolate(1)
     await cluster.start(1)
-    await replica.eventually("GET", counter, gives=bulk(2))
-    await replica.eventually("GET", deleted, gives=NIL)
-    cluster.rule = "The replica follows its master again after the master's restart."
-    await cluster.kill(0)
-    await cluster.start(0)
+    await together(keep_writing() for _ in range(4))
     await write_and_see_copied(cluster)
-    await replica.call("GET", counter, gives=bulk(2))
+    await cluster.eventually(partial(Client(cluster, 1).expect_all, written))
+
+
+async def replication(cluster: Cluster) -> None:
+    master, replica, model = Client(cluster, 0), Client(cluster, 1), Model(cluster)
+    await first_resync(cluster)
+    cluster.rule = "The replica, which is node 1, refuses the writes of clients."
+    key = model.watch(cluster.draw("refused"))
+    for command in (("DEL", key), ("SET", key, "1"), ("INCR", key)):
+        await replica.call(*command, gives=b"-READONLY")
+    await replica.call("GET", key, gives=NIL)
+    cluster.rule = "Each SET, INCR and DEL reaches the replica, and so does each expiry time."
+    for _ in range(2):
+        await model.change(master)
+        await model.reaches(replica)
+    cluster.rule = "A replica that gets the changes late still ends with the master's data."
+    cluster.isolate(1)
+    await write_brief_keys(model, master)
+    await asyncio.sleep(BRIEF_MS / 1000 + 0.1)
+    cluster.heal()
+    await model.reaches(replica)
+    cluster.rule = "A replica that was down catches up with each kind of write."
+    await cluster.kill(1)
+    await model.change(master)
+    await cluster.start(1)
+    await model.reaches(replica)
+    cluster.rule = "A write during a resync reaches the replica, and counts once."
+    await write_during_resync(cluster)
+    cluster.rule = "After the master's restart, the replica catches up and follows it again."
+    cluster.isolate(1)
+    await model.change(master)
+    await cluster.kill(0)
+    cluster.heal()
+    await cluster.start(0)
+    master.close()
+    await model.reaches(replica)
+    await model.change(master)
+    await model.reaches(replica)
+    cluster.rule = "The replica may start before the master."
+    await cluster.kill(1)
+    await model.change(master)
+    await cluster.kill(0)
+    await cluster.start(1)
+    await cluster.start(0)
+    await model.reaches(replica)
 
 
 async def wait(cluster: Cluster) -> None:
-    async def heal_during_wait() -> None:
+    async def is_confirmed(timeout_ms: int = 0) -> None:
+        await master.call("WAIT", 1, timeout_ms, gives=integer(1))
+        cluster.isolate(1)  # what has not arrived yet must not arrive while we compare
+        await model.compare(Client(cluster, 1))
+        cluster.heal()
+
+    async def times_out(replicas: int, gives: int) -> None:
+        sent_at, reply = monotonic(), await master.call("WAIT", replicas, 300, gives=integer(gives))
+        reply.expect(monotonic() - sent_at > 0.25, "this reply only after 300 ms")
+
+    async def serve_others_and_heal() -> None:
         await asyncio.sleep(0.2)
-        await Client(cluster, 0).call("PING", gives=PONG)
+        await Client(cluster, 0).write()
         cluster.rule = "WAIT with a timeout of 0 returns as soon as the replica has caught up."
         cluster.heal()
 
-    master, replica = Client(cluster, 0), Client(cluster, 1)
+    master, model = Client(cluster, 0), Model(cluster)
     await first_resync(cluster)
-    cluster.rule = "WAIT returns 1 when the replica has the client's writes."
-    for _ in range(5):
-        key, value = await master.write()
-        await master.call("WAIT", 1, 0, gives=integer(1))
-        await replica.call("GET", key, gives=bulk(value))
-    cluster.rule = "In a network partition, SET still succeeds, but WAIT returns 0."
+    cluster.rule = "WAIT returns 1 as soon as the replica has all of the client's writes."
+    await model.change(master)
+    await is_confirmed(timeout_ms=9_000_000)
+    cluster.rule = "If too few replicas have the writes, WAIT returns their number at its timeout."
+    await times_out(replicas=2, gives=1)
+    last = model.watch(cluster.draw("last"))
+    for kind in EACH_WRITE:
+        cluster.rule = "In a network partition, a write still succeeds, but WAIT returns 0."
+        cluster.isolate(1)
+        await model.write(master, kind, last)
+        await times_out(replicas=1, gives=0)
+        cluster.rule = "While one client waits, the others are served."
+        await together([is_confirmed(), serve_others_and_heal()])
+    cluster.rule = "WAIT does not count a replica that lags, or one that is still in its resync."
+    cluster.delay(0, 1, LAG_S)
+    await model.write(master, "SET number", last)
+    await asyncio.sleep(1.5 * LAG_S)  # the acknowledgement of that write is on its way
+    await model.write(master, "INCR", last)
+    await is_confirmed()
+    await cluster.kill(1)
+    await model.change(master)
+    await times_out(replicas=1, gives=0)
+    cluster.delay(0, 1, LAG_S)
+    await cluster.start(1)
+    await is_confirmed()
+    cluster.rule = "After the master's restart, WAIT counts only what the replica has."
+    await cluster.kill(0)
+    await cluster.start(0)
+    master.close()
+    await write_and_see_copied(cluster)
     cluster.isolate(1)
-    key, value = await master.write()
-    await master.call("WAIT", 1, 300, gives=integer(0))
-    cluster.rule = "While one client waits, the others are served."
-    await together([master.call("WAIT", 1, 0, gives=integer(1)), heal_during_wait()])
-    await replica.call("GET", key, gives=bulk(value))
+    await master.write()
+    await times_out(replicas=1, gives=0)
 
 
 async def failover(cluster: Cluster) -> str:
@@ -258,6 +330,7 @@ async def failover(cluster: Cluster) -> str:
 
     acknowledged: dict[str, str] = {}
     confirmed: dict[str, str] = {}
+    model = Model(cluster)
     await first_resync(cluster)
     for index in (0, 1):
         # Each node is the master once.  It dies with some writes that it has acknowledged, but could not replicate.
@@ -265,12 +338,18 @@ async def failover(cluster: Cluster) -> str:
         cluster.rule = "The master takes writes, and WAIT confirms them while it has a replica."
         async with Load(cluster, partial(write, old.node)) as load:
             await load.progress(30)
+            await model.change(old)
+            await write_brief_keys(model, old)
+            await old.call("WAIT", 1, 0, gives=integer(1))
             cluster.isolate(old.node)
+            await model.copy().change(old)
             unreplicated = dict([await old.write() for _ in range(5)])
             await cluster.kill(old.node)
         cluster.rule = "After REPLICAOF NO ONE, a node has each write that WAIT confirmed."
         await new.promote()
         await new.expect_all(confirmed)
+        await asyncio.sleep(BRIEF_MS / 1000 + 0.1)
+        await model.compare(new)
         cluster.rule = "The new master takes writes, and the old one can become its replica."
         key, value = await new.write()
         acknowledged |= unreplicated | {key: value}
@@ -284,14 +363,16 @@ async def failover(cluster: Cluster) -> str:
         confirmed[key] = value
         cluster.rule = "The writes that only the old master had are gone from both nodes."
         for key in unreplicated:
-            await new.call("GET", key, gives=NIL)
-            await old.eventually("GET", key, gives=NIL)
+            model.watch(key)
+        await model.compare(new)
+        await model.reaches(old)
     cluster.rule = "What a node has got in a full resync survives its restart."
     await cluster.kill(*cluster.all)
     await cluster.start(new.node)
     new.close()
     await new.promote()
     await new.expect_all(confirmed)
+    await model.compare(new)
     lost = await new.missing(acknowledged)
     return f"{count_of(len(lost), 'writes')} lost, but 0 of {len(confirmed)} after WAIT"
 

@@ -26,7 +26,8 @@ PARTS = {
     "redis": {
         "Keyspace Log write_and_fsync replace_file Node.save Node.expire_if_due": "expiry crash replication failover",
         "Node.__init__ Node.commit": "crash replication wait failover",
-        "Node.set_master Node.follow Node.feed Client.do_replicaof Client.do_sync Client.do_wait": "replication wait failover",
+        "Node.set_master Node.follow Node.feed Client.do_replicaof Client.do_sync": "replication wait failover",
+        "Client.do_wait": "wait failover",
     },
     "kv": {
         "replaces merge clock_of Store Journal": "siblings crash quorums partition chaos",
@@ -67,11 +68,13 @@ def mutants_of(subject):
     source = solution(subject)
     lines, nodes = source.splitlines(), definitions(source)
     for names, checks in PARTS[subject].items():
-        for name, (node, wrong) in ((name, mistake) for name in names.split() for mistake in mistakes_in(nodes[name])):
-            if node.lineno == node.end_lineno:
-                right, text = lines[node.lineno - 1], "pass" if isinstance(wrong, ast.Pass) else f"({ast.unparse(wrong)})"
-                wrong = right[: node.col_offset] + text + right[node.end_col_offset :]
-                yield Mutant(subject, checks.split(), name, node.lineno, right, wrong)
+        for name in names.split():
+            for node, wrong in mistakes_in(nodes[name]):
+                if node.lineno == node.end_lineno:
+                    line = lines[node.lineno - 1]
+                    text = "pass" if isinstance(wrong, ast.Pass) else f"({ast.unparse(wrong)})"
+                    changed = line[: node.col_offset] + text + line[node.end_col_offset :]
+                    yield Mutant(subject, checks.split(), name, node.lineno, line, changed)
 
 
 def drawn(subjects, seed):
@@ -87,10 +90,10 @@ def first_failure(mutant, seed, timeout_factor):
     """Return the report of the first stage that the mutant fails, or None."""
     lines = solution(mutant.subject).splitlines()
     lines[mutant.line - 1] = mutant.wrong
-    checks = [stage.check.__name__ for stage in stages_of(mutant.subject)]
+    labels = {stage.check.__name__: label for label, stage in stages_of(mutant.subject).items()}
     with TemporaryDirectory() as folder:
         (file := Path(folder, "mutant.py")).write_text("\n".join(lines))
-        for stage in (checks.index(name) + 1 for name in mutant.checks):
+        for stage in (labels[name] for name in mutant.checks):
             print(f"    stage {stage} ...", end="\r", file=sys.stderr, flush=True)
             options = ["--stage", stage, "--seed", seed, "--timeout-factor", timeout_factor]
             if (result := build(mutant.subject, *options, "--", *PYTHON, file)).exit_code:

@@ -1,0 +1,176 @@
+"""The checker's Redis client, and a model that knows what a right server must reply."""
+
+import math
+import re
+from collections.abc import Sequence
+from functools import partial
+from itertools import product
+from time import monotonic
+from typing import Any, NamedTuple
+
+from lab.faults.redis import wire
+
+from .cluster import Cluster
+from .connection import Connection, Reply, as_text
+from .failure import Failure, Retriable
+from .node import HOST
+
+Word = bytes | str | int
+OK, PONG, NIL, ERROR = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"-ERR"
+LARGE_BYTES = 200_000
+
+
+def bulk(value: Word) -> bytes:
+    (data,) = wire.as_bytes([value])
+    return b"$%d\r\n%b\r\n" % (len(data), data)
+
+
+def integer(number: int) -> bytes:
+    return b":%d\r\n" % number
+
+
+class Client(Connection):
+    async def call(self, *command: Word, gives: bytes = b"", split: bool = False, write: str = "") -> Reply[Any]:
+        """Send a command, and compare the reply with `gives` if that is set.  Of an error, only the first word counts.
+
+        `write` names the earlier request that is lost if the reply is wrong.
+        """
+        words, is_error = wire.as_bytes(command), gives.startswith(b"-")
+        sent, expected = " ".join(as_text(word) or '""' for word in words), as_text(gives + b" ...\r\n" * is_error)
+
+        async def attempt() -> Reply[Any]:
+            reply = await self.exchange(sent, wire.encode(words), read_reply, expected, split)
+            reply.expect(not reply.raw.startswith(b"-LOADING"), expected, Retriable)
+            return reply
+
+        reply = await self.cluster.eventually(attempt, despite=Retriable)
+        reply.expect(reply.raw.startswith(gives) if is_error else gives in (b"", reply.raw), expected, write=write)
+        return reply
+
+    async def pipeline(self, count: int, *command: str, expected: str) -> Reply[list[Any]]:
+        """Send a command `count` times at once, and read all replies."""
+
+        async def read_all(streams: wire.Streams) -> list[Any]:
+            return [await read_reply(streams) for _ in range(count)]
+
+        data = wire.encode(wire.as_bytes(command)) * count
+        return await self.exchange(f"{' '.join(command)}, {count} times", data, read_all, expected)
+
+    async def eventually(self, *command: Word, gives: bytes) -> None:
+        await self.cluster.eventually(partial(self.call, *command, gives=gives))
+
+    async def write(self, *options: Word) -> tuple[str, str]:
+        """Set a new key to a new value, and return both."""
+        key, value = self.cluster.draw("key"), self.cluster.draw("value")
+        await self.call("SET", key, value, *options, gives=OK)
+        return key, value
+
+    async def promote(self) -> None:
+        await self.call("REPLICAOF", "NO", "ONE", gives=OK)
+        self.cluster.note("promoted {}", self.node)
+
+    async def follow(self, master: int) -> None:
+        reply = await self.call("REPLICAOF", HOST, self.cluster.peer_port(self.node, master))
+        reply.expect(reply.raw.startswith(b"+OK"), as_text(OK))  # Redis adds some words if that is its master already
+        self.cluster.note("made {} a replica", self.node)
+
+    async def missing(self, writes: dict[str, str]) -> list[str]:
+        return [key for key, value in writes.items() if (await self.call("GET", key)).raw != bulk(value)]
+
+    async def expect_all(self, writes: dict[str, str]) -> None:
+        if lost := await self.missing(writes):
+            reply, expected = await self.call("GET", lost[0]), as_text(bulk(writes[lost[0]]))
+            count = f"{len(lost)} of {len(writes)} writes"
+            raise Failure(self.node, lost[0], lost=count, sent=reply.sent, expected=expected, received=reply.received)
+
+
+async def read_reply(streams: wire.Streams) -> object:
+    return await wire.Client(streams).receive()
+
+
+# ---- The model
+
+WRITES_WITHOUT_EXPIRY = ("SET text", "SET number", "INCR", "DEL", "nothing")
+WRITES = (*WRITES_WITHOUT_EXPIRY, "SET PX")
+
+
+class Entry(NamedTuple):
+    value: bytes
+    expires_between: tuple[float, float] | None = None  # the server reads its clock between a request and its reply
+
+
+class Model:
+    """Some keys, and what the acknowledged writes have made of them.  None of them expires during a stage.
+
+    There is a key for each pair of two kinds of write, and it gets those in turn.  So each `change` sends every kind of
+    write to every kind of value, along whatever path the stage is checking: the log, the stream or a resync.
+    """
+
+    def __init__(self, cluster: Cluster, kinds: Sequence[str] = WRITES, large: bool = True) -> None:
+        self.cluster, self.random = cluster, cluster.random_for("model")
+        self.entries: dict[str, Entry] = {}
+        self.last_writes: dict[str, str] = {}  # for the report
+        self.turns = {cluster.draw("key"): pair for pair in product(kinds, repeat=2)}
+        if large:
+            self.turns[cluster.draw("large")] = ("SET large", "SET large")
+
+    def watch(self, key: str) -> str:
+        """Add a key that `compare` reads, but that `change` leaves alone.  Return that key."""
+        self.turns[key] = ("nothing", "nothing")
+        return key
+
+    def copy(self) -> "Model":
+        twin = Model(self.cluster, (), large=False)
+        twin.random, twin.turns, twin.entries = self.random, dict(self.turns), dict(self.entries)
+        return twin
+
+    async def change(self, client: Client) -> None:
+        """Give each key its next write, in a drawn order."""
+        for key in self.random.sample(list(self.turns), len(self.turns)):
+            kind, other = self.turns[key]
+            self.turns[key] = other, kind
+            await self.write(client, kind, key)
+
+    async def write(self, client: Client, kind: str, key: str) -> None:
+        """Send one write with drawn arguments, check its reply, and note its effect."""
+        random, old, sent_at = self.random, self.entries.get(key), monotonic()
+        number = b"%d" % random.randrange(10**6)
+        match kind:
+            case "SET text" | "SET number" | "SET large":
+                text = random.choice([b"", number + b" apples", b'Two "lines"\r\n\xff\0' + number])
+                value = {"SET text": text, "SET number": number, "SET large": number.ljust(LARGE_BYTES, b".")}[kind]
+                reply = await client.call("SET", key, value, gives=OK)
+                self.entries[key] = Entry(value)
+            case "SET PX":
+                seconds = random.randrange(10_000, 90_000)
+                reply = await client.call("SET", key, number, "PX", 1000 * seconds, gives=OK)
+                self.entries[key] = Entry(number, (sent_at + seconds, monotonic() + seconds))
+            case "INCR" if old and not re.fullmatch(rb"\d+", old.value):
+                await client.call("INCR", key, gives=ERROR)
+                return
+            case "INCR":
+                old = old or Entry(b"0")
+                reply = await client.call("INCR", key, gives=integer(int(old.value) + 1))
+                self.entries[key] = old._replace(value=b"%d" % (int(old.value) + 1))
+            case "DEL":
+                reply = await client.call("DEL", key, gives=integer(old is not None))
+                self.entries.pop(key, None)
+            case _:
+                return
+        self.last_writes[key] = reply.sent.partition(": ")[2]
+
+    async def compare(self, client: Client, with_ttl: bool = True) -> None:
+        """Expect a node to have each key's value and expiry time, and no deleted key."""
+        for key in self.turns:
+            entry, write = self.entries.get(key), self.last_writes.get(key, "")
+            await client.call("GET", key, gives=bulk(entry.value) if entry else NIL, write=write)
+            if entry and entry.expires_between:
+                (earliest, latest), sent_at = entry.expires_between, monotonic()
+                reply = await client.call("TTL", key)
+                low, high = math.floor(earliest - monotonic() - 0.5), math.ceil(latest - sent_at + 0.5)
+                reply.expect(reply.value in range(low, high + 1), f"from :{low} to :{high}", write=write)
+            elif with_ttl:
+                await client.call("TTL", key, gives=integer(-1 if entry else -2), write=write)
+
+    async def reaches(self, client: Client) -> None:
+        await self.cluster.eventually(partial(self.compare, client))
