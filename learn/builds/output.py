@@ -29,7 +29,7 @@ class Traceback:
     def take(self, line: str) -> bool:
         """Return whether a line belongs to this traceback, and keep it if it is worth showing."""
         if self.is_python:
-            self.has_ended = not line.startswith(" ")  # the error's own line is the last
+            self.has_ended = not line.startswith(" ") or line.strip(" -") == "+"  # the error, or the end of a group
             if not PYTHON_DECORATION.match(line):
                 self.lines = [*self.lines, line][-SHOWN_LINES:]
             return True
@@ -61,7 +61,7 @@ class Output:
                 self._log.add("traceback" if is_traceback else "output", [self._node], self.last_lines[-1])
 
     def end(self) -> None:
-        """Finish the last line and the last traceback, because the process has ended."""
+        """Finish the last line and the last traceback, because the process or the stage has ended."""
         self.receive(b"\n")
         for traceback in self.tracebacks:
             traceback.has_ended = True
