@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, takewhile
 from time import monotonic
 from typing import Literal
 
@@ -55,9 +55,11 @@ class Log:
         return self._counts.total() - sum(map(len, self._entries.values()))
 
     def find_write(self, words: str) -> Entry | None:
-        """Return the first request that has these words.  If it was retried, return its last attempt."""
-        found = [entry for entry in self.entries() if entry.kind == "request" and words and words in entry.text]
-        return [entry for entry in found if entry.text == found[0].text][-1] if found else None
+        """Return the first request that has these words.  If it was retried before any read, return its last attempt."""
+        found = [
+            each for each in self.entries() if each.kind == "request" and words and words in each.text + each.reply
+        ]
+        return [*takewhile(lambda each: each.text == found[0].text, found)][-1] if found else None
 
     def as_text(self) -> str:
         """Return the log in time order.  A request and its reply are two lines with the same number."""

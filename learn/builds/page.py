@@ -39,9 +39,18 @@ class Page:
         self.cluster, self.failure, self.entries = cluster, failure, cluster.log.entries()
         self.write = cluster.log.find_write(failure.write)
         self.end = next(entry for entry in self.entries if entry.kind == "failure")
-        self.marks = {"the lost write": self.write, "a traceback": None, "the failure": self.end}
-        if found := tracebacks(cluster):
-            self.marks["a traceback"] = next((each for each in self.entries if each.time_s >= found[0].time_s), None)
+        printed = {(each.node, line) for each in tracebacks(cluster)[:1] for line in each.lines}
+        errors = (each for each in self.entries if each.kind == "traceback" and (*each.nodes, each.text) in printed)
+        sent = failure.details.get("sent", "")
+        asked = (
+            each for each in reversed(self.entries) if each.kind == "request" and f"{each.who}: {each.text}" in sent
+        )
+        self.marks = {
+            "the lost write": self.write,
+            "the traceback": next(errors, None),
+            "the failed request": next(asked, None),
+            "the end": self.end,
+        }
 
     def html(self) -> str:
         facts = details(self.cluster, self.failure)
@@ -100,6 +109,9 @@ class Page:
         mentions = [each for each in self.entries if self.write and self.failure.write in each.text + each.reply]
         errors = [each for each in self.entries if each.kind == "traceback"]
         ours = [each for each in self.entries if each.kind in ("rule", "fault")]
+        if write := self.write:  # what its node has printed next is often about it
+            later = (each for each in self.entries[self.entries.index(write) :] if each.kind == "output")
+            ours += [each for each in later if each.nodes == write.nodes][:2]
         return {*ours, *filter(None, self.marks.values()), *requests[-3:], *mentions[:3], *mentions[-3:], *errors[:50]}
 
     def rows(self) -> Iterator[str]:
@@ -126,8 +138,8 @@ class Page:
             delay = f" ({1000 * (entry.reply_time_s - entry.time_s):,.0f} ms)" if entry.reply_time_s else ""
             text += f"<br><span>→ {self.text(entry.reply)}{delay}</span>"
             look += " unanswered" * (not entry.is_answered)
-        if entry is self.write:
-            text, look = f"<b>The lost write</b><br>{text}", "request lost"
+            if names := [name for name, marked in self.marks.items() if marked is entry]:
+                text, look = f"<b>{names[0].capitalize()}</b><br>{text}", "request lost"
         if entry.kind in ("rule", "fault", "failure"):
             cells = f'<div class="wide {look}">{"This rule is broken: " * (entry is self.end)}{text}</div>'
         else:

@@ -93,12 +93,14 @@ async def test_the_page_marks_the_last_attempt_of_the_lost_write_and_output_stay
     cluster.nodes[2].output.receive(b"<script>alert(1)</script>\x1b[2J\xff<value>\n")
     for number in range(1000):
         cluster.log.add("request", [0], f"GET {number} <value>")
+    cluster.log.add("request", [2], "SET key <value>")  # no retry, because it comes after a read
     cluster.log.add("failure", [], cluster.rule)
-    page = Page(cluster, Failure(0, "<value>", received="<img src=x>"))
+    page = Page(cluster, Failure(0, "<value>", sent="to node 0: GET 500 <value>", received="<img src=x>"))
     html = page.html()
+    assert "<b>The failed request</b><br>GET 500 " in html
     assert page.write is attempts[1] and html.count("<b>The lost write</b><br>SET key <mark>&lt;value&gt;</mark>") == 1
     assert not re.search("<script|<img|<value|\x1b", html) and "\x1b" not in cluster.log.as_text()
-    assert html.count('class="row"') < 300
+    assert html.count('class="row"') < 450
     assert all(f'id="{target}"' in html for target in re.findall(r'href="#(.+?)"', html))
 
 
