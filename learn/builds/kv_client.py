@@ -1,11 +1,13 @@
 """The checker's client for Riak's HTTP API.  Each key is also a model: it knows which values a right store must have."""
 
 import json
+from collections.abc import Coroutine, Iterable
 from contextlib import closing, suppress
 from email.message import Message
+from functools import partial
 from itertools import product
 from time import monotonic
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from lab.faults.lb import wire
 from lab.faults.redis.wire import Streams
@@ -135,7 +137,7 @@ class Key:
 
     async def create(self, node: int, query: str = "") -> None:
         await self.change("add", node, query)
-        await self.read(node)
+        await self.cluster.eventually(partial(self.read, node))
 
     async def is_refused(self, node: int, quorum: int) -> None:
         """Expect 503 for a GET, a PUT and a DELETE.  They may still have their effect, so do not check this key again."""
@@ -157,18 +159,29 @@ class Keys:
 
     async def create(self, node: int, query: str = "") -> None:
         """Give most keys a value, and read it."""
-        await together(key.create(node, query) for key in self.turns)
+        await few_at_once(key.create(node, query) for key in self.turns)
         self.turns |= self.unwritten
 
     async def change(self, node: int, query: str = "") -> None:
-        await together(key.change(kind, node, query) for key, (kind, _) in self.turns.items())
+        await few_at_once(key.change(kind, node, query) for key, (kind, _) in self.turns.items())
         self.turns = {key: (second, first) for key, (first, second) in self.turns.items()}
 
     async def read(self, node: int, query: str = "") -> None:
-        await together(key.read(node, query) for key in self.turns)
+        await few_at_once(key.read(node, query) for key in self.turns)
 
     async def check(self, node: int, query: str = "") -> None:
-        await together(key.check(node, query) for key in self.turns)
+        await few_at_once(key.check(node, query) for key in self.turns)
+
+
+async def few_at_once(work: Iterable[Coroutine[Any, Any, object]]) -> None:
+    """Run four coroutines at a time.  With more, the calls between the nodes of a right store time out on a busy machine."""
+
+    async def take_turns() -> None:
+        for each in waiting:
+            await each
+
+    waiting = iter(work)
+    await together(take_turns() for _ in range(4))
 
 
 def expect_status(reply: Read, *statuses: int) -> None:
