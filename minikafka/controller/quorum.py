@@ -348,7 +348,8 @@ class Quorum:
         late_ms, self._ticked_ms = now_ms - self._ticked_ms - int(TICK_S * 1000), now_ms
         if self.active is not None and late_ms > STOOD_STILL_MS:
             self.active.stood_still(late_ms, now_ms)
-        while self.active is not None and (due := self.active.tick(self.now_ms())):
+        # The clock is not read again, because a pause during this loop would count as silence.  The next tick excuses it.
+        while self.active is not None and (due := self.active.tick(now_ms)):
             for decision in due:
                 self._propose(decision)
 

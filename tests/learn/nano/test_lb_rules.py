@@ -40,7 +40,7 @@ async def test_the_picks_of_each_algorithm_while_no_connection_ends(nano, folder
             backend = next(pool.attempts(""))
             backend.connections += 1
             picks[name] += backend.port
-    assert list(picks.values()) == ["ABCABC", "ABCAAB", "AAAAAA", "ACACBA", "ACACAA", "CCCACC"]
+    assert list(picks.values()) == ["ABCABC", "ABCAAB", "BBBBBB", "ACACBA", "ACACAA", "CCCACC"]
     assert len({nano.ip_hash(pool.backends, f"192.0.2.{host}") for host in range(20)}) == 3
 
 

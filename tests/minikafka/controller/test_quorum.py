@@ -841,6 +841,24 @@ def test_a_controller_that_stood_still_waits_for_what_it_has_not_read_yet():
     assert with_harness(story) == 1.0 - TICK_S  # the pause counts as one tick of silence
 
 
+def test_a_controller_that_stands_still_while_it_fences_one_broker_fences_no_other():
+    async def story(harness: Harness) -> list[bool]:
+        quorum, clock, append = harness.quorum, harness.quorum.now_ms, harness.quorum.driver.append
+
+        def append_after_a_pause(data: bytes) -> int:
+            quorum.now_ms = lambda: clock() + 30_000
+            return append(data)
+
+        harness.active().register(7)
+        await ticking(harness, 0.5)
+        harness.register(8)
+        quorum.driver.append = append_after_a_pause
+        await fenced_after(harness)
+        return [quorum.image.brokers[broker].fenced for broker in (7, 8)]
+
+    assert with_harness(story) == [True, False]
+
+
 def test_a_controller_ticks_only_while_it_is_active():
     async def story(harness: Harness) -> list[bool]:
         ticks, ticked = [], []
