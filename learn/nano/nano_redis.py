@@ -436,6 +436,11 @@ class Client:
                 return count
             await asyncio.sleep(0.005)
 
+    def do_quit(self) -> object:
+        send(self.writer, encode(OK))
+        self.writer.close()
+        return ALREADY_SENT
+
 
 def integer(text: str) -> int:
     if not re.fullmatch(r"-?[0-9]{1,18}", text):
