@@ -77,7 +77,9 @@ class Partition:
 
     async def leader(self, in_sync: int | None = None) -> int:
         """Wait until a healthy node leads, with so many replicas in the ISR if that is given."""
-        node, _ = await self.cluster.eventually(lambda: self.describe(bootstrap(self.cluster), in_sync), despite=Retriable)
+        node, _ = await self.cluster.eventually(
+            lambda: self.describe(bootstrap(self.cluster), in_sync), despite=Retriable
+        )
         return node
 
     async def leader_of_full_isr(self) -> int:
@@ -117,7 +119,9 @@ class Partition:
 
     async def produce(self, batch: Batch | None = None, **expected: Any) -> int:
         """Write a batch with acks=all, and return its offset."""
-        offset: int = (await self.at_leader(partial(self.send, batch or Batch(self.cluster)), **expected)).value["offset"]
+        offset: int = (await self.at_leader(partial(self.send, batch or Batch(self.cluster)), **expected)).value[
+            "offset"
+        ]
         return offset
 
     async def read(self, start: int, end: int) -> list[str]:
@@ -128,7 +132,7 @@ class Partition:
         return values
 
     async def verify(self) -> None:
-        """Expect that a write succeeds, and that the log up to it has every committed record, and nothing that is not allowed."""
+        """Write a record.  Expect that the log up to it has every committed record, and nothing that is not allowed."""
         committed = set(self.committed)
         log = await self.read(0, await self.produce(Batch(self.cluster, 1)) + 1)
         leader = await self.leader()
@@ -173,9 +177,14 @@ def nested(requests: Mapping[Partition, Message]) -> list[Message]:
 async def send(batches: Mapping[Partition, Batch], node: int, timeout_ms: int = 0) -> Responses:
     """Send one Produce with acks=all."""
     for partition, batch in batches.items():
-        partition.allowed.update(value for value in batch.values if not (batch.is_idempotent and partition.allowed[value]))
+        partition.allowed.update(
+            value for value in batch.values if not (batch.is_idempotent and partition.allowed[value])
+        )
     cluster, topics = partition.cluster, nested({each: {"records": batch.data} for each, batch in batches.items()})
-    timeout_ms, about = timeout_ms or int(500 * cluster.reply_s), " and ".join(batch.about for batch in batches.values())
+    timeout_ms, about = (
+        timeout_ms or int(500 * cluster.reply_s),
+        " and ".join(batch.about for batch in batches.values()),
+    )
     reply = await ask(cluster, node, "Produce", f" with {about}", acks=-1, timeout_ms=timeout_ms, topics=topics)
     replies = {partition: partition.within(reply) for partition in batches}
     for partition, each in replies.items():
@@ -256,4 +265,5 @@ async def verify(partitions: Sequence[Partition]) -> str:
 
 async def in_sync(partitions: Sequence[Partition]) -> int:
     """Wait until each partition has a full ISR, and return the leader of the first."""
-    return [await partition.leader_of_full_isr() for partition in partitions][0]
+    leaders = await together(partition.leader_of_full_isr() for partition in partitions)
+    return leaders[0]

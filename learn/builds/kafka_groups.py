@@ -21,7 +21,9 @@ class Group:
     def __init__(self, cluster: Cluster, partitions: Sequence[Partition] = ()) -> None:
         self.cluster, self.name, self.offsets = cluster, cluster.draw("group"), dict.fromkeys(partitions, -1)
 
-    async def ask(self, api: str, expected: dict[str, Any], partitions: Sequence[Partition] = (), **fields: Any) -> Response:
+    async def ask(
+        self, api: str, expected: dict[str, Any], partitions: Sequence[Partition] = (), **fields: Any
+    ) -> Response:
         """Send a request to the coordinator.  Expect these fields in the response, or in its part for each partition."""
 
         async def attempt() -> Response:
@@ -34,7 +36,9 @@ class Group:
 
         return await self.cluster.eventually(attempt, despite=Retriable)
 
-    async def commit(self, offsets: Mapping[Partition, int], member_id: str = "", generation: int = -1, error: int = 0) -> None:
+    async def commit(
+        self, offsets: Mapping[Partition, int], member_id: str = "", generation: int = -1, error: int = 0
+    ) -> None:
         topics = nested({partition: {"offset": offset} for partition, offset in offsets.items()})
         fields = {"generation": generation, "member_id": member_id, "retention_ms": -1, "topics": topics}
         await self.ask("OffsetCommit", {"error": error}, list(offsets), **fields)
@@ -42,7 +46,9 @@ class Group:
             self.offsets.update(offsets)
 
     async def verify(self) -> None:
-        reply = await self.ask("OffsetFetch", {}, list(self.offsets), topics=nested({each: {} for each in self.offsets}))
+        reply = await self.ask(
+            "OffsetFetch", {}, list(self.offsets), topics=nested({each: {} for each in self.offsets})
+        )
         for partition, offset in self.offsets.items():
             expect(partition.within(reply), offset=offset)
 

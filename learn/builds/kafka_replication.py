@@ -128,7 +128,9 @@ async def high_watermark(cluster: Cluster) -> None:
             try:
                 await cluster.eventually(partial(partition.describe, leader, in_sync=2), despite=Retriable)
             except Retriable:
-                written.expect(written.value["error"], f"{AN_ERROR}, as node {follower} is in the isr and has got nothing")
+                written.expect(
+                    written.value["error"], f"{AN_ERROR}, as node {follower} is in the isr and has got nothing"
+                )
                 read.expect(False, f"no records, as node {follower} is in the isr and has got nothing")
 
     cluster.rule = "A record is acknowledged only when consumers can read it."
@@ -195,7 +197,9 @@ async def election(cluster: Cluster) -> str:
     await give_time(FAILOVER_S, partitions[0], third)
     for partition in partitions:
         reply = await partition.list_offset(LATEST, third)
-        reply.expect(reply.value["error"] or reply.value["offset"] >= partition.end, f"error 6, or offset={partition.end}")
+        reply.expect(
+            reply.value["error"] or reply.value["offset"] >= partition.end, f"error 6, or offset={partition.end}"
+        )
     cluster.rule = "A broker that has missed records does not lead when it returns."
     await cluster.start(first)
     await verify(partitions)
@@ -235,7 +239,9 @@ async def replace_isolated_leader(partitions: Sequence[Partition]) -> None:
     """Leave the old leader with a log that is shorter than its successor's, one that is as long, and one that is longer."""
 
     async def replace() -> None:
-        await together(expect_unacknowledged(each, Batch(cluster, size), old) for each, size in [(equal, 3), (longer, 9)])
+        await together(
+            expect_unacknowledged(each, Batch(cluster, size), old) for each, size in [(equal, 3), (longer, 9)]
+        )
         await together(each.produce(Batch(cluster, 2)) for each in partitions)
         await verify(partitions)
         await together(expect_hidden(each, old, ends[each]) for each in partitions)
@@ -294,7 +300,7 @@ async def controller_faults(cluster: Cluster) -> str:
 
 
 async def kill_unnoticed(victim: int, partitions: Sequence[Partition], freeze: bool) -> None:
-    """Kill a broker while the controller is frozen or isolated.  Its heartbeats are the last before that, and the first after."""
+    """Kill a broker while the controller is frozen or isolated.  Its heartbeats are the first that wait for the controller."""
     cluster = partitions[0].cluster
     await in_sync(partitions)
     for other in others(victim):
@@ -315,7 +321,9 @@ async def inject_drawn_faults(partitions: Sequence[Partition]) -> None:
     """In each round, a broker fails.  The controller may fail with it, and is back first."""
     cluster = partitions[0].cluster
     random = cluster.random_for("faults")
-    rounds = zip(random.sample(["kill", "restart", "isolate"], 3), random.sample(["kill", "freeze", ""], 3), strict=True)
+    rounds = zip(
+        random.sample(["kill", "restart", "isolate"], 3), random.sample(["kill", "freeze", ""], 3), strict=True
+    )
     async with load_on(partitions) as load:
         for fault, controllers_fault in rounds:
             victim = await in_sync(random.sample(partitions, len(partitions)))

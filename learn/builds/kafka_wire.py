@@ -43,7 +43,9 @@ async def ask(cluster: Cluster, node: int, api: str, about: str = "", /, **field
         return await ask_on(connection, api, fields, about=about)
 
 
-async def ask_on(connection: Connection, api: str, fields: Message, version: int = -1, split: bool = False, about: str = "") -> Response:
+async def ask_on(
+    connection: Connection, api: str, fields: Message, version: int = -1, split: bool = False, about: str = ""
+) -> Response:
     """Send a request, by default in the version that the tasks describe."""
 
     async def read(streams: Streams) -> Message:

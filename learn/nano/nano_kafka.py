@@ -574,7 +574,9 @@ class Broker:
         async def create(topic: Message) -> Message:
             count = DEFAULT_PARTITIONS if topic["partition_count"] == -1 else topic["partition_count"]
             require(f"{topic['name']}-0" not in self.replicas, Code.TOPIC_ALREADY_EXISTS, f"{topic['name']} exists")
-            require(1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS, f"a topic has 1 to {MAX_PARTITIONS} partitions")
+            require(
+                1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS, f"a topic has 1 to {MAX_PARTITIONS} partitions"
+            )
             brokers = len(self.ports) - 1
             reason = f"every broker has every partition, so the replication factor must be {brokers} or -1"
             require(topic["replication_factor"] in (-1, brokers), Code.INVALID_REPLICATION_FACTOR, reason)
@@ -587,7 +589,9 @@ class Broker:
 
     async def ensure_topic(self, topic: str, partition_count: int) -> None:
         is_file_name = re.fullmatch(r"[a-zA-Z0-9._-]{1,200}", topic)
-        require(is_file_name, Code.INVALID_TOPIC_EXCEPTION, "a topic's name has 1 to 200 letters, digits, '.', '_' or '-'")
+        require(
+            is_file_name, Code.INVALID_TOPIC_EXCEPTION, "a topic's name has 1 to 200 letters, digits, '.', '_' or '-'"
+        )
         self.wanted_topics.setdefault(topic, partition_count)
         await wait_until(lambda: f"{topic}-0" in self.replicas, BROKER_TIMEOUT)
         require(f"{topic}-0" in self.replicas, Code.LEADER_NOT_AVAILABLE)

@@ -34,8 +34,8 @@ def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter
 
 @each_subject
 def test_each_stage_has_a_bug_that_can_be_planted(subject):
-    planted = {bug.stage: compile(bug.planted(), bug.name, "exec") for bug in BUGS if bug.subject == subject}
-    assert list(planted) == list(range(1, 9))
+    planted = {str(bug.stage): compile(bug.planted(), bug.name, "exec") for bug in BUGS if bug.subject == subject}
+    assert list(planted) == list(tasks.titles(subject))
 
 
 def test_the_tasks_give_the_layouts_that_the_checker_uses():

@@ -197,7 +197,9 @@ async def test_a_broker_that_restarts_quickly_leaves_the_isr_or_gets_a_new_epoch
 )
 async def test_only_a_leader_that_the_controller_confirms_resets_a_consumer_that_is_ahead(nano, folder):
     async def fetch_ahead():
-        await broker.fetch({"max_wait_ms": 0, "topics": [{"name": "t", "partitions": [fields := {"index": 0, "offset": 5}]}]})
+        await broker.fetch(
+            {"max_wait_ms": 0, "topics": [{"name": "t", "partitions": [fields := {"index": 0, "offset": 5}]}]}
+        )
         return fields["error"].name
 
     broker = nano.Broker(1, folder, [0, 1, 2])
