@@ -36,8 +36,9 @@ PARTS = {
         "Node.hand_off": "ring chaos",
     },
     "kafka": {
-        "Log": "crash replication failover idempotence",
-        "Leader Replica Controller": "replication failover idempotence",
+        "Log": "log crash idempotence truncation",
+        "Leader Replica": "high_watermark isr election idempotence truncation controller_faults",
+        "Controller": "agreement crash isr election controller_faults truncation",
     },
 }  # fmt: skip
 IN_NO_TASK = ("say(", "case ['lpush'", "case ['rpush'", "case ['pop'")  # what a node prints, and Redis's lists
