@@ -26,8 +26,8 @@ failure can lose any record.  So can a lost folder, unless it is a broker's and 
 With fewer than MIN_ISR in-sync replicas nothing is committed, and a new leader serves no reads.  While the controller is
 down, no leader or ISR changes.
 
-What works.  The clients kcat, confluent-kafka, kafka-python, aiokafka and kafkajs can produce, consume alone or in a
-group, and create topics.  A topic has no settings, and its replication factor is the number of brokers.  A broker prints
+What works: producing, consuming alone or in a group, and creating topics, with clients such as kcat, confluent-kafka,
+kafka-python and aiokafka.  A topic has no settings, and its replication factor is the number of brokers.  A broker prints
 why it refuses anything else.
 
 Left out, and where the full server has it:
