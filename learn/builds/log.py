@@ -63,7 +63,8 @@ class Log:
 
     def as_text(self) -> str:
         """Return the log in time order.  A request and its reply are two lines with the same number."""
-        lines, number = [], 0
+        lines: list[tuple[float, str, str, str]] = []
+        number = 0
         for entry in self.entries():
             if entry.kind != "request":
                 lines.append((entry.time_s, entry.who, entry.kind, entry.text))
