@@ -61,10 +61,10 @@ BUGS = [
          "clock_of(self.read(key)).get(actor, 0) + 1": "self.actors[key] = self.actors.get(key, 0) + 1"}),
     Bug("kv", 4, "a read returns the first answer", "finds the last write",
         {"merge(*copies.values())": "copies[self.name]"}),
-    Bug("kv", 4, "one vote is enough", "get 503", {"self.quorum(w,": "self.quorum(1,"}),
+    Bug("kv", 4, "one vote is enough", "quorums of 3", {"self.quorum(w,": "self.quorum(1,"}),
     Bug("kv", 4, "a delete leaves no tombstone", "finds the last write",
         {"self.data[key] = merged": 'self.data[key] = merged\n            if all(each["value"] is None for each in merged):'
-         "\n                asyncio.get_running_loop().call_later(0.5, lambda: self.read(key) is merged and self.drop(key))"}),
+         "\n                asyncio.get_running_loop().call_later(.5, lambda: self.read(key) is merged and self.drop(key))"}),
     Bug("kv", 5, "calls between nodes have no timeout", "serve quorums", {"CALL_TIMEOUT = 1.0": "CALL_TIMEOUT = None"}),
     Bug("kv", 6, "a repair overwrites a concurrent version", "Each node merges",
         {"                self.store.write(key, versions)":
