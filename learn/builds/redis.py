@@ -229,6 +229,7 @@ async def replication(cluster: Cluster) -> None:
     for command in (("DEL", key), ("SET", key, "1"), ("INCR", key)):
         await replica.call(*command, gives=b"-READONLY")
     await replica.call("GET", key, gives=NIL)
+    # Each kind of write takes each path: first the stream, and then a resync after each kind of restart.
     cluster.rule = "Each SET, INCR and DEL reaches the replica, and so does each expiry time."
     for _ in range(2):
         await model.change(master)
