@@ -172,17 +172,17 @@ async def idempotence(cluster: Cluster) -> str:
 
     async def write() -> None:
         """Send the same batch until it is acknowledged, and only then make the next."""
-        nonlocal pending
-        await first.produce(pending)
-        pending = steady.next_batch(first)
+        await first.produce(batches[-1])
+        batches.append(steady.next_batch(first))
 
+    # Without faults.
     await expect_offered(cluster, "InitProducerId")
     cluster.rule = "Each producer gets an id of its own, from any broker."
     ids: list[int] = []
     one, other, steady = [await new_producer(broker) for broker in BROKERS]
     cluster.rule = "A retry of any of a producer's last five batches gets its first offset."
     partitions, random, stored = await new_partitions_of_one_leader(cluster, 2), cluster.random_for("workload"), []
-    first, pending = partitions[0], steady.next_batch(partitions[0])
+    first, batches = partitions[0], [steady.next_batch(partitions[0])]
     for producer, partition in random.sample([(one, first), (other, first), (one, partitions[1])] * 5, 15):
         batch = producer.next_batch(partition, random.randint(1, 3))
         stored.append((partition, batch, await partition.produce(batch)))
@@ -191,15 +191,17 @@ async def idempotence(cluster: Cluster) -> str:
     cluster.rule = "A batch that skips a sequence number gets error 45."
     await skip_a_number()
 
+    # The network partition is short, so the leader stays.
     cluster.rule = "A retry is not acknowledged while only the leader has the batch."
     cluster.isolate(leader := await in_sync(partitions))
     for _ in range(2):
-        await replication.expect_unacknowledged(first, pending, leader)
+        await replication.expect_unacknowledged(first, batches[-1], leader)
     cluster.heal()
     cluster.rule = "A batch that has timed out is stored once, however often it is sent."
     await write()
     await verify(partitions)
 
+    # The leader is replaced, later leads again, and is restarted.
     cluster.rule = "A new leader knows the sequence numbers of each producer."
     async with Load(cluster, write, clients=1) as load:
         await load.progress()

@@ -13,9 +13,10 @@ from typing import Any, TypeVar
 
 from lab.faults.kafka.wire import batch_of, records_of
 
+from ..nano.nano_kafka import Message
 from .cluster import Cluster, together
 from .failure import Failure, Retriable
-from .kafka_wire import Message, Response, ask, expect, part, show
+from .kafka_wire import Response, ask, expect, part, show
 from .node import HOST
 
 T = TypeVar("T")

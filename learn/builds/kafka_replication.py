@@ -300,7 +300,7 @@ async def controller_faults(cluster: Cluster) -> str:
 
 
 async def kill_unnoticed(victim: int, partitions: Sequence[Partition], freeze: bool) -> None:
-    """Kill a broker while the controller is frozen or isolated.  Its heartbeats are the first that wait for the controller."""
+    """Kill a broker while the controller is frozen or isolated.  Its heartbeats are the first that wait there."""
     cluster = partitions[0].cluster
     await in_sync(partitions)
     for other in others(victim):
