@@ -25,7 +25,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Protocol, cast
+from typing import Protocol, TypeVar, cast
 
 from lab.faults import frame, recording
 from lab.faults.frame import (
@@ -55,6 +55,7 @@ from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyEr
 from lab.plurals import count_of
 from mini_former import keep_former_names
 
+T = TypeVar("T")
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
 RECONNECT_S = 0.02
@@ -347,11 +348,16 @@ class Run:
 
     async def _call(self, command: str) -> None:
         """Send one command on a new connection.  Raises ReplyError, or one of LOST."""
-        client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+        client = await self._in_time(Client.connected(self.server.connect))
         try:
-            await asyncio.wait_for(client.call(command), self.plan.request_deadline_s)
+            await self._in_time(client.call(command))
         finally:
             await client.close()
+
+    async def _in_time(self, request: Awaitable[T]) -> T:
+        """Await a request, or raise TimeoutError.  Python 3.11's `wait_for` can lose a cancellation, so the run would hang."""
+        async with asyncio.timeout(self.plan.request_deadline_s):
+            return await request
 
     async def _close_gate(self) -> None:
         """Keep the writers away, and wait until all have disconnected."""
@@ -394,11 +400,11 @@ class Run:
             await self._gate.wait()
             turn += 1
             with suppress(*LOST):
-                client = await asyncio.wait_for(Client.connected(self.server.connect), self.plan.request_deadline_s)
+                client = await self._in_time(Client.connected(self.server.connect))
                 self._connected += 1
                 try:
                     if self.plan.protocol == 3 and role != self._stream_session:
-                        await asyncio.wait_for(client.call("HELLO", 3), self.plan.request_deadline_s)
+                        await self._in_time(client.call("HELLO", 3))
                     await role(client, number, turn, random)
                 except LOST:
                     recording.answered(acknowledged=False)

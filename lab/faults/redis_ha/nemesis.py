@@ -160,7 +160,8 @@ class Nemesis:
 
         listeners = [asyncio.create_task(listen(sentinel)) for sentinel in self.cluster.sentinels]
         try:
-            return await asyncio.wait_for(publishers.get(), patience_s)
+            async with asyncio.timeout(patience_s):
+                return await publishers.get()
         except TimeoutError:
             return None
         finally:

@@ -97,3 +97,22 @@ async def test_a_server_that_ended_by_itself_is_a_violation(tmp_path):
     server.start = deadly_start
     report = await outcome(server, Plan(rounds=1, load_s=(0.5, 0.5)))
     assert any("ended by itself" in text for text in report.violations)
+
+
+@pytest.mark.parametrize("turns", [4, 5, 6])
+async def test_a_run_ends_when_it_is_cancelled_while_its_writers_connect(tmp_path, turns):
+    async def cancel_after_a_round():
+        await has_restarted.wait()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        run.cancel()
+
+    server, has_restarted = Redis(tmp_path), asyncio.Event()
+    await server.start()
+    run = asyncio.create_task(redis.run(server, replace(PLAN, rounds=500), Random(1), lambda _: has_restarted.set()))
+    try:
+        await cancel_after_a_round()
+        await asyncio.wait([run], timeout=30)
+        assert run.cancelled()
+    finally:
+        await server.child.stopped()
