@@ -44,12 +44,14 @@ NAMES: dict[str, dict[str, str]] = {
         "miniredis.commands.clients": "CALM=ANY_TIME",
         "miniredis.clients.listing": "SESSION_BYTES flags_of",
     },
+    "miniredis.commands.cluster": {"mini_infra.former.redis_names": "USAGES=CLUSTER_USAGES"},
     "miniredis.commands.memory": {"miniredis.clients.listing": "SESSION_BYTES queued_bytes"},
     "miniredis.commands.strings": {
         "miniredis.values.long_double": "LONG_DOUBLE_LEAST LONG_DOUBLE_LIMIT LONG_DOUBLE_TEXT_MAX"
     },
     "miniredis.engine": {"miniredis.wire.quoting": "ESCAPED quoted"},
     "miniredis.errors": {"miniredis.errors": "TooMuchForAStranger=TooLargeBeforeLogin"},
+    "miniredis.keyspace.buckets": {"miniredis.values.indexing": "FILL_STEP"},
     "miniredis.keyspace.eviction": {
         "miniredis.keyspace.memory": "WEIGHINGS_MAX",
         "miniredis.keyspace.rules": "LFU_INITIAL LFU_MAX LRU_BITS",

@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from miniredis.command import Command
+import miniredis.commands  # noqa: F401  fills the command table
+from miniredis.command import COMMANDS, Command
 from miniredis.errors import RedisError, printed
 from miniredis.monitoring.stats import CommandStats
 from miniredis.wire.requests import Request
@@ -12,6 +13,13 @@ SANDBOX = Path(__file__).with_name("lua").joinpath("sandbox.lua").read_bytes()
 SHEBANG_FLAGS = {b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys"}
 SIZE_OF_SIZE = 8
 FUNCTION_HEAD = 12
+_OF_CLUSTER = [
+    COMMANDS[b"asking"],
+    COMMANDS[b"readonly"],
+    COMMANDS[b"readwrite"],
+    *COMMANDS[b"cluster"].subcommands.values(),
+]
+CLUSTER_USAGES = tuple(sorted({(row.usage, row.flags, row.since) for row in _OF_CLUSTER}))
 
 
 def something(value: tuple[str, ...]) -> None:

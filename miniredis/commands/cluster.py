@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
+from mini_former import keep_former_names
 from miniredis.cluster.messages import Type, normal_ip
 from miniredis.cluster.nodes_file import node_line
 from miniredis.cluster.view import Node, new_id
@@ -496,3 +497,6 @@ def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
         bumpepoch(cluster)
     elif was_mine and not myself.slots and cluster.settings.cluster_allow_replica_migration:
         cluster.follow(owner)
+
+
+keep_former_names(globals())

@@ -15,13 +15,15 @@ table grows or shrinks.  The reason is that the cursor counts with its bits reve
 `dict.c` dictScan).  In that order, the two halves of a split bucket come directly after each other.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from copy import copy
 from math import floor
 from random import Random
 from typing import Any, Self
 
 from xxhash import xxh3_64_intdigest
+
+from mini_former import keep_former_names
 
 LOAD = 12  # keys a bucket holds on average before the next is split
 CURSOR_BITS = 64
@@ -134,6 +136,10 @@ class Buckets:
 
     # Former names
 
+    def fill(self, keys: Collection[bytes]) -> Iterator[None]:
+        self.add_all(keys)
+        yield
+
     @property
     def lists(self) -> list[list[bytes]]:
         return self._buckets
@@ -153,3 +159,6 @@ def _reversed_bits(number: int) -> int:
     """Return the lowest 64 bits of `number` in reverse order."""
     data = (number & ((1 << CURSOR_BITS) - 1)).to_bytes(8, "little")
     return int.from_bytes(bytes(_REVERSED_BYTES[byte] for byte in data), "big")
+
+
+keep_former_names(globals())

@@ -19,6 +19,7 @@ from mini_former import keep_former_names
 from miniredis.database import Database
 from miniredis.persistence import rdb
 from miniredis.persistence.contract import ReplicaStorage
+from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, VERSION_NEWEST
 from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
 from miniredis.scripting.functions import Functions
@@ -41,11 +42,17 @@ class FullResync:
         self.announced = -1  # bytes, if the master has named the length
         self.received = 0
         self.loading = False
+        self._reader: RdbReader | None = None
         self.stream_database = 0  # the database that is selected where the stream continues
         self._path = join(engine.settings.dir, temporary_name(engine, UNFINISHED))
         self._file = files.disk.open(self._path, "w")
         self._databases = [Database(engine, index) for index in range(len(engine.databases))]
         self._functions = Functions(engine)
+
+    @property
+    def is_of_redis_8(self) -> bool:
+        """Whether the snapshot that is being loaded has a version that only Redis 8 writes."""
+        return self._reader is not None and VERSION_FIELD_EXPIRY < self._reader.version <= VERSION_NEWEST
 
     def append(self, data: bytes) -> None:
         """Write the next bytes of the snapshot to the file."""
@@ -57,7 +64,7 @@ class FullResync:
     def load(self) -> Iterator[None]:
         """Load a few keys at each `next`.  Expired keys are kept, because the master decides.  Raises RdbError."""
         self.loading = True
-        reader = RdbReader.of_file(self._file, self.engine.settings)
+        self._reader = reader = RdbReader.of_file(self._file, self.engine.settings)
         loading = rdb.Loading(self.engine, reader, keep_expired=True, beside=(self._databases, self._functions))
         yield from loading.steps()
         for notice in loading.notices:

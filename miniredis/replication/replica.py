@@ -146,10 +146,10 @@ class Replica:
             self._give_up("internal error")
         except LinkError as error:
             self._give_up(str(error))
-        except RdbRefused as error:
-            self._give_up(self._refuse(f"its snapshot cannot be used: {error}"))
         except (RdbError, OSError) as error:
-            self._give_up(f"its snapshot cannot be used: {error}")
+            reason = f"its snapshot cannot be used: {error}"
+            is_refusal = isinstance(error, RdbRefused) and self.copy and self.copy.is_of_redis_8
+            self._give_up(self._refuse(reason) if is_refusal else reason)
         if self._lost and (session.paused or not session.blocked):  # it does not go on in the next turn
             self._give_up(self._lost)
 
