@@ -355,7 +355,7 @@ class Run:
             await client.close()
 
     async def _in_time(self, request: Awaitable[T]) -> T:
-        """Await a request, or raise TimeoutError.  Python 3.11's `wait_for` can lose a cancellation, so the run would hang."""
+        """Await a request, or raise TimeoutError.  Python 3.11's `wait_for` would lose a cancellation."""
         async with asyncio.timeout(self.plan.request_deadline_s):
             return await request
 
