@@ -128,7 +128,10 @@ def test_a_chaos_test_whose_terminal_is_closed_leaves_an_unfinished_report_and_n
         drill.send_signal(number)
         os.close(terminal)
         # The shell sends one signal and the kernel another, which may come at any moment until the process has exited.
-        until(lambda: drill.send_signal(number) or drill.poll() is not None)
+        try:
+            until(lambda: drill.send_signal(number) or drill.poll() is not None)
+        finally:
+            drill.kill()  # or a failure would wait for all its rounds
     report = json.loads((tmp_path / "drill.json").read_text())
     assert (first_line[:7], drill.returncode, list(temporary.iterdir())) == (b"round 1", 128 + number, [])
     assert (report["verdict"], number.name in report["violations"][0]) == ("unfinished", True)
