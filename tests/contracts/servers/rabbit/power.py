@@ -134,6 +134,16 @@ def ended_by(ending):
     return prepare
 
 
+def restarts_as(*versions):
+    async def restart(subject):
+        for version in versions:
+            await subject.stop()
+            subject.options = f"--rabbitmq_version {version}"
+            await start(subject)
+
+    return restart
+
+
 async def stop(subject):
     await subject.stop()
 
@@ -202,5 +212,6 @@ POWER = {
     "identity": Procedure(Rabbit, ended_by(stop_and_remove_stamps), start),
     "start after a stop": Procedure(Rabbit, ended_by(stop), start),
     "start after a kill": Procedure(Tiny, ended_by(kill_during_work), start),
+    "to RabbitMQ 4.2 and back": Procedure(Rabbit, putting(2), restarts_as("4.2", "3.13")),
     "accept-data-loss": Procedure(Salvaging, ended_by(stop_and_corrupt), salvage),
 }
