@@ -1,4 +1,4 @@
-"""`mini chaos run NAME` runs a chaos test against real processes.  The tests are in the folders of lab/faults."""
+"""`mini chaos server NAME` runs a server chaos test with real processes.  The tests are in the folders of lab/faults."""
 
 import math
 import sys
@@ -32,41 +32,61 @@ ENDINGS = {
 EPILOG = """
 \b
 Examples:
-  mini chaos run redis-kill9
+  mini chaos server redis-kill9
       # twenty times kill -9 under load
-  mini chaos run kafka-kill-leader
+  mini chaos server kafka-kill-leader
       # two minutes, three brokers, leaders and controllers killed and frozen
-  mini chaos run kafka-rolling-restart --seconds 30
-  mini chaos run rabbit-kill9 --rounds 5
-  mini chaos run kv-kill-two
+  mini chaos server kafka-rolling-restart --seconds 30
+  mini chaos server rabbit-kill9 --rounds 5
+  mini chaos server kv-kill-two
       # two of five nodes of the key-value store at once
-  mini chaos run lb-kill-backend
+  mini chaos server lb-kill-backend
       # kill -9 behind the load balancer, at 500 requests a second
   mini chaos explore redis --worker ./worker --send ./send --done ./done
       # your own worker, with one fault at a time at each step of a job
-  mini chaos test redis --worker ./worker --load ./send --check ./check
+  mini chaos worker redis --worker ./worker --load ./send --check ./check
       # your own worker, with many faults under one load
+
+\b
+Manual:
+  mini book docs/chaos.md
+      # worker chaos tests
+  mini book docs/traffic.md
+      # server chaos tests
 """
+SECTIONS = {
+    "Worker chaos tests, which break your own process": ("explore", "worker"),
+    "Server chaos tests, which break our servers": ("list", "server"),
+}
 
 
-@click.group(cls=Group, epilog=EPILOG)
+class ChaosTests(Group):
+    """A group that lists the two kinds of chaos tests apart."""
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        for title, names in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name, self.commands[name].get_short_help_str(200)) for name in names])
+
+
+@click.group(cls=ChaosTests, epilog=EPILOG)
 def chaos() -> None:
-    """Run chaos tests: kill nodes under load, and check the guarantees."""
+    """Run chaos tests: kill real processes under load, and check the guarantees."""
 
 
 chaos.add_command(chaos_worker.explore)
-chaos.add_command(chaos_worker.test)
+chaos.add_command(chaos_worker.worker)
 
 
 @chaos.command("list")
 def list_drills() -> None:
-    """List the chaos tests."""
+    """List the server chaos tests."""
     click.echo(
         table(("chaos test", "what happens: what must hold"), ((name, each.doc) for name, each in ALL_DRILLS.items()))
     )
 
 
-@chaos.command()
+@chaos.command("server")
 @click.argument("drill", type=Choice(sorted(ALL_DRILLS)), metavar="NAME")
 @click.option(
     "--rounds",
@@ -93,7 +113,7 @@ def list_drills() -> None:
     help="Write the timeline and the verdict to this file: one HTML page, or JSON if the name ends in .json.",
 )
 def run(drill: str, seed: int, file: Path | None = None, **options: Any) -> None:
-    """Run one chaos test, and report what was acknowledged, what was lost, and how long the server was unavailable.
+    """Run one server chaos test, and report what was acknowledged, what was lost, and how long the outages were.
 
     The exit code is 1 if a guarantee was violated, and 3 if the test has examined nothing.
     """

@@ -1,4 +1,4 @@
-"""`mini chaos explore` and `mini chaos test` break the user's own worker, as the fixture `mini_chaos` does."""
+"""`mini chaos explore` and `mini chaos worker` break the user's own worker, as the fixture `mini_chaos` does."""
 
 import os
 import shlex
@@ -147,7 +147,7 @@ def _words_printed_by(command: str, urls: Mapping[str, str]) -> list[str]:
 EPILOG = """
 \b
 Example:
-  mini chaos test redis --worker ./worker --load ./send --check ./check
+  mini chaos worker redis --worker ./worker --load ./send --check ./check
 """
 
 
@@ -166,7 +166,7 @@ Example:
 @click.option("--longest", default=LONGEST_S, show_default=True, help="The seconds that a fault lasts at most.")
 @click.option("--timeout", "timeout_s", default=TIMEOUT_S, show_default=True, help="The seconds to wait for a moment.")
 @click.option("--seed", type=int, help="Decides the plan of the faults.  [default: random]")
-def test(
+def worker(
     servers: list[str],
     workers: list[str],
     load: str,

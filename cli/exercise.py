@@ -78,7 +78,7 @@ def begin(name: str, hint: bool, solution: bool) -> None:
         return give_help(name, hint, solution)
     file = files.file_of(name)
     if files.begin(name, load(name)):
-        click.echo(f"The task is in {file}.  Its chapter is learn/{CHAPTERS[FOLDER_OF[name]]}.")
+        click.echo(f"The task is in {file}.  `{mini()} book learn/{CHAPTERS[FOLDER_OF[name]]}` opens its chapter.")
         click.echo(f"Write your answer there, and then type: {mini()} exercise check")
     else:
         click.echo(f"{file} exists, and stays as it is.  Delete it to begin again.")

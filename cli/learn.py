@@ -1,9 +1,8 @@
-"""`mini learn`: the book, a command for each lesson in learn/lessons/, and the pace at which a lesson is printed."""
+"""`mini learn`: a command for each lesson in learn/lessons/, and the pace at which a lesson is printed."""
 
 import sys
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -22,7 +21,6 @@ else:
     from mini_infra.learn.lessons import CHAPTERS, LESSONS, draw
     from mini_infra.learn.lessons.picture import Line, Part
 
-BOOK_PORT = 8500
 PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
 STEP_PROMPT = "-- any key continues, q quits --"
 
@@ -54,7 +52,7 @@ class Lessons(Group):
         self, ctx: click.Context, formatter: click.HelpFormatter, folders: Iterable[str] = CHAPTERS
     ) -> None:
         with formatter.section("Begin here"):
-            formatter.write_dl([(f"{mini()} learn book", book.get_short_help_str(200))])
+            formatter.write_dl([(f"{mini()} book", "Open the chapters in a browser.")])
         for folder in folders:
             with formatter.section(CHAPTERS[folder]):
                 names = [name for name, each in LESSONS.items() if each.module.startswith(f"{folder}.")]
@@ -63,33 +61,9 @@ class Lessons(Group):
 
 @click.group(cls=Lessons, invoke_without_command=True)
 def learn() -> None:
-    """Read the book, or watch an algorithm at work in a lesson such as `mini learn fsync`."""
+    """Watch an algorithm at work in a lesson such as `mini learn fsync`."""
     if not (ctx := click.get_current_context()).invoked_subcommand:
-        click.echo(f"{ctx.get_help()}\n\nBegin with chapter 1 of the book: {mini()} learn book")
-
-
-@learn.command()
-@click.option("--port", type=click.IntRange(0, 65535), help=f"The default is the first free port from {BOOK_PORT}.")
-@click.option("--no-browser", is_flag=True, help="Print the URL, and open no browser.")
-def book(port: int | None, no_browser: bool) -> None:
-    """Open the chapters in a browser.  The book works offline, and starts no lab."""
-    import asyncio
-    from threading import Thread
-
-    from cli.open import open_in_browser
-    from lab.up.page.address import listen
-    from lab.up.page.book import Book
-
-    async def serve() -> None:
-        with listen(BOOK_PORT if port is None else port, strict=port is not None) as listening:
-            address = f"http://127.0.0.1:{listening.getsockname()[1]}/"
-            click.echo(f"Book:  {address}\nTo stop: Ctrl-C")
-            if not no_browser:  # Python waits for the program that BROWSER names, and that program waits for the book
-                Thread(target=open_in_browser, args=[address], daemon=True).start()
-            await Book(in_lab=False).serve(listening)
-
-    with suppress(KeyboardInterrupt):
-        asyncio.run(serve())
+        click.echo(f"{ctx.get_help()}\n\nBegin with chapter 1 of the book: {mini()} book")
 
 
 def lesson(name: str) -> Any:

@@ -1,6 +1,6 @@
 """The command `mini`, and the table of its subcommands.
 
-A new command is one row in WORDS and one file beside this one.  words.py imports that file when the command is used.
+A new command is one row in SECTIONS and one file beside this one.  words.py imports that file when the command is used.
 """
 
 import os
@@ -13,59 +13,73 @@ from cli.words import Choice, Word, Words
 EPILOG = """
 \b
 Try it:
-  mini up                       start all servers, and see where to connect
-  mini up -d redis kafka        start two of them in the background
-  mini run redis -- npm test    run tests beside an empty Redis
-  mini kill redis               kill -9; `mini start redis` brings it back
-  mini cut kv-1 kv-2            partition the network; `mini heal` ends that
-  mini events -f                follow elections, failovers and other events
-  mini down                     stop all servers
-  mini redis start --port 6380  run one server, with the real one's options
-  mini kafka topics create greetings --partitions 3
-  mini chaos run redis-kill9    kill it under load, and read everything back
-  mini simulate redis           crashes and power failures in virtual time
-  mini learn book               read how the servers work, in a browser
-  mini learn raft               watch an election and the repair of a log
+  mini book                      read how the servers work, in a browser
+  mini book README.md            read the manual
+  mini learn raft                watch an election and the repair of a log
+  mini up                        start all servers, and see where to connect
+  mini up -d redis kafka         start two of them in the background
+  mini kill redis                kill -9; `mini start redis` brings it back
+  mini partition kv-1 kv-2       isolate two nodes; `mini heal` ends that
+  mini run redis -- npm test     run tests beside an empty Redis
+  mini chaos server redis-kill9  kill it under load, and read everything back
+  mini redis start --port 6380   run one server, with the real one's options
 """
 
 
-WORDS = {
-    "redis": Word("cli.redis", "redis", "miniredis: `mini redis start`"),
-    "kafka": Word("cli.kafka", "kafka", "minikafka: `mini kafka start`, `mini kafka topics`, ..."),
-    "rabbit": Word("cli.rabbit", "rabbit", "minirabbit: `mini rabbit start`, `mini rabbit publish`, ..."),
-    "kv": Word("cli.kv", "kv", "the Dynamo-style store: `mini kv cluster`, `put`, `get`, `ring`"),
-    "lb": Word("cli.lb", "lb", "the load balancer: `mini lb start`, `check`, `status`, `drain`"),
-    "ratelimit": Word("cli.ratelimit", "ratelimit", "rate limits: `mini ratelimit start`, `check`, `watch`, `plot`"),
-    "up": Word("cli.up", "up", "start the lab: all servers, or the named ones"),
-    "run": Word("cli.run", "run", "run a command, such as your tests, beside empty servers"),
-    "open": Word("cli.open", "open_page", "open the lab's dashboard in a browser"),
-    "wait": Word("cli.up", "wait", "wait until the servers accept clients"),
-    "logs": Word("cli.logs", "logs", "print or follow the servers' logs"),
-    "events": Word("cli.events", "events", "print a timeline of faults, elections and other events"),
-    "down": Word("cli.up", "down", "stop all servers"),
-    "ps": Word("cli.up", "ps", "show the servers of a running `mini up`"),
-    "port": Word("cli.up", "port_of", "print the port of a server"),
-    "env": Word("cli.up", "env", "print REDIS_URL and the other variables of the lab"),
-    "start": Word("cli.up", "start", "start servers again, or add one"),
-    "stop": Word("cli.up", "stop", "shut servers down gracefully (SIGTERM)"),
-    "restart": Word("cli.up", "restart", "stop servers and start them again"),
-    "kill": Word("cli.up", "kill", "kill servers (SIGKILL)"),
-    "pause": Word("cli.up", "pause", "freeze servers (SIGSTOP)"),
-    "resume": Word("cli.up", "resume", "resume paused servers (SIGCONT)"),
-    "cut": Word("cli.up", "cut", "isolate nodes with a network partition"),
-    "slow": Word("cli.up", "slow", "add network latency to nodes"),
-    "heal": Word("cli.up", "heal", "end network partitions and added latency"),
-    "wipe": Word("cli.up", "wipe", "simulate the loss of a stopped node's disk"),
-    "traffic": Word("cli.traffic", "traffic", "send steady traffic, and check that nothing was lost"),
-    "chaos": Word("cli.chaos", "chaos", "run chaos tests: kill nodes under load, and check the guarantees"),
-    "simulate": Word("cli.simulate", "simulate", "run deterministic simulation tests in virtual time"),
-    "learn": Word("cli.learn", "learn", "read the book, and watch algorithms at work"),
-    "exercise": Word("cli.exercise", "exercise", "write a rule yourself, and run the real servers on it"),
-    "build": Word("cli.build", "build", "write your own Redis, Dynamo or Kafka, in any language"),
-    "example": Word("cli.example", "example", "start an application on the stack, such as a URL shortener"),
-    "bench": Word("cli.bench", "bench", "benchmark a server against the real one"),
-    "completion": Word("cli.main", "completion", "print the script for Tab completion in a shell"),
+SECTIONS = {
+    "Learn": {
+        "book": Word("cli.book", "book", "read the chapters, the guides and the reference"),
+        "learn": Word("cli.learn", "learn", "watch an algorithm at work, such as Raft"),
+        "exercise": Word("cli.exercise", "exercise", "write a rule yourself, and run the real servers on it"),
+        "build": Word("cli.build", "build", "write your own Redis, Dynamo or Kafka, in any language"),
+        "example": Word("cli.example", "example", "start an application on the stack, such as a URL shortener"),
+    },
+    "Run a lab": {
+        "up": Word("cli.up", "up", "start the lab: all servers, or the named ones"),
+        "down": Word("cli.up", "down", "stop all servers"),
+        "ps": Word("cli.up", "ps", "show the servers of a running `mini up`"),
+        "dashboard": Word("cli.open", "open_page", "open the lab's dashboard in a browser"),
+        "logs": Word("cli.logs", "logs", "print or follow the servers' logs"),
+        "events": Word("cli.events", "events", "print a timeline of faults, elections and other events"),
+        "wait": Word("cli.up", "wait", "wait until the servers accept clients"),
+        "port": Word("cli.up", "port_of", "print the port of a server"),
+        "env": Word("cli.up", "env", "print REDIS_URL and the other variables of the lab"),
+        "start": Word("cli.up", "start", "start servers again, or add one"),
+        "stop": Word("cli.up", "stop", "shut servers down gracefully (SIGTERM)"),
+        "restart": Word("cli.up", "restart", "stop servers and start them again"),
+    },
+    "Break the lab": {
+        "kill": Word("cli.up", "kill", "kill servers (SIGKILL)"),
+        "pause": Word("cli.up", "pause", "freeze servers (SIGSTOP)"),
+        "resume": Word("cli.up", "resume", "resume paused servers (SIGCONT)"),
+        "partition": Word("cli.up", "cut", "isolate nodes with a network partition"),
+        "slow": Word("cli.up", "slow", "add network latency to nodes"),
+        "heal": Word("cli.up", "heal", "end network partitions and added latency"),
+        "wipe": Word("cli.up", "wipe", "simulate the loss of a stopped node's disk"),
+        "traffic": Word("cli.traffic", "traffic", "send steady traffic, and check that nothing was lost"),
+        "experiment": Word("cli.traffic", "experiment", "compare two values of one setting under the same fault"),
+    },
+    "Test and measure": {
+        "run": Word("cli.run", "run", "run a command, such as your tests, beside empty servers"),
+        "chaos": Word("cli.chaos", "chaos", "run a chaos test of your worker, or of our servers"),
+        "simulate": Word("cli.simulate", "simulate", "test our servers under faults in virtual time"),
+        "bench": Word("cli.bench", "bench", "benchmark a server against the real one"),
+    },
+    "Use one server": {
+        "redis": Word("cli.redis", "redis", "miniredis: `mini redis start`"),
+        "kafka": Word("cli.kafka", "kafka", "minikafka: `mini kafka start`, `mini kafka topics`, ..."),
+        "rabbit": Word("cli.rabbit", "rabbit", "minirabbit: `mini rabbit start`, `mini rabbit publish`, ..."),
+        "kv": Word("cli.kv", "kv", "the Dynamo-style store: `mini kv cluster`, `put`, `get`, `ring`"),
+        "lb": Word("cli.lb", "lb", "the load balancer: `mini lb start`, `check`, `status`, `drain`"),
+        "ratelimit": Word(
+            "cli.ratelimit", "ratelimit", "rate limits: `mini ratelimit start`, `check`, `watch`, `plot`"
+        ),
+    },
+    "Set up your shell": {
+        "completion": Word("cli.main", "completion", "print the script for Tab completion in a shell"),
+    },
 }
+WORDS = {name: word for section in SECTIONS.values() for name, word in section.items()}
 
 
 class Mini(Words):
@@ -81,6 +95,11 @@ class Mini(Words):
                 ctx.exit()
             args = [*args[1:], "--help"]
         return super().resolve_command(ctx, ["ps", *args[1:]] if args[0] == "status" else args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        for title, words in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(max(map(len, WORDS))), word.doc) for name, word in words.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
         if os.environ.get("NO_COLOR"):

@@ -1,4 +1,4 @@
-"""`mini open` prints the address of the lab's dashboard, and opens it in a browser."""
+"""`mini dashboard` prints the address of the lab's dashboard, and opens it in a browser."""
 
 import os
 import sys
@@ -13,7 +13,7 @@ from lab.up import control
 from lab.up.page.address import address_of
 
 
-@click.command("open")
+@click.command("dashboard")
 @data_option
 @click.option("--print", "only_print", is_flag=True, help="Only print the URL.")
 def open_page(data: Path, only_print: bool) -> None:

@@ -1,4 +1,4 @@
-"""`mini traffic`: the buttons "Start traffic" and "Check" of the dashboard, for a terminal (lab/up/traffic)."""
+"""`mini traffic` and `mini experiment`: the dashboard's traffic and experiments, for a terminal (lab/up/traffic)."""
 
 import json
 import sys
@@ -22,7 +22,7 @@ Example:
   mini traffic check
       # what has failed, and what is lost or duplicated
   mini traffic remove
-  mini traffic loop kafka-acks
+  mini experiment kafka-acks
       # the same fault with acks=1 and acks=all
 """
 EXIT_CODES = {"lost": 1, "unreadable": 3, "unexamined": 3}
@@ -115,25 +115,27 @@ def _lines_of_rounds(status: dict[str, Any]) -> list[str]:
 
 
 @traffic.command()
-@click.option("--knob", "knobs", metavar="NAME=VALUE", multiple=True, help="Change a setting, such as acks=1.")
+@click.option("--set", "settings", metavar="NAME=VALUE", multiple=True, help="Change a setting, such as acks=1.")
+@click.option("--knob", "knobs", multiple=True, hidden=True)  # the former name of --set
 @data_option
 @json_option
-def start(knobs: tuple[str, ...], data: Path, as_json: bool) -> None:
+def start(settings: tuple[str, ...], knobs: tuple[str, ...], data: Path, as_json: bool) -> None:
     """Send ten requests a second to each server.
 
-    `mini traffic knobs` lists the settings.  A change lasts until the traffic stops.
+    `mini traffic settings` lists the settings.  A change lasts until the traffic stops.
     """
-    if wrong := [word for word in knobs if "=" not in word]:
-        raise click.BadParameter(f"{wrong[0]!r} is not NAME=VALUE, such as acks=1", param_hint="--knob")
-    status = status_after(data, "start", knobs=dict(word.split("=", 1) for word in knobs) or None)
+    settings = (*knobs, *settings)
+    if wrong := [word for word in settings if "=" not in word]:
+        raise click.BadParameter(f"{wrong[0]!r} is not NAME=VALUE, such as acks=1", param_hint="--set")
+    status = status_after(data, "start", knobs=dict(word.split("=", 1) for word in settings) or None)
     click.echo(json.dumps(status, indent=2) if as_json else "\n".join(lines_of("start", status)))
 
 
-@traffic.command("knobs")
+@traffic.command("settings")
 @data_option
 @json_option
-def list_knobs(data: Path, as_json: bool) -> None:
-    """List the settings that `start --knob` can change."""
+def list_settings(data: Path, as_json: bool) -> None:
+    """List the settings that `start --set` can change."""
     knobs = status_after(data, "status")["knobs"]
     rows = [
         (
@@ -149,11 +151,11 @@ def list_knobs(data: Path, as_json: bool) -> None:
     click.echo(json.dumps(knobs, indent=2) if as_json else terminal.table(head, rows))
 
 
-@traffic.command("loop")
+@click.command()
 @click.argument("name", required=False)
 @data_option
 @json_option
-def run_loop(name: str | None, data: Path, as_json: bool) -> None:
+def experiment(name: str | None, data: Path, as_json: bool) -> None:
     """Run an experiment: the same fault with two values of one setting.  Without a name, list the experiments.
 
     The exit code is 1 if a round has no result, or if the two results do not differ as the lesson says.
@@ -207,7 +209,8 @@ def lines_of_results(loop: dict[str, Any]) -> list[str]:
     """Return both results of an experiment side by side, and its lesson."""
     rows = [(position, f"{result['acknowledged']:,}", result["text"]) for position, result in loop["results"].items()]
     lesson = loop["lesson"] if loop["as_promised"] else "The results do not differ as expected.  Run it again."
-    return ["", terminal.table((loop["knob"], "acknowledged", "result"), rows), "", lesson, f"More: {loop['chapter']}"]
+    table = terminal.table((loop["knob"], "acknowledged", "result"), rows)
+    return ["", table, "", lesson, f"More: {mini()} book {loop['chapter']}"]
 
 
 add_verb("stop", "Stop sending.  The counters and the data stay.")

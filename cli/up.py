@@ -87,7 +87,7 @@ def require_known(names: Sequence[str], known: Sequence[str]) -> None:
 )
 @click.option("--strict-ports", is_flag=True, help="Fail if a port is taken, instead of using the next free one.")
 @click.option(
-    "--no-relays", is_flag=True, help="Connect nodes directly, without proxies: faster, but no `cut` or `slow`."
+    "--no-relays", is_flag=True, help="Connect nodes directly, without proxies: faster, but no `partition` or `slow`."
 )
 @click.option("-d", "--detach", is_flag=True, help="Return when the servers are ready.  Adds them to a running lab.")
 @json_option
@@ -292,15 +292,15 @@ def down(data: Path) -> None:
     click.echo("all stopped")
 
 
-def action(name: str, doc: str) -> click.Command:
-    """Return the command that asks the supervisor to do `name` to some servers."""
+def action(name: str, doc: str, request: str = "") -> click.Command:
+    """Return the command that asks the supervisor to do `request`, or else `name`, to some servers."""
 
     @click.command(name, help=f"{doc}\n\n{ABOUT_NAMES}")
     @(names_argument if name == "heal" else some_names_argument)
     @data_option
     @json_option
     def command(names: tuple[str, ...], data: Path, as_json: bool = False) -> None:
-        tell(done(data, name, names), as_json)
+        tell(done(data, request or name, names), as_json)
 
     return command
 
@@ -382,10 +382,11 @@ kill = action("kill", "Kill servers with SIGKILL, so that they can save nothing.
 pause = action("pause", "Freeze servers with SIGSTOP.  Their connections stay open, but nothing is answered.")
 resume = action("resume", "Resume paused servers (SIGCONT).")
 cut = action(
-    "cut",
+    "partition",
     "Create a network partition between the named nodes and the rest of their cluster.  No connection is reset."
     "  The named nodes still reach each other, and clients reach both sides."
     "\n\nThe name of a cluster isolates each of its nodes.  A server of one node has no such links: use `pause`.",
+    request="cut",
 )
 heal = action("heal", "End the network partitions and added latency of the named nodes, or of all.")
 

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
 
 PASS_ALL = {"ignore_unknown_options": True, "allow_extra_args": True, "allow_interspersed_args": False}
 """The context settings of a command that passes all its arguments to a server, which reads them itself."""
-VERBS_OF_THE_LAB = ("up", "stop", "restart", "kill", "pause", "resume", "cut", "slow", "heal", "wipe", "logs", "events")
+VERBS_OF_THE_LAB = (
+    "up", "stop", "restart", "kill", "pause", "resume", "partition", "cut", "slow", "heal", "wipe", "logs", "events",
+)  # fmt: skip
 """The verbs that stand before the name of a server, while the server's own commands stand behind it."""
 
 
@@ -27,6 +29,24 @@ class Word:
     module: str
     attribute: str
     doc: str
+
+    def load(self) -> click.Command:
+        command = getattr(importlib.import_module(self.module), self.attribute)
+        assert isinstance(command, click.Command)
+        return command
+
+
+FORMER_COMMANDS = {
+    # (group, former name): the command, and its name today
+    ("main", "open"): Word("cli.open", "open_page", "mini dashboard"),
+    ("main", "cut"): Word("cli.up", "cut", "mini partition"),
+    ("learn", "book"): Word("cli.book", "book", "mini book"),
+    ("traffic", "loop"): Word("cli.traffic", "experiment", "mini experiment"),
+    ("traffic", "knobs"): Word("cli.traffic", "list_settings", "mini traffic settings"),
+    ("chaos", "run"): Word("cli.chaos", "run", "mini chaos server"),
+    ("chaos", "test"): Word("cli.chaos_worker", "worker", "mini chaos worker"),
+}
+"""Released names keep working, but no help lists them."""
 
 
 def import_server(package: str) -> Any:
@@ -47,13 +67,17 @@ def suggestion(typed: str, known: Iterable[str]) -> str:
 
 
 class Group(click.Group):
-    """A group that answers a mistyped subcommand with a suggestion."""
+    """A group that answers a mistyped subcommand with a suggestion, and knows the former names of its commands."""
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        former = FORMER_COMMANDS.get((str(self.name), cmd_name))
+        return former.load() if former else super().get_command(ctx, cmd_name)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        known = self.list_commands(ctx)
-        if args[0] not in known and not args[0].startswith("-") and not ctx.resilient_parsing:
+        if not self.get_command(ctx, args[0]) and not args[0].startswith("-") and not ctx.resilient_parsing:
+            known = self.list_commands(ctx)
             advice = suggestion(args[0], known)
             if args[0] in VERBS_OF_THE_LAB and ctx.parent and "start" in known:
                 advice = f" In a lab, type `mini {args[0]} {ctx.info_name}`."
@@ -88,12 +112,7 @@ class Words(Group):
         return list(self.words)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self.words:
-            return None
-        word = self.words[cmd_name]
-        command = getattr(importlib.import_module(word.module), word.attribute)
-        assert isinstance(command, click.Command)
-        return command
+        return self.words[cmd_name].load() if cmd_name in self.words else super().get_command(ctx, cmd_name)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):

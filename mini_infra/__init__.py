@@ -6,6 +6,7 @@
     miniredis/            mini_infra/parts/cli/
     ratelimit/            mini_infra/parts/miniredis/
     ...                   mini_infra/parts/ratelimit/ ...
+    README.md, docs/      mini_infra/manual/              what `mini book` shows
     mini_former/          mini_former/                    keeps former names working; found even without the next line
                           zz_mini_infra.pth               puts `parts` on the path, behind everything else
 

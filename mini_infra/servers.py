@@ -28,7 +28,7 @@ class Row:
     node_names: tuple[str, ...] = ()  # of its nodes, if they are not NAME-1, NAME-2 and so on
     nodes_max: int = 0  # `mini start NAME-6` can add nodes up to this number
     linked: bool = False  # whether its nodes dial each other; its command then gets `nodes` and a `dial` (links.py)
-    plays_faults: bool = False  # whether its nodes play `mini cut` and `mini slow` themselves
+    plays_faults: bool = False  # whether its nodes play `mini partition` and `mini slow` themselves
     stops_in_turn: bool = False  # whether `mini down` stops its nodes one after the other
     by_default: bool = True  # whether a bare `mini up` starts it
     modules: tuple[str, ...] = ()  # what its processes import; `mini up` imports them once for all (forker.py)

@@ -36,7 +36,8 @@ class WheelLayout(BuildHookInterface[Any]):
             included[str(root / package)] = f"mini_infra/parts/{package}"
         for package in self.config["without-bare-name"]:
             included[str(root / package)] = f"mini_infra/{package}"
-        included[str(root / "GLOSSARY.md")] = "mini_infra/parts/GLOSSARY.md"  # the dashboard shows it
+        for name in self.config["manual"]:
+            included[str(root / name)] = f"mini_infra/manual/{name}"
         included[finder] = "mini_infra/parts/mini_infra_bare_names.py"
         included[str(root / "mini_infra" / PATH_LINE)] = PATH_LINE
         self._stubs = TemporaryDirectory()

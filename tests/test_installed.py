@@ -1,6 +1,7 @@
 """The wheel, installed into the environment of a project that has packages of the same names as ours."""
 
 import os
+import posixpath
 import re
 import shutil
 import subprocess
@@ -8,7 +9,9 @@ import sys
 import sysconfig
 import tomllib
 import zipfile
+from functools import cache
 from pathlib import Path
+from urllib.parse import unquote
 
 import httpx
 import pytest
@@ -205,12 +208,55 @@ def test_mini_build_works_without_the_libraries_of_the_tests(from_git, project, 
     assert build("--stage=2", "--timeout-factor=5", "--", from_git / "bin/python", "mine.py").startswith("pass")
 
 
-def test_the_dashboard_has_the_chapters_and_the_glossary(from_git, tmp_path):
-    names = ("GLOSSARY.md", "learn/6-raft.md", "raft/rules.py", "lb/cache/README.md")
-    pages = f"[ascii(page_of(name, readable_files())) for name in {names}]"
-    code = f"import mini_infra; from lab.up.page.reading import page_of, readable_files; print(*{pages})"
-    printed = succeed(from_git / "bin/python", "-c", code, cwd=tmp_path)
-    assert printed.count("<!doctype html>") == len(names) and '<img src="../../learn/diagrams/' in printed
+@pytest.fixture
+def book(from_git, tmp_path):
+    """A client of the installed `mini book`."""
+    command = [from_git / "bin/mini", "book", "README.md", "--port=0", "--no-browser"]
+    with subprocess.Popen(command, cwd=tmp_path, env=clean(), stdout=subprocess.PIPE, text=True) as server:
+        try:
+            address, file = (server.stdout.readline().split(None, 1)[1].strip() for _ in range(2))
+            assert Path(file).is_relative_to(from_git) and Path(file).read_text().startswith("# mini")
+            with httpx.Client(base_url=address.removesuffix("README.md"), trust_env=False, timeout=60) as client:
+                yield client
+        finally:
+            server.terminate()
+
+
+def test_each_link_of_the_installed_manual_and_chapters_leads_to_its_place(book, wheel):
+    shipped = {
+        re.sub(r"^mini_infra/(parts/|manual/|(?=learn/|examples/))", "", name)
+        for name in zipfile.ZipFile(wheel).namelist()
+    }
+    manual = {path.relative_to(ROOT).as_posix() for path in ROOT.glob("docs/**/*.md")}
+    assert manual | {"README.md", "GLOSSARY.md", "CHANGELOG.md"} <= shipped
+
+    @cache
+    def get(name):
+        return book.get(name if name.endswith(".md") else f"{name}?raw")  # to colour all source would take a minute
+
+    dead, absent = [], set()
+    for page in sorted(name for name in shipped if name.endswith(".md")):
+        text = get(page).raise_for_status().text
+        absent |= set(re.findall(r'<a class="absent" title="([^"]+)"', text))
+        for link in set(re.findall(r'<\w+ [^>]*?(?:href|src)="(?!\w+:)([^"]+)"', text.partition("<header>")[2])):
+            path, _, anchor = unquote(link).partition("#")
+            target = get(posixpath.normpath(posixpath.join(posixpath.dirname(page), path)) if path else page)
+            if line := re.fullmatch(r"L(\d+)", anchor):
+                has_place = int(line[1]) <= target.text.count("\n")
+            else:
+                has_place = not anchor or f' id="{anchor}"' in target.text
+            if not (target.is_success and has_place):
+                dead.append((page, link))
+    assert dead == []
+    assert {name for name in absent if not (ROOT / name).exists()} == set(), "these are not in the repository either"
+    assert absent & shipped <= {"lab/create-venv"} and "tests/README.md" in absent
+
+
+def test_the_installed_manual_is_searched_and_takes_no_bare_name(book, from_git, tmp_path):
+    found = book.get(book.base_url.join("/search?q=mini_chaos")).json()
+    assert any(each["link"].startswith("docs/chaos.md#") for each in found)
+    assert book.get("docs/page.png").content == (ROOT / "docs/page.png").read_bytes()
+    assert run(from_git, tmp_path, "import cli.main; import docs").stderr.endswith("No module named 'docs'\n")
 
 
 def test_an_example_names_the_command_for_its_missing_libraries(from_git, tmp_path):

@@ -85,7 +85,7 @@ class Drill:
 
     @property
     def options(self) -> list[str]:
-        """The options of `mini chaos run` that this chaos test takes.  They are the keyword-only parameters of `play`."""
+        """The options of `mini chaos server` that this chaos test takes.  They are the keyword-only parameters of `play`."""
         return inspect.getfullargspec(self.play).kwonlyargs
 
 

@@ -3,7 +3,7 @@
 The real harnesses call `fault`, the clients call `answered`, and the checks call `lost`.  These do nothing outside
 `with Recording():`, as in a simulation.
 
-Next: lab/up/report.py turns a recording into the file of `mini chaos run --report`.
+Next: lab/up/report.py turns a recording into the file of `mini chaos server --report`.
 """
 
 import time

@@ -3,7 +3,7 @@
 It answers every request with one line, and reads a body to its end.  `/health` is answered without the delay.
 Only the answers below `/cached/` may be kept by a cache, for five seconds.
 
-A backend emulates `mini cut` and `mini slow` itself, as the file `faults` orders.  A relay in front of it would accept the
+A backend emulates `mini partition` and `mini slow` itself, as the file `faults` orders.  A relay before it would accept the
 balancer's connections for a moment after a kill, and a POST that could have gone to another backend would fail.
 """
 

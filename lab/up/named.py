@@ -5,7 +5,7 @@
     settings = { replicaof = ["127.0.0.1", "{master.port}"] }
 
 A *reference* such as `{master.port}` stands for a port that the kernel may choose only at the start.  Servers that refer to
-each other are *peers*.  They get their ports together, and dial each other through relays, so that `mini cut` works.
+each other are *peers*.  They get their ports together, and dial each other through relays, so that `mini partition` works.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The report of `mini chaos run`: what a chaos test has lost, its verdict, its figures and its timeline.
+"""The report of `mini chaos server`: what a chaos test has lost, its verdict, its figures and its timeline.
 
 With `--report` it is written as JSON, or as one HTML page that needs no other file.  The page holds the same JSON, and the
 lab's own style sheets and timeline (page/static).

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 FOLDER = Path("my")
 PROGRESS = FOLDER / ".progress.json"
 TEMPLATE = """\
-# The exercise {name}.  It belongs to the chapter learn/{chapter}.
+# The exercise {name}.  `mini book learn/{chapter}` opens its chapter.
 #
 #     mini exercise check     tries your answer; with --watch, after each save
 #     mini exercise --hint    gives a hint

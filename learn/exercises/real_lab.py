@@ -21,10 +21,11 @@ class RealLab:
 
     async def do(self, action: str, names: str = "", **details: Any) -> None:
         """Do what a command such as `mini kill kafka-1` does.  Raises Violated if the lab refuses."""
-        self.say(f"$ mini {action} {names}".rstrip())
+        typed = f"mini {'partition' if action == 'cut' else action} {names}".rstrip()
+        self.say(f"$ {typed}")
         answer = await self.supervisor.act(action, names, **details)
         if not answer["ok"]:
-            raise Violated(f"`mini {action} {names}` has failed: {answer['text']}")
+            raise Violated(f"`{typed}` has failed: {answer['text']}")
 
     def nodes(self, server: str = "") -> list[dict[str, Any]]:
         """Return the rows of `mini ps --json` for a server, by default for that of the exercise."""

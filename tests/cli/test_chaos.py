@@ -29,7 +29,7 @@ def test_the_list_has_the_chaos_tests_of_all_folders_and_says_what_must_hold():
 def test_a_chaos_test_says_what_to_install_before_it_starts_anything(drill, monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
     monkeypatch.delattr("lab.processes.child.Child.start")
-    result = CliRunner().invoke(main, ["chaos", "run", drill])
+    result = CliRunner().invoke(main, ["chaos", "server", drill])
     assert (result.exit_code, "`make setup` installs it" in result.output) == (1, True)
 
 
@@ -43,7 +43,7 @@ def test_a_violated_guarantee_is_printed_and_gives_exit_code_1(monkeypatch):
         return Report(violations=["a key is gone"])
 
     monkeypatch.setitem(chaos.ALL_DRILLS, "redis-kill9", Drill("redis-kill9", "", play, None))
-    result = CliRunner().invoke(main, ["chaos", "run", "redis-kill9"])
+    result = CliRunner().invoke(main, ["chaos", "server", "redis-kill9"])
     assert result.exit_code == 1
     assert result.output.endswith("VIOLATION  a key is gone\nBROKEN: see the violations above\n")
 
@@ -69,7 +69,7 @@ def test_a_report_begins_with_what_was_lost_and_passes_only_with_evidence(figure
         return SentinelReport(**{"acknowledged": 2807, "faults": {"split": 3}, **figures})
 
     monkeypatch.setitem(chaos.ALL_DRILLS, "redis-split-brain", Drill("redis-split-brain", "", play, None))
-    result = CliRunner().invoke(main, ["chaos", "run", "redis-split-brain"])
+    result = CliRunner().invoke(main, ["chaos", "server", "redis-split-brain"])
     lines = result.output.strip().splitlines()
     assert (result.exit_code, lines[0], lines[-1]) == (exit_code, first, last)
 
@@ -85,18 +85,18 @@ def test_the_report_of_every_chaos_test_says_what_was_examined():
 
 @pytest.mark.parametrize("words", ["redis-kill9 --outage 0", "kafka-kill-leader --outage nan"])
 def test_a_limit_is_never_ignored_silently(words):
-    result = CliRunner().invoke(main, ["chaos", "run", *words.split()])
+    result = CliRunner().invoke(main, ["chaos", "server", *words.split()])
     assert (result.exit_code, "--outage m" in result.output) == (2, True)
 
 
 def test_an_option_that_means_nothing_to_a_chaos_test_is_refused():
-    result = CliRunner().invoke(main, ["chaos", "run", "kafka-kill-leader", "--rounds", "2"])
+    result = CliRunner().invoke(main, ["chaos", "server", "kafka-kill-leader", "--rounds", "2"])
     assert (result.exit_code, "--rounds means nothing to kafka-kill-leader" in result.output) == (2, True)
 
 
 @pytest.mark.slow
 def test_two_rounds_against_the_real_server():
-    result = CliRunner().invoke(main, ["chaos", "run", "redis-kill9", "--real", "--rounds", "2"])
+    result = CliRunner().invoke(main, ["chaos", "server", "redis-kill9", "--real", "--rounds", "2"])
     assert result.exit_code == 0, result.output
     assert "  of them lost          0" in result.output
     assert result.output.endswith("all guarantees held\n")

@@ -53,7 +53,7 @@ def test_learn_alone_says_where_to_begin_and_lists_all_lessons_by_chapter():
     result = CliRunner().invoke(learn, [])
     listed = result.output.partition("1. Redis:")[2]
     assert (result.exit_code, re.findall(r"^  (\S+)", listed, re.M)) == (0, list(LESSONS))
-    assert "..." not in listed and listed.endswith("learn book\n")
+    assert "..." not in listed and listed.endswith("mini book\n")
 
 
 @pytest.mark.parametrize(("system", "lesson"), [("redis", "fsync"), ("kv", "gossip"), ("Dynamo", "gossip")])

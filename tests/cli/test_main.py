@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import WORDS, main
+from cli.words import FORMER_COMMANDS
 from lab.up.project import read_project
 from lb.config.reading import read_configuration
 from ratelimit.config.rules_file import read_rules
@@ -45,6 +46,27 @@ def test_help_imports_nothing_that_does_the_work():
     assert subprocess.check_output([sys.executable, "-c", program], text=True).endswith("\n[]\n")
 
 
+@pytest.mark.parametrize(("group", "former"), FORMER_COMMANDS)
+def test_a_former_name_is_the_same_command_and_no_help_lists_it(group, former):
+    above, today = [group] * (group != "main"), FORMER_COMMANDS[group, former].doc.split()[1:]
+    ran = said(*above, former, "--help")
+    assert (ran.exit_code, ran.output.partition("\n\n")[2]) == (0, said(*today, "--help").output.partition("\n\n")[2])
+    assert f"\n  {former} " not in said(*above, "--help").output
+
+
+def test_the_help_of_chaos_has_each_command_in_a_section():
+    assert set(re.findall(r"(?m)^  (\w+)  ", said("chaos", "--help").output)) == set(
+        main.get_command(None, "chaos").commands
+    )
+
+
+def test_a_page_is_printed_as_text_and_a_wrong_name_gets_a_suggestion():
+    assert said("book", "docs/chaos.md#any", "--text").output.startswith("# Chaos")
+    for typed in ("chaos", "docs/chaso.md"):
+        ran = said("book", typed)
+        assert ran.exit_code == 2 and "Did you mean 'docs/chaos.md'?" in ran.output
+
+
 def test_an_unknown_command_is_named_in_the_error():
     result = said("memcached")
     assert result.exit_code == 2
@@ -78,13 +100,19 @@ def test_every_help_fits_80_columns_and_has_no_comment_behind_a_command():
 
 
 def test_a_typing_mistake_gets_a_suggestion_at_every_level():
-    for words in [*(words for words, _ in commands() if words), ("up", "redis"), ("chaos", "run", "redis-kill9")]:
+    for words in [*(words for words, _ in commands() if words), ("up", "redis"), ("chaos", "server", "redis-kill9")]:
         assert f"Did you mean {words[-1]!r}?" in said(*words[:-1], words[-1] + "x").output
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("typed", "offered"), [("dow", "down"), ("up redis ka", "kafka"), ("kill ka", "kafka kafka-1 kafka-2 kafka-3")]
+    ("typed", "offered"),
+    [
+        ("dow", "down"),
+        ("up redis ka", "kafka"),
+        ("kill ka", "kafka kafka-1 kafka-2 kafka-3"),
+        ("book docs/cha", "docs/chaos.md"),
+    ],
 )
 def test_tab_completes_commands_and_servers(typed, offered):
     shell = {"_MINI_COMPLETE": "bash_complete", "COMP_WORDS": f"mini {typed}", "COMP_CWORD": str(len(typed.split()))}

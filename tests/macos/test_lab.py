@@ -87,7 +87,7 @@ def test_a_server_leaves_a_port_that_answers_alone(tmp_path, dockers_port, serve
 
 
 def test_a_chaos_test_passes(tmp_path):
-    mini(tmp_path, "chaos", "run", "kv-kill-two", "--rounds", "1")
+    mini(tmp_path, "chaos", "server", "kv-kill-two", "--rounds", "1")
 
 
 PARENT = """

@@ -1,4 +1,4 @@
-"""`mini learn book` in Chromium, without a lab."""
+"""`mini book` in Chromium, without a lab."""
 
 import subprocess
 from pathlib import Path

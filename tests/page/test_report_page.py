@@ -1,4 +1,4 @@
-"""The file of `mini chaos run --report` in Chromium."""
+"""The file of `mini chaos server --report` in Chromium."""
 
 from tests.lab.up.test_report import MARKUP, loses_as_allowed, run, violates_a_guarantee
 from tests.page.chromium import LAUNCH

@@ -127,7 +127,7 @@ def run(rounds: int, peers: Mapping[str, Peer], absent: dict[str, str], note: No
     """Measure each row on each server.  A library that is not installed is named in `absent`, and its rows are left out."""
     for library in sorted({job.library for job in JOBS.values() if job.library}):
         if not is_installed(library):
-            absent[library] = "it is not installed; lab/bench/README.md says how to get it"
+            absent[library] = "it is not installed; `mini book lab/bench/README.md` says how to get it"
     return collect(
         rounds, {title: job for title, job in JOBS.items() if job.library not in absent}, peers, measure, note
     )

@@ -166,7 +166,7 @@ async def staged(example: Example, folder: Path, edits: Sequence[Edit], cluster_
 
 
 def taken_out(pattern: str | None, patterns: Mapping[str, Sequence[Edit]]) -> Sequence[Edit]:
-    """Return the edits that take a pattern out, for `mini chaos run --without`.  Raises UnknownPattern."""
+    """Return the edits that take a pattern out, for `mini chaos server --without`.  Raises UnknownPattern."""
     if pattern is not None and pattern not in patterns:
         raise UnknownPattern(f"this chaos test can remove: {', '.join(patterns)}")
     return patterns[pattern] if pattern else ()

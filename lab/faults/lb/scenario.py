@@ -6,7 +6,7 @@ A round has one fault, one action of the operator or one misbehaving client (vis
 again.  So the checker (checker.py) knows which backends were healthy, and can be strict.  If the settings let requests reach
 a healthy backend, a fault lasts until one of them has been answered.
 
-A harness (`Stage`) provides the processes: simulated hosts in `mini simulate lb`, and real ones in `mini chaos run`.
+A harness (`Stage`) provides the processes: simulated hosts in `mini simulate lb`, and real ones in `mini chaos server`.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
 """Redis's chaos tests: the scenario of scenario.py against a real process.
 
-`mini chaos run redis-kill9` kills our server with -9 at random moments, twenty times.  Each time it starts the server again
+`mini chaos server redis-kill9` kills our server with -9 at random moments, twenty times.  Each time it starts it again
 on the files that were left, and reads everything.
 """
 

@@ -1,6 +1,6 @@
-"""The book's HTTP routes.  `mini learn book` serves them alone, and the dashboard serves them behind its token.
+"""The book's HTTP routes.  `mini book` serves them alone, and the dashboard serves them behind its token.
 
-    GET /read/FILE       a chapter, the glossary or a file that they link to, as a page (reading.py)
+    GET /read/FILE       a chapter, a page of the manual, a source file or a folder, as a page (reading.py)
     GET /read/FILE?raw   the file itself
     GET /search?q=       the sections that have these words, as JSON (search.py)
     GET /FILE            a script or a style sheet
@@ -14,7 +14,7 @@ import socket
 from aiohttp import web
 
 from lab.up.page.contents import FIRST_PAGE
-from lab.up.page.reading import page_of, readable_files
+from lab.up.page.reading import PICTURES, entries_of, page_of, readable_files
 from lab.up.page.responses import HEADERS, STATIC, plain, send_file, serve_forever
 from lab.up.page.search import search
 from serving.site import Request
@@ -43,9 +43,9 @@ class Book:
             case "GET", "search":
                 found = await asyncio.to_thread(search, request.query.get("q", ""), self._files)
                 return web.json_response(found, headers=HEADERS)
-            case "GET", "read", name if file := self._files.get(name):
-                if file.suffix == ".svg" or "raw" in request.query:
-                    return await send_file(file, STYLED)
+            case "GET", "read", name if name in self._files and (name.endswith(PICTURES) or "raw" in request.query):
+                return await send_file(self._files[name], STYLED)
+            case "GET", "read", name if name in self._files or entries_of(name, self._files):
                 text = await asyncio.to_thread(page_of, name, self._files, self._in_lab)
                 return web.Response(text=text, content_type="text/html", headers=STYLED)
             case "GET", name if file := self._static.get(name):

@@ -1,5 +1,6 @@
 """The book's table of contents: which pages it lists, and in which order.  The search covers the same pages."""
 
+import posixpath
 from collections.abc import Mapping
 from fnmatch import filter as matching
 from pathlib import Path
@@ -10,13 +11,32 @@ BUILDS = [f"learn/builds/{name}.md" for name in ("README", "redis", "kv", "kafka
 PARTS = {
     "Chapters": [FIRST_PAGE, "learn/[1-9]-*.md", "learn/which-one.md"],
     "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md"],
-    "Reference": ["learn/map.md", "learn/asyncio.md", "GLOSSARY.md", *(f"{server}/README.md" for server in SERVERS)],
+    "Background": ["learn/map.md", "learn/asyncio.md", "GLOSSARY.md"],
+    "Guides": ["README.md", "docs/guides/*.md"],
+    "Reference": ["docs/*.md", "docs/benchmarks/README.md", "CHANGELOG.md"],
+    "Servers": [f"{server}/**README.md" for server in SERVERS],
 }
+INDEXES = {"docs/guides/*.md": "docs/guides/README.md", "docs/*.md": "README.md"}
+"""For the pages that match a pattern, the page whose list of links gives their order."""
 
 
 def pages_of(part: str, files: Mapping[str, Path]) -> list[str]:
     """Return the names of the `files` that belong to one of the PARTS, in their order."""
-    return [name for pattern in PARTS[part] for name in sorted(matching(files, pattern))]
+    pages = []
+    for pattern in PARTS[part]:
+        names = sorted(matching(files, pattern))
+        if "**" not in pattern:  # one star stays within a folder
+            names = [name for name in names if name.count("/") == pattern.count("/")]
+        index = INDEXES.get(pattern, "")
+        pages += _in_order_of(index, files[index], names) if index in files else names
+    return pages
+
+
+def _in_order_of(index: str, file: Path, names: list[str]) -> list[str]:
+    """Put the index first, then the pages in the order of its last link to each, and then those that it lacks."""
+    text, folder = file.read_text(encoding="utf-8"), posixpath.dirname(index) or "."
+    places = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names} | {index: 0}
+    return sorted(names, key=lambda name: (places[name] < 0, places[name]))
 
 
 def title_of(page: Path) -> str:

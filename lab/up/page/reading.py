@@ -1,9 +1,10 @@
-"""The chapters, the glossary and the source that they quote, as web pages.  They need no network and no checkout.
+"""The chapters, the manual and the source that they link to, as web pages.  They need no network and no checkout.
 
 A file has the same path here as in the repository, so the links between the files stay as they are.  Headings and lines
 get the anchors that GitHub gives them.  In the glossary, each word has an anchor too.
 
 The line numbers in a chapter's links may be stale.  So each link leads to the line where its title is found now.
+A link to what the wheel lacks, such as tests/, becomes plain text with the remark "in the repository".
 """
 
 import hashlib
@@ -27,9 +28,10 @@ from lab.up.page.contents import FIRST_PAGE, PARTS, pages_of, title_of
 from lab.up.page.definitions import find_lines
 from mini_infra.our_packages import NAMES
 
-GLOSSARY = "GLOSSARY.md"
+MANUAL, GLOSSARY = "README.md", "GLOSSARY.md"
 DIAGRAMS = "learn/diagrams"
-SUFFIXES = (".md", ".py", ".lua", ".toml", ".svg")
+PICTURES = (".svg", ".png")
+ENDINGS = (".md", ".py", ".lua", ".rb", ".js", ".css", ".html", ".toml", ".yaml", "Dockerfile", *PICTURES)
 FRAME = """<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -45,7 +47,7 @@ FRAME = """<!doctype html>
 LAYOUT = """<header>
   <button popovertarget="contents" aria-label="Contents">☰</button>
   <a class="home" href="{top}{home}"><img src="{top}../icon.svg" alt="" width="22">mini book</a>
-  <span>{title}</span>{dashboard}
+  <span>{title}</span><a href="{top}{manual}">Manual</a>{dashboard}
   <button class="search">Search <kbd>/</kbd></button>
   <button class="theme" aria-label="Switch between light and dark"></button>
 </header>
@@ -68,14 +70,23 @@ markdown = MarkdownIt("commonmark", {"highlight": _highlight}).enable("table")
 
 
 def readable_files() -> dict[str, Path]:
-    """Return the files that can be read, by their paths in the repository.  An installed package lacks docs/."""
-    files = {}
-    for top in map(Path, mini_infra.__path__):  # in an installed package, the chapters and the servers lie apart
-        folders = [top / name for name in (*NAMES, "learn", "examples", "docs")]
-        for path in (top / GLOSSARY, *(path for folder in folders for path in folder.rglob("*"))):
-            if path.suffix in SUFFIXES and path.is_file():
-                files[path.relative_to(top).as_posix()] = path
-    return files
+    """Return the files that can be read, by their paths in the repository."""
+    package = Path(mini_infra.__file__).parent  # its docstring draws where the files of an installed mini lie
+    manual = package / "manual" if (package / "manual").is_dir() else package.parent
+    places = [
+        *((manual, pattern) for pattern in (MANUAL, GLOSSARY, "CHANGELOG.md", "docs/**/*")),
+        *((Path(top), f"{name}/**/*") for top in mini_infra.__path__ for name in (*NAMES, "learn", "examples")),
+        *((package.parent, f"{name}/**/*") for name in ("mini_infra/testing", "mini_infra/former", "mini_former")),
+        (package.parent, "mini_infra/*"),
+    ]
+    paths = ((top, path) for top, pattern in places for path in top.glob(pattern))
+    return {path.relative_to(top).as_posix(): path for top, path in paths if path.name.endswith(ENDINGS)}
+
+
+def entries_of(folder: str, files: Mapping[str, Path]) -> list[str]:
+    """Return the names of the files and folders in `folder`.  The list is empty if the book has no such folder."""
+    prefix = folder.removesuffix("/") + "/"
+    return sorted({name.removeprefix(prefix).partition("/")[0] for name in files if name.startswith(prefix)})
 
 
 def diagram_of(block: str) -> str:
@@ -84,17 +95,19 @@ def diagram_of(block: str) -> str:
 
 
 def page_of(name: str, files: Mapping[str, Path], in_lab: bool = True) -> str:
-    """Return a Markdown file or a source file as a page of HTML.  A page `in_lab` links to the dashboard."""
-    text, top = files[name].read_text(encoding="utf-8"), "../" * name.count("/")
-    if name.endswith(".md"):
-        tokens = parse(name, text)
+    """Return a Markdown file, a source file or a folder as a page of HTML.  A page `in_lab` links to the dashboard."""
+    top, title, tokens = "../" * name.count("/"), name, list[Token]()
+    if name not in files:
+        main = _folder(name.removesuffix("/"), files, top)
+    elif name.endswith(".md"):
+        tokens = parse(name, files[name].read_text(encoding="utf-8"))
         title, main = title_of(files[name]), _prose(name, tokens, files, top)
     else:
-        tokens, title, main = [], name, _source(name, text)
+        main = _source(name, files[name].read_text(encoding="utf-8"))
     contents = "".join(_contents(name, tokens, files, top))
     dashboard = f'<a href="{top}../">Dashboard</a>' if in_lab else ""
     body = LAYOUT.format(
-        title=escape(title), top=top, home=FIRST_PAGE, dashboard=dashboard, contents=contents, main=main
+        title=escape(title), top=top, home=FIRST_PAGE, manual=MANUAL, dashboard=dashboard, contents=contents, main=main
     )
     return FRAME.format(title=escape(title), top=top, body=body)
 
@@ -114,8 +127,14 @@ def _contents(name: str, tokens: list[Token], files: Mapping[str, Path], top: st
                 yield f'<a class="{each.tag}" href="#{each.attrs["id"]}">{escape(each.meta["title"])}</a>'
 
 
+def _folder(name: str, files: Mapping[str, Path], top: str) -> str:
+    links = (f'<li><a href="{top}{escape(name)}/{each}">{each}</a>' for each in map(escape, entries_of(name, files)))
+    return f"<h1>{escape(name)}/</h1><ul>{''.join(links)}</ul>"
+
+
 def _source(name: str, text: str) -> str:
-    file, language = escape(posixpath.basename(name)), name.rpartition(".")[2]
+    file = escape(posixpath.basename(name))
+    language = file.rpartition(".")[2]
     lines = "".join(
         f'<span id="L{number}"><a href="#L{number}" tabindex="-1">{number}</a>{line}\n</span>'
         for number, line in enumerate(_highlight(text, language).removesuffix("\n").split("\n"), 1)
@@ -169,8 +188,10 @@ def _rewrite_link(link: Token, folder: str, files: Mapping[str, Path]) -> None:
     path, _, anchor = str(link.attrs["href"]).partition("#")
     if not path or "://" in path:
         return
-    if not (file := files.get(posixpath.normpath(posixpath.join(folder, path)))):
-        del link.attrs["href"]
+    target = posixpath.normpath(posixpath.join(folder, path))
+    if not (file := files.get(target)):
+        if not entries_of(target, files):
+            link.attrs = {"class": "absent", "title": target}
     elif stored := re.fullmatch(r"L(\d+)(-L\d+)?", anchor):
         first = int(stored[1])
         if title := link.attrs.get("title"):

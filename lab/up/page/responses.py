@@ -14,6 +14,7 @@ TYPES = {
     ".js": "text/javascript",
     ".css": "text/css",
     ".svg": "image/svg+xml",
+    ".png": "image/png",
     ".py": "text/plain",
 }
 HEADERS = {

@@ -56,7 +56,7 @@ class Page:
         if host_of(request) not in ("127.0.0.1", "localhost") or is_from_another_site(request):
             return plain(403, "The dashboard accepts only same-origin requests, at 127.0.0.1 or localhost.")
         if not secrets.compare_digest(token.encode(errors="replace"), self._token.encode()):
-            return plain(403, "This address lacks the lab's token.  `mini open` prints and opens the right one.")
+            return plain(403, "This address lacks the lab's token.  `mini dashboard` prints and opens the right one.")
         if not slash:
             return web.Response(status=302, headers=HEADERS | {"Location": f"/{token}/"})
         match request.method, path:

@@ -5,7 +5,6 @@ import sqlite3
 from collections.abc import Mapping
 from contextlib import closing
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -52,13 +51,16 @@ def _sections(name: str, path: Path) -> list[tuple[str, ...]]:
     text = re.sub(r"<details>.*?</details>", "", path.read_text(encoding="utf-8"), flags=re.S)
     sections: list[tuple[str, str, list[str], list[str]]] = []
     pieces, bold, title = list[str](), list[str](), title_of(path)
-    for token, following in pairwise(each for block in parse(name, text) for each in block.children or [block]):
+    tokens = [each for block in parse(name, text) for each in block.children or [block]]
+    for token, following in zip(tokens, tokens[1:] + tokens[-1:], strict=True):
         if "id" in token.attrs:
             sections.append((f"{name}#{token.attrs['id']}", token.meta["title"], pieces := [], bold := []))
         elif token.type == "strong_open":
             bold.append(following.content)
         elif token.type in ("text", "code_inline"):
             pieces.append(token.content)
+        elif token.type == "fence" and not name.startswith("learn/"):  # the manual's examples, but no quoted source
+            pieces.append(f" {token.content}")
         elif token.block or token.type == "softbreak":
             pieces.append(" ")
     return [

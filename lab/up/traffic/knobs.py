@@ -16,7 +16,7 @@ from dataclasses import dataclass
 class Knob:
     """One row of the table of settings."""
 
-    name: str  # as in `mini traffic start --knob NAME=VALUE`; it is unique
+    name: str  # as in `mini traffic start --set NAME=VALUE`; it is unique
     server: str
     positions: tuple[str, ...]
     default: str  # what the traffic does if nobody has changed the setting

@@ -1,4 +1,4 @@
-"""The server of the dashboard: its guards, its feed and `mini open`.  tests/page/test_lab_page.py has a browser."""
+"""The server of the dashboard: its guards, its feed and `mini dashboard`.  tests/page/test_lab_page.py has a browser."""
 
 import asyncio
 import json

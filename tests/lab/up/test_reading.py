@@ -1,5 +1,6 @@
 """The book's pages, diagrams and search."""
 
+import ast
 import fnmatch
 import posixpath
 import re
@@ -7,8 +8,8 @@ from functools import cache
 
 import pytest
 
-from lab.up.page.contents import PARTS
-from lab.up.page.reading import page_of, readable_files
+from lab.up.page.contents import PARTS, pages_of
+from lab.up.page.reading import entries_of, page_of, readable_files
 from lab.up.page.search import search
 from mini_infra.learn import mermaid
 from tests.lab.up.test_page import fetch, page  # noqa: F401  a fixture
@@ -35,7 +36,7 @@ def test_each_link_and_picture_of_a_chapter_leads_somewhere(name):
     links = [link.partition("#") for link in re.findall(r' (?:href|src)="([^"]+)"', body) if "://" not in link]
     for path, _, anchor in links:
         target = posixpath.normpath(posixpath.join(posixpath.dirname(name), path)) if path else name
-        assert target in FILES
+        assert target in FILES or entries_of(target, FILES)
         assert not anchor or anchor in anchors(target), (target, anchor)
 
 
@@ -48,7 +49,7 @@ def test_source_stays_text_and_a_link_to_a_missing_file_is_no_link(tmp_path):
     files["a.py"].write_text("\ny = '<b>'\n")
     files["b.md"].write_text("[here](a.py#L1-L2) [gone](tests/c.py)")
     assert re.search(r'<span id="L2"><a href="#L2".*>2</a>.*"s1">.*&lt;b&gt;', page_of("a.py", files))
-    assert '<a href="a.py#L1">here</a> <a>gone</a>' in page_of("b.md", files)
+    assert '<a href="a.py#L1">here</a> <a class="absent" title="tests/c.py">gone</a>' in page_of("b.md", files)
 
 
 def test_a_link_follows_each_edit_of_the_source_and_keeps_its_stored_line_if_its_title_is_not_found(tmp_path):
@@ -78,6 +79,41 @@ def test_each_mermaid_block_has_its_diagram():
 
 def test_each_row_of_the_contents_names_a_page():
     assert [row for rows in PARTS.values() for row in rows if not fnmatch.filter(FILES, row)] == []
+
+
+def test_a_new_page_is_listed_and_searched_and_the_index_gives_the_order(tmp_path):
+    texts = {"README.md": "[a](docs/a.md) [c](docs/c.md) [a](docs/a.md)", "docs/guides/README.md": "[z](z.md)"}
+    texts |= dict.fromkeys(["docs/a.md", "docs/b.md", "docs/c.md", "docs/guides/z.md"], "# Page")
+    texts["docs/guides/A.md"] = "# New\n<!-- file: mark -->\n```console\nrefused\n```"
+    files = {name: tmp_path / name.replace("/", "-") for name in texts}
+    for name, text in texts.items():
+        files[name].write_text(text)
+    assert pages_of("Reference", files) == ["docs/c.md", "docs/a.md", "docs/b.md"]
+    assert pages_of("Guides", files) == ["README.md", "docs/guides/README.md", "docs/guides/z.md", "docs/guides/A.md"]
+    assert [each["link"] for each in search("refused", files) + search("mark", files)] == ["docs/guides/A.md#new"]
+
+
+def test_a_folder_lists_its_files():
+    assert '<a href="../docs/examples/Dockerfile">' in rendered("docs/examples")
+    assert '<a href="../../docs/examples/chaos">' in rendered("docs/examples/")
+
+
+PAGE = re.compile(r"(book )?([\w./-]*\w\.md)\b(?:#([\w-]+))?")
+
+
+def test_a_message_names_a_page_that_exists_and_the_command_that_opens_it():
+    """All strings count, apart from docstrings.  One without a space is a name that other code completes."""
+    named = []
+    for name, file in FILES.items():
+        if name.endswith(".py") and not name.startswith("docs/") and ".md" in (source := file.read_text()):
+            nodes = list(ast.walk(ast.parse(source)))
+            docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+            texts = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+            named += [(name, " " in text, *found) for text in texts for found in PAGE.findall(text)]
+    assert [(name, path) for name, is_message, book, path, _ in named if is_message and not book] == []
+    opened = {(path, anchor) for _, _, book, path, anchor in named if book or anchor}
+    assert ("docs/chaos.md", "") in opened and any(anchor for _, anchor in opened)
+    assert [(path, anchor) for path, anchor in opened if path not in FILES or anchor not in {"", *anchors(path)}] == []
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""`mini chaos run --report`: the verdict and the timeline of a chaos test in one file."""
+"""`mini chaos server --report`: the verdict and the timeline of a chaos test in one file."""
 
 import json
 import os
@@ -26,7 +26,7 @@ MARKUP = "</script><img src=x onerror=\"document.title='run'\"><!-- {data}"
 
 def run(monkeypatch, file, play):
     monkeypatch.setitem(chaos.ALL_DRILLS, "redis-kill9", Drill("redis-kill9", "", play, None))
-    return CliRunner().invoke(main, ["chaos", "run", "redis-kill9", "--report", str(file)])
+    return CliRunner().invoke(main, ["chaos", "server", "redis-kill9", "--report", str(file)])
 
 
 async def violates_a_guarantee(plan, folder, random, note):
@@ -52,7 +52,9 @@ async def loses_as_allowed(plan, folder, random, note):
 @pytest.mark.slow
 def test_a_real_chaos_test_has_its_faults_and_its_rate_in_the_report(tmp_path):
     file = tmp_path / "drill.json"
-    result = CliRunner().invoke(main, ["chaos", "run", "redis-kill9", "--real", "--rounds", "2", "--report", str(file)])
+    result = CliRunner().invoke(
+        main, ["chaos", "server", "redis-kill9", "--real", "--rounds", "2", "--report", str(file)]
+    )
     report = json.loads(file.read_text())
     faults = [(event["kind"], event["text"]) for event in report["timeline"]["events"] if event["fault"]]
     assert (result.exit_code, report["verdict"], report["figures"]["  of them lost"]) == (0, "kept", "0")
@@ -113,7 +115,7 @@ def test_a_chaos_test_that_breaks_off_says_what_it_has_lost_so_far_and_never_tha
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
 def test_a_chaos_test_whose_terminal_is_closed_leaves_an_unfinished_report_and_no_folder(tmp_path, number):
     (temporary := tmp_path / "tmp").mkdir()
-    command = our_program("cli.main", "chaos", "run", "redis-kill9", "--rounds", "500", "--report", "drill.json")
+    command = our_program("cli.main", "chaos", "server", "redis-kill9", "--rounds", "500", "--report", "drill.json")
     terminal, device = os.openpty()
     with subprocess.Popen(
         command,

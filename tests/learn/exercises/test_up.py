@@ -46,7 +46,9 @@ def run(tmp_path, text):
 
 
 def test_real_brokers_lose_acknowledged_records_with_a_wrong_rule(tmp_path):
-    with pytest.raises(Failed, match=r"(?s)^\d+ writes? (was|were) acknowledged, and then lost.*mini cut kafka-1"):
+    with pytest.raises(
+        Failed, match=r"(?s)^\d+ writes? (was|were) acknowledged, and then lost.*mini partition kafka-1"
+    ):
         run(tmp_path, f"{HEAD}    return leader_end\n")
 
 

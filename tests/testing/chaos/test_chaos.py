@@ -1,4 +1,4 @@
-"""`mini_chaos` and `mini chaos test`.  Most workers are shell scripts, because those start at once."""
+"""`mini_chaos` and `mini chaos worker`.  Most workers are shell scripts, because those start at once."""
 
 import re
 import signal

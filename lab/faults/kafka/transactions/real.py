@@ -1,4 +1,4 @@
-"""`mini chaos run kafka-exactly-once`: kill -9 for a transactional program, its coordinators and its leaders.
+"""`mini chaos server kafka-exactly-once`: kill -9 for a transactional program, its coordinators and its leaders.
 
     idempotent producer --> input --> real_worker.py --> output --> consumer with read_committed
 

@@ -1,4 +1,4 @@
-"""A consume-transform-produce program on confluent-kafka, which `mini chaos run kafka-exactly-once` kills again and again.
+"""A consume-transform-produce program on confluent-kafka, which `mini chaos server kafka-exactly-once` kills again and again.
 
     python -m lab.faults.kafka.transactions.real_worker BOOTSTRAP
 

@@ -96,8 +96,9 @@ export function ask(about) {
 
 /** Return the words after `mini` that do the same as an action such as {do: "kill", name: "kafka-2"}. */
 export function wordsOf(action) {
-  if (action.loop) return `traffic loop ${action.loop}`; // this runs both rounds
-  return [action.do, action.name, action.delay_ms && `${action.delay_ms}ms`].filter(Boolean).join(" ");
+  if (action.loop) return `experiment ${action.loop}`; // this runs both rounds
+  const verb = action.do === "cut" ? "partition" : action.do;
+  return [verb, action.name, action.delay_ms && `${action.delay_ms}ms`].filter(Boolean).join(" ");
 }
 
 /** Return the command for an action, as the user must type it. */

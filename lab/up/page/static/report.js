@@ -1,4 +1,4 @@
-// Draws the file of `mini chaos run --report`.  lab/up/report.py puts this script and the report's JSON into one page.
+// Draws the file of `mini chaos server --report`.  lab/up/report.py puts this script and the report's JSON into one page.
 
 import { h, render } from "./dom.js";
 import { drawTimeline } from "./timeline.js";
@@ -27,7 +27,7 @@ render(document.body, h("main.report", {},
       ? h("strong.allowed", {}, "The guarantees allow this, so none was violated.")
       : h(`strong.${report.verdict}`, {}, VERDICTS[report.verdict]),
     h("p", {}, report.doc),
-    h("code.quiet", {}, `mini chaos run ${report.drill} ${flags.join(" ")}`)),
+    h("code.quiet", {}, `mini chaos server ${report.drill} ${flags.join(" ")}`)),
   report.violations.length > 0 && h("ul.card.violations", {}, report.violations.map((text) => h("li", {}, text))),
   h("dl.card", {}, Object.entries(report.figures).map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value)))),
   h("section.card", { id: "timeline" }),

@@ -1,6 +1,6 @@
 // The timeline: faults, events and the rate of requests on one axis, and beside them the events as sentences.
 //
-// It draws from plain data, so the report of `mini chaos run` can use it as well.  Times are seconds since 1970.
+// It draws from plain data, so the report of `mini chaos server` can use it as well.  Times are seconds since 1970.
 //
 //     events   [{time, node, kind, text, source, fault}], the oldest first
 //     rates    [{time, acknowledged, failed, lost}], one for each second; `lost` is a part of `acknowledged`, or absent

@@ -16,7 +16,7 @@ from lab.up.traffic.stage import Stage
 class Loop:
     """One row of the table of experiments.  Its server is that of its setting."""
 
-    name: str  # as in `mini traffic loop NAME`
+    name: str  # as in `mini experiment NAME`
     title: str
     question: str  # for the user to guess before the first round
     knob: Knob

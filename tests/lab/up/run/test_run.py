@@ -80,7 +80,7 @@ queues.jobs = { bindings = { events = "job.*" } }
 SCRIPT = """set -e
 redis-cli --no-auth-warning -u $REDIS_URL set a 1
 until [ "$(redis-cli -u $REDIS_URL_REPLICA get a)" = 1 ]; do sleep 0.05; done
-mini cut replica
+mini partition replica
 mini redis status
 mini kafka topics describe orders
 mini rabbit publish --exchange events --key job.new hello

@@ -1,4 +1,7 @@
-"""`mini traffic loop` and `--knob` against a real balancer.  The tests of the dashboard run every experiment."""
+"""`mini experiment` and `--set`, also by their former names, against a real balancer.
+
+The tests of the dashboard run every experiment.
+"""
 
 import json
 
@@ -28,7 +31,7 @@ def test_an_experiment_differs_as_promised_beside_the_steady_traffic_and_the_lab
     assert "lb-retries" in lab.traffic("loop").stdout and "retries" in lab.traffic("knobs").stdout
     assert "kafka is not in this lab" in lab.traffic("loop", "kafka-acks").stderr
     assert "there is kafka-acks" in lab.traffic("loop", "acks").stderr
-    assert "is not NAME=VALUE" in lab.traffic("start", "--knob", "retries").stderr
+    assert "is not NAME=VALUE" in lab.traffic("start", "--set", "retries").stderr
     assert "The setting retries is off." in lab.traffic("start", "--knob", "retries=off").stdout
 
     result = lab.traffic("loop", "lb-retries")

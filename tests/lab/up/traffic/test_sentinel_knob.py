@@ -50,7 +50,7 @@ def test_the_setting_reaches_no_file_and_no_later_lab_after_a_failover_and_kill_
         files = [lab.data / name / "redis.conf" for name in SERVERS]
         ask(lab, "ha-2", "CONFIG", "SET", "min-replicas-max-lag", 7)  # the user's own setting
         ask(lab, "ha-2", "CONFIG", "REWRITE")
-        assert lab.traffic("start", "--knob", "min-replicas-to-write=1").exit_code == 0
+        assert lab.traffic("start", "--set", "min-replicas-to-write=1").exit_code == 0
         until(lambda: [directives(lab, name)[:2] for name in SERVERS] == [["1", "2"]] * 3)
 
         # The failover rewrites the files of both replicas: one is a master now, and the other one follows it.

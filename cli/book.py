@@ -1,0 +1,57 @@
+"""`mini book` shows the chapters and the manual, in a browser or as text.  lab/up/page/book.py has the site."""
+
+import asyncio
+from contextlib import suppress
+from threading import Thread
+
+import click
+
+from cli.open import open_in_browser
+from cli.words import suggestion
+from lab.up.page.address import listen
+from lab.up.page.book import Book
+from lab.up.page.reading import readable_files
+
+BOOK_PORT = 8500
+
+EPILOG = """
+\b
+Examples:
+  mini book
+  mini book docs/chaos.md
+  mini book docs/running.md --text | less
+"""
+
+
+def pages_with(word: str) -> list[str]:
+    """Return the pages whose paths contain `word`, the shortest first."""
+    return sorted((name for name in readable_files() if name.endswith(".md") and word.lower() in name.lower()), key=len)
+
+
+def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list[str]:
+    return [name for name in pages_with(typed) if name.startswith(typed)]
+
+
+@click.command(epilog=EPILOG)
+@click.argument("page", required=False, shell_complete=complete)
+@click.option("--port", type=click.IntRange(0, 65535), help=f"The default is the first free port from {BOOK_PORT}.")
+@click.option("--no-browser", is_flag=True, help="Print the URL, and open no browser.")
+@click.option("--text", "as_text", is_flag=True, help="Print the page's Markdown, and start no server.")
+def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) -> None:
+    """Open the chapters, the guides and the reference in a browser.  The book works offline, and starts no lab.
+
+    PAGE is a path in the repository.  README.md lists the pages of the manual.
+    """
+    files, name = readable_files(), (page or "README.md").partition("#")[0]
+    if name not in files:
+        advice = f" Did you mean {near[0]!r}?" if (near := pages_with(name)) else suggestion(name, files)
+        raise click.BadParameter(f"no page is called {name!r}.{advice}", param_hint="PAGE")
+    if as_text:
+        click.echo(files[name].read_bytes(), nl=False)
+        return
+    with listen(BOOK_PORT if port is None else port, strict=port is not None) as listening, suppress(KeyboardInterrupt):
+        address = f"http://127.0.0.1:{listening.getsockname()[1]}/" + (f"read/{page}" if page else "")
+        click.echo(f"Book:  {address}\n" + (f"File:  {files[name]}\n" if page else "") + "To stop: Ctrl-C")
+        if not no_browser:  # Python waits for the program that BROWSER names, and that program waits for the book
+            Thread(target=open_in_browser, args=[address], daemon=True).start()
+        asyncio.run(Book(in_lab=False).serve(listening))
