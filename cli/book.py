@@ -49,9 +49,14 @@ def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) ->
     if as_text:
         click.echo(files[name].read_bytes(), nl=False)
         return
-    with listen(BOOK_PORT if port is None else port, strict=port is not None) as listening, suppress(KeyboardInterrupt):
-        address = f"http://127.0.0.1:{listening.getsockname()[1]}/" + (f"read/{page}" if page else "")
-        click.echo(f"Book:  {address}\n" + (f"File:  {files[name]}\n" if page else "") + "To stop: Ctrl-C")
-        if not no_browser:  # Python waits for the program that BROWSER names, and that program waits for the book
-            Thread(target=open_in_browser, args=[address], daemon=True).start()
-        asyncio.run(Book(in_lab=False).serve(listening))
+
+    async def serve() -> None:
+        with listen(BOOK_PORT if port is None else port, strict=port is not None) as listening:
+            address = f"http://127.0.0.1:{listening.getsockname()[1]}/" + (f"read/{page}" if page else "")
+            click.echo(f"Book:  {address}\n" + (f"File:  {files[name]}\n" if page else "") + "To stop: Ctrl-C")
+            if not no_browser:  # Python waits for the program that BROWSER names, and that program waits for the book
+                Thread(target=open_in_browser, args=[address], daemon=True).start()
+            await Book(in_lab=False).serve(listening)
+
+    with suppress(KeyboardInterrupt):
+        asyncio.run(serve())
