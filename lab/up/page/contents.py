@@ -12,8 +12,8 @@ PARTS = {
     "Chapters": [FIRST_PAGE, "learn/[1-9]-*.md", "learn/which-one.md"],
     "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md"],
     "Background": ["learn/map.md", "learn/asyncio.md", "GLOSSARY.md"],
-    "Guides": ["README.md", "docs/guides/*.md"],
-    "Reference": ["docs/*.md", "docs/benchmarks/README.md", "CHANGELOG.md"],
+    "Guides": ["docs/guides/*.md"],
+    "Reference": ["README.md", "docs/*.md", "docs/benchmarks/README.md", "CHANGELOG.md"],
     "Servers": [f"{server}/**README.md" for server in SERVERS],
 }
 INDEXES = {"docs/guides/*.md": "docs/guides/README.md", "docs/*.md": "README.md"}

@@ -88,8 +88,8 @@ def test_a_new_page_is_listed_and_searched_and_the_index_gives_the_order(tmp_pat
     files = {name: tmp_path / name.replace("/", "-") for name in texts}
     for name, text in texts.items():
         files[name].write_text(text)
-    assert pages_of("Reference", files) == ["docs/c.md", "docs/a.md", "docs/b.md"]
-    assert pages_of("Guides", files) == ["README.md", "docs/guides/README.md", "docs/guides/z.md", "docs/guides/A.md"]
+    assert pages_of("Reference", files) == ["README.md", "docs/c.md", "docs/a.md", "docs/b.md"]
+    assert pages_of("Guides", files) == ["docs/guides/README.md", "docs/guides/z.md", "docs/guides/A.md"]
     assert [each["link"] for each in search("refused", files) + search("mark", files)] == ["docs/guides/A.md#new"]
 
 
