@@ -46,9 +46,12 @@ def test_help_imports_nothing_that_does_the_work():
     assert subprocess.check_output([sys.executable, "-c", program], text=True).endswith("\n[]\n")
 
 
-@pytest.mark.parametrize(("group", "former"), FORMER_COMMANDS)
-def test_a_former_name_is_the_same_command_and_no_help_lists_it(group, former):
-    above, today = [group] * (group != "main"), FORMER_COMMANDS[group, former].doc.split()[1:]
+@pytest.mark.parametrize(
+    "typed", ["open", "cut", "learn book", "traffic loop", "traffic knobs", "chaos run", "chaos test"]
+)
+def test_a_released_name_is_the_same_command_and_no_help_lists_it(typed):
+    *above, former = typed.split()
+    today = FORMER_COMMANDS["".join(above) or "main", former].doc.split()[1:]
     ran = said(*above, former, "--help")
     assert (ran.exit_code, ran.output.partition("\n\n")[2]) == (0, said(*today, "--help").output.partition("\n\n")[2])
     assert f"\n  {former} " not in said(*above, "--help").output
