@@ -60,13 +60,9 @@ def figure(found, caption, title):
 
 
 def readme():
-    """Return the two figures of each line of the table, by the page that the line links to."""
-    lines = re.findall(
-        r"^\| \[\w+\]\(docs/benchmarks/(\w+\.md)\) \|[^|]+\| ([\d.]+):[^|]+\| ([\d.]+):",
-        (ROOT / "README.md").read_text(),
-        re.M,
-    )
-    return {page: figures for page, *figures in lines}
+    """Return the two percentages in bold of each line of the table as ratios, by the page that the line links to."""
+    lines = re.findall(r"^\| \[\w+\]\(docs/benchmarks/(\w+\.md)\) \|(.*)", (ROOT / "README.md").read_text(), re.M)
+    return {page: [f"{int(each) / 100:.2f}" for each in re.findall(r"\*\*(\d+) %\*\*", cells)] for page, cells in lines}
 
 
 def test_each_server_has_a_line():

@@ -1,0 +1,11 @@
+"""The pytest sample that the README quotes."""
+
+import redis
+
+
+def test_the_stock_survives_a_crash(mini_redis):
+    client = redis.from_url(mini_redis.url)
+    client.set("stock", 7)
+    mini_redis.kill()
+    mini_redis.restart()
+    assert client.get("stock") == b"7"
