@@ -6,10 +6,12 @@ A snippet is run when the line above it is one of these comments, which no reade
     <!-- prints -->      what the python block before it must print, exactly
     <!-- run: up -->     a console block that test_tours.py types beside a running `mini up`
     <!-- run: own lab -->  a console block of a chapter, which learn/test_hands.py types
-    <!-- not run: WHY -->  shell commands in a tour that no test types
+    <!-- from: PATH -->  lines of that file, which a test runs; indentation may differ, and a line `...` skips some
+    <!-- not run: WHY -->  shell commands or Python that no test runs
     <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs
 
-Blocks without a mark are not run.  They hold pictures, long commands and exercises.
+test_guides.py has the marks of docs/guides.  Blocks without a mark are not run.  They hold pictures, long commands and
+exercises.  In README.md and docs/, every python block has a mark.
 """
 
 import os
@@ -191,8 +193,41 @@ def blocks(language: str, mark: str) -> list[object]:
 
 def test_every_mark_is_known():
     marks = {fence["mark"] for page in PAGES for fence in FENCE.finditer(page.read_text())}
-    marks = {mark for mark in marks if not str(mark).startswith(("not run: ", "quote: ", "bug: ", "exercise: "))}
-    assert marks == {None, "run", "prints", "run: up", "run: own lab", "step: back up", "step: restore", "step: copy"}
+    marks = {mark for mark in marks if not re.match("(not run|from|file|edit|quote|bug|exercise): ", str(mark))}
+    steps = {"step: back up", "step: restore", "step: copy"}
+    assert marks <= {None, "run", "prints", "run: up", "run: own lab", "run: guide", *steps}
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if name_of(page).startswith(("README", "docs/"))], ids=name_of)
+def test_each_python_block_of_the_manual_is_run_or_says_why_not(page):
+    marks = r"run|from: \S+|not run: .{10,}" + (r"|file: \S+" if page.parent.name == "guides" else "")
+    fences = [fence for fence in FENCE.finditer(page.read_text()) if fence["language"] == "python"]
+    assert [fence["body"].splitlines()[0] for fence in fences if not re.fullmatch(marks, fence["mark"] or "")] == []
+
+
+def is_quoted(block: str, source: str) -> bool:
+    """Return whether a block's lines stand in the source.  Indentation and empty lines are not compared."""
+    quoted, lines = (
+        "".join(f"\n{line.strip()}\n" for line in text.splitlines() if line.strip()) for text in (block, source)
+    )
+    for part in quoted.split("\n...\n"):
+        if part not in lines:
+            return False
+        lines = lines[lines.index(part) + len(part) :]
+    return True
+
+
+def test_a_quoted_block_stands_in_its_file():
+    blocks = ("a\nb", "a\n...\nc", "a\nc", "c\n...\na")
+    assert [is_quoted(block, "a\n  b\nc") for block in blocks] == [True, True, False, False]
+    stale = [
+        (name_of(page), fence["body"].splitlines()[0])
+        for page in PAGES
+        for fence in FENCE.finditer(page.read_text())
+        if (mark := fence["mark"] or "").startswith("from: ")
+        if not is_quoted(fence["body"], (ROOT / mark.removeprefix("from: ")).read_text())
+    ]
+    assert stale == []
 
 
 def environment() -> dict[str, str]:

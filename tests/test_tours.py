@@ -36,6 +36,8 @@ DEADLINE_S = 60
 class Reader:
     """A reader's terminal in a folder where `make up` runs.  `mini` is there only as `.venv/bin/mini`."""
 
+    needs_lab = True
+
     def __init__(self, folder):
         self.folder, self.ports, self.context = folder, {}, ""
         # No variable may lead a command to another server.
@@ -84,7 +86,8 @@ class Reader:
         patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
         deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
         while True:
-            assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
+            if self.needs_lab:
+                assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
             printed = LAB_NAMED.sub("", self.shell(line))
             if all(re.fullmatch(pattern, "".join(printed.split())) for pattern in patterns):
                 break
@@ -105,6 +108,16 @@ def reader(tmp_path_factory):
         yield reader
     finally:
         reader.shell(".venv/bin/mini down")
+
+
+def steps_of(session):
+    """Yield each command of a console block with its comment and its output."""
+    before, *steps = re.split(r"^\$ ", session, flags=re.M)
+    assert steps and not before, "a session begins with `$ `"
+    for step in steps:
+        line, _, shown = step.replace("\\\n", "").partition("\n")
+        command, _, comment = line.partition("  # ")
+        yield command.strip(), comment, shown
 
 
 def sessions_of(page):
@@ -132,10 +145,7 @@ def test_each_block_of_commands_is_run_or_says_why_not(page):
 @pytest.mark.parametrize("page", list(filter(sessions_of, PAGES)), ids=name_of)
 def test_a_tour_goes_as_shown(page, reader):
     for session in sessions_of(page):
-        before, *steps = re.split(r"^\$ ", session, flags=re.M)
-        assert steps and not before, "a session begins with `$ `"
-        for step in steps:
-            command, _, shown = step.replace("\\\n", "").partition("\n")
-            reader.follow(command.partition("  # ")[0].strip(), shown)
+        for command, _, shown in steps_of(session):
+            reader.follow(command, shown)
     nodes = control.ask(reader.folder / "data", "ps")["servers"]
     assert [node["name"] for node in nodes if node["state"] != "running" or node["cut"]] == []

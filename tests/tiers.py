@@ -77,6 +77,7 @@ FROM_TABLES = (
     "tests/ratelimit/test_loops.py",
     "tests/ratelimit/test_redis_traces.py",
     "tests/released/",
+    "tests/test_guides.py",
 )
 """How the paths of those files begin that take their cases from elsewhere.  Their text does not tell what they test."""
 COLLECTED = pytest.StashKey[list]()
