@@ -1,5 +1,6 @@
-"""The pytest sample that the README quotes."""
+"""The pytest sample that the README quotes.  Its mark comes last, so that the quoted lines stand together."""
 
+import pytest
 import redis
 
 
@@ -9,3 +10,6 @@ def test_the_stock_survives_a_crash(mini_redis):
     mini_redis.kill()
     mini_redis.restart()
     assert client.get("stock") == b"7"
+
+
+pytestmark = pytest.mark.slow
