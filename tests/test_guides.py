@@ -24,6 +24,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.up import control
 from tests.learn.test_hands import Learner
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
 from tests.test_tours import DEADLINE_S, SHELL_LINE, pattern_of, steps_of
@@ -89,7 +90,7 @@ class GuideReader(Learner):
     def close(self):
         for port in list(self.servers):
             self.stop(port)
-        if (self.folder / "data/lab.lock").exists():
+        if control.is_held(self.folder / "data"):
             self.shell("mini down")
         self.refusing.close()
 

@@ -2,7 +2,7 @@
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from redis import Sentinel
+from redis import Redis, RedisCluster, Sentinel
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
@@ -65,3 +65,15 @@ def test_a_redis_client_finds_the_new_master(mini_redis_ha):
 
     assert client.mget("before", "after") == [b"1", b"2"]
     assert redis.leader_of() is not master
+
+
+def test_a_cart_survives_its_master(mini_redis_cluster):
+    cluster = mini_redis_cluster
+    with Redis.from_url(cluster.leader_of("cart").url, socket_timeout=None) as master:
+        master.set("cart", "milk")
+        master.wait(1, 0)  # until the replica has it
+
+    cluster.kill(cluster.leader_of("cart"))
+    new_master = cluster.leader_of("cart")  # this waits for the failover
+    with RedisCluster.from_url(new_master.url) as client:
+        assert client.get("cart") == b"milk"

@@ -33,3 +33,11 @@ def test_a_frozen_server_makes_the_client_time_out(mini_redis):
     mini_redis.pause()
     with pytest.raises(redis.TimeoutError):
         client.ping()
+
+
+@pytest.mark.mini_link
+def test_a_slow_network_makes_the_client_time_out(mini_redis):
+    client = redis.Redis.from_url(mini_redis.url, socket_timeout=0.1, retry=Retry(NoBackoff(), 0))
+    mini_redis.link.slow(delay_ms=60_000)
+    with pytest.raises(redis.TimeoutError):
+        client.ping()

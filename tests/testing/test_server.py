@@ -138,7 +138,7 @@ def test_the_examples_pass(tmp_path):
     ran = pytest_in(
         tmp_path, ROOT / "docs/examples", *(f"--ignore={ROOT}/docs/examples/{each}" for each in ("simulated", "chaos"))
     )
-    assert ran.returncode == 0 and "13 passed" in ran.stdout, ran.stdout
+    assert ran.returncode == 0 and "19 passed" in ran.stdout, ran.stdout
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,21 @@
+"""What an upgrade to RabbitMQ 4.3 would break."""
+
+import pika
+import pytest
+
+
+@pytest.fixture
+def mini_settings():
+    return {
+        "rabbit": {
+            "rabbitmq_version": "4.2",
+            "deprecated_features.permit.transient_nonexcl_queues": False,
+            "deprecated_features.permit.global_qos": False,
+        }
+    }
+
+
+def test_a_queue_that_is_not_durable_is_refused(rabbit_url):
+    channel = pika.BlockingConnection(pika.URLParameters(rabbit_url)).channel()
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="transient_nonexcl_queues"):
+        channel.queue_declare("jobs")
