@@ -1,5 +1,8 @@
 """RabbitMQ's own environment variables, references in rabbitmq.conf, and folders of settings."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from minirabbit.main import PROGRAM
@@ -27,6 +30,12 @@ def test_the_variables_win_over_the_file_and_lose_to_our_own_and_to_arguments(se
     assert (settings.default_user, settings.default_pass, settings.default_vhost) == ("variable",) * 3
     settings = settings_of(text, "--default_vhost", "argument", MINI_RABBIT_DEFAULT_PASS="ours", **variables)
     assert (settings.default_user, settings.default_pass, settings.default_vhost) == ("variable", "ours", "argument")
+
+
+def test_the_file_in_the_readme_is_read_as_shown(settings_of):
+    (text,) = re.findall(r"```ini\n(.*?)```", (Path(__file__).parents[3] / "minirabbit/README.md").read_text(), re.S)
+    settings = settings_of(text, SHOP_PASSWORD="secret")
+    assert (settings.default_user, settings.default_pass, settings.management_tcp_port) == ("shop", "secret", 15673)
 
 
 def test_an_empty_variable_is_not_set(settings_of):
