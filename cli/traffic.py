@@ -4,6 +4,7 @@ import json
 import sys
 import time
 from pathlib import Path
+from textwrap import fill
 from typing import Any
 
 import click
@@ -13,6 +14,7 @@ from cli.up import asked, data_option
 from cli.words import Group
 from lab import terminal
 from lab.terminal import mini
+from mini_former import keep_former_names
 
 EPILOG = """
 \b
@@ -174,7 +176,7 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
     if name not in loops:
         raise click.BadParameter(f"no experiment is called {name!r}; there is {', '.join(loops)}", param_hint="NAME")
     loop = loops[name]
-    click.echo(f"{loop['question']}\n{loop['fault']}", err=as_json)
+    click.echo("\n".join(fill(loop[part], terminal.WIDTH) for part in ("question", "fault")), err=as_json)
     for position in loop["positions"]:
         click.echo(f"\n{loop['knob']} = {position}", err=as_json)
         loop = next(each for each in play_round(data, name, position, as_json)["loops"] if each["name"] == name)
@@ -210,7 +212,7 @@ def lines_of_results(loop: dict[str, Any]) -> list[str]:
     rows = [(position, f"{result['acknowledged']:,}", result["text"]) for position, result in loop["results"].items()]
     lesson = loop["lesson"] if loop["as_promised"] else "The results do not differ as expected.  Run it again."
     table = terminal.table((loop["knob"], "acknowledged", "result"), rows)
-    return ["", table, "", lesson, f"More: {mini()} book {loop['chapter']}"]
+    return ["", table, "", fill(lesson, terminal.WIDTH), f"More: {mini()} book {loop['chapter']}"]
 
 
 add_verb("stop", "Stop sending.  The counters and the data stay.")
@@ -221,3 +223,6 @@ add_verb(
     "The exit code is 1 if something is lost, and 3 if something cannot be read now or if nothing was examined.",
 )
 add_verb("remove", "Stop, and delete the traffic's data in all servers.")
+
+
+keep_former_names(globals())

@@ -15,7 +15,7 @@ PAGES = {
     "redis.md": (
         ["mini / redis-server"],
         ("-P 1, persistence everysec", "SET"),
-        ("-P 16, persistence everysec", "INCR"),
+        ("Jobs for each", "BullMQ adds and completes a job"),
     ),
     "kafka.md": (
         ["mini / kafka"],

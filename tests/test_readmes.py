@@ -31,8 +31,11 @@ from tests.test_layers import PACKAGES
 ROOT = Path(__file__).parent.parent
 PAGES = [
     *sorted(path for path in ROOT.glob("*/README.md") if path.parent.name != "data"),
-    *sorted(ROOT.glob("lab/*/README.md")),
-    *sorted(ROOT.glob("lb/*/README.md")),
+    *sorted(
+        path
+        for top in ("lab", "lb", "minikafka", "minirabbit", "ratelimit")
+        for path in ROOT.glob(f"{top}/*/README.md")
+    ),
     *sorted(path for path in ROOT.glob("learn/*.md") if path.name != "README.md"),
     ROOT / "learn/exercises/README.md",
     *sorted(ROOT.glob("learn/builds/*.md")),

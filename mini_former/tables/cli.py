@@ -73,8 +73,10 @@ SPLIT: dict[str, tuple[str, ...]] = {
 
 NAMES: dict[str, dict[str, str]] = {
     "cli.chaos": {"mini_infra.former.drills.tables": "DRILLS SERVERS"},
+    "cli.chaos_worker": {"cli.chaos_worker": "test=worker"},
     "cli.kafka.groups": {"minikafka.client.offsets": "Place=TopicPartition"},
     "cli.learn": {
+        "cli.book": "BOOK_PORT book",
         "mini_infra.learn.lessons.raft.scenes": "cut_off election leader_of perform repair replication",
         "mini_infra.former.learn_commands": "hashing quorums siblings",
     },
@@ -85,5 +87,6 @@ NAMES: dict[str, dict[str, str]] = {
         "lab.faults.simulated": "CLIENTS LAST_BREATH_S STRIKE_WITHIN_S",
         "simulation.world": "Software",
     },
+    "cli.traffic": {"cli.traffic": "list_knobs=list_settings run_loop=experiment"},
     "cli.up": {"cli.up": "settle_in=prepare_folder"},
 }

@@ -29,7 +29,7 @@ class Round:
         self.result: dict[str, Any] | None = None
         self._phase, self._began, self._ended = "prepare", time.time(), 0.0
         self._fault_from = self._fault_to = 0.0
-        self._stage.doing = "Deleting the data of the last round."
+        self._stage.doing = "Deleting the data of any earlier round."
         self._playing = asyncio.create_task(self._play())
         self._running = asyncio.create_task(self._run())
 
