@@ -27,9 +27,9 @@ def test_a_failed_job_is_tried_again_after_ten_minutes(mini_rabbit):
         assert channel.basic_get("jobs")[2] == b"send the invoice"
 
 
+# The fixture returns a function that moves the clock of Redis and the test's own.
 @pytest.fixture
 def advance(mini_redis, time_machine):
-    """A function that moves the clock of Redis and the test's own."""
     time_machine.move_to(datetime.now(UTC) + mini_redis.ahead)
 
     def both(**duration):
