@@ -134,11 +134,11 @@ def test_a_session_server_says_that_the_mark_gives_it_no_link(mini_redis_session
         mini_redis_session.link.cut()
 
 
-def test_the_examples_pass(tmp_path):
-    ran = pytest_in(
-        tmp_path, ROOT / "docs/examples", *(f"--ignore={ROOT}/docs/examples/{each}" for each in ("simulated", "chaos"))
-    )
-    assert ran.returncode == 0 and "19 passed" in ran.stdout, ran.stdout
+@pytest.mark.parametrize(("clusters", "count"), [(True, 4), (False, 15)], ids=["clusters", "single servers"])
+def test_the_examples_pass(clusters, count, tmp_path):
+    files = [file for file in sorted(ROOT.glob("docs/examples/test_*.py")) if ("failover" in file.name) == clusters]
+    ran = pytest_in(tmp_path, *files)
+    assert ran.returncode == 0 and f"{count} passed" in ran.stdout, ran.stdout
 
 
 @pytest.mark.parametrize(
