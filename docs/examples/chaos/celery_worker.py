@@ -5,12 +5,12 @@ import os
 import psycopg
 from celery import Celery
 
-FORM = os.environ["FORM"]
+VARIANT = os.environ["VARIANT"]
 app = Celery(broker=os.environ["AMQP_URL"])
 
 
-@app.task(name="book", acks_late=FORM != "loses")
+@app.task(name="book", acks_late=VARIANT != "loses")
 def book(payment):
-    key = payment if FORM == "correct" else None
+    key = payment if VARIANT == "correct" else None
     with psycopg.connect(os.environ["DATABASE_URL"]) as database:
         database.execute("INSERT INTO ledger VALUES (%s, %s) ON CONFLICT DO NOTHING", [payment, key])

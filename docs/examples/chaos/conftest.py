@@ -1,4 +1,4 @@
-"""The three forms of each example, and a throw-away PostgreSQL.  Your tests can use any that listens on the loopback."""
+"""The three variants of each example, and a throw-away PostgreSQL.  Your tests can use any that listens on the loopback."""
 
 import glob
 import os
@@ -49,9 +49,9 @@ def ledger(postgres_url):
         yield lambda: [payment for (payment,) in database.execute("SELECT payment FROM ledger")]
 
 
-WRONG = pytest.mark.xfail(raises=AssertionError, reason="this form has a bug; --runxfail shows it")
+WRONG = pytest.mark.xfail(raises=AssertionError, reason="this variant has a bug; --runxfail shows it")
 
 
 @pytest.fixture(params=[pytest.param("loses", marks=WRONG), pytest.param("duplicates", marks=WRONG), "correct"])
-def form(request):
+def variant(request):
     return request.param

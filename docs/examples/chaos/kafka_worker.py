@@ -5,7 +5,7 @@ import os
 import psycopg
 from confluent_kafka import Consumer
 
-FORM = os.environ["FORM"]
+VARIANT = os.environ["VARIANT"]
 database = psycopg.connect(os.environ["DATABASE_URL"])
 consumer = Consumer(
     {
@@ -26,11 +26,11 @@ while True:
     record = consumer.poll()
     if record.error():
         raise SystemExit(record.error())
-    if FORM == "loses":
+    if VARIANT == "loses":
         consumer.commit(record, asynchronous=False)
     payment = int(record.value())
-    key = payment if FORM == "correct" else None
+    key = payment if VARIANT == "correct" else None
     database.execute("INSERT INTO ledger VALUES (%s, %s) ON CONFLICT DO NOTHING", [payment, key])
     database.commit()
-    if FORM != "loses":
+    if VARIANT != "loses":
         consumer.commit(record, asynchronous=False)

@@ -9,8 +9,8 @@ from celery import Celery
 OPTIONS = ["--concurrency=2", "--without-mingle", "--without-gossip", "--without-heartbeat"]
 
 
-def test_each_payment_counts_once(form, mini_rabbit, postgres_url, ledger, mini_chaos):
-    env = {"FORM": form, "AMQP_URL": mini_chaos.via(mini_rabbit), "DATABASE_URL": mini_chaos.via(postgres_url)}
+def test_each_payment_counts_once(variant, mini_rabbit, postgres_url, ledger, mini_chaos):
+    env = {"VARIANT": variant, "AMQP_URL": mini_chaos.via(mini_rabbit), "DATABASE_URL": mini_chaos.via(postgres_url)}
     command = [sys.executable, "-m", "celery", "--quiet", "--app=celery_worker", "worker", *OPTIONS]
     mini_chaos.start("worker", command, env=env, cwd=Path(__file__).parent)
     app = Celery(broker=mini_rabbit.url, broker_transport_options={"confirm_publish": True})

@@ -6,9 +6,9 @@ from pathlib import Path
 from confluent_kafka import Producer
 
 
-def test_each_payment_counts_once(form, mini_kafka_cluster, postgres_url, ledger, mini_chaos):
+def test_each_payment_counts_once(variant, mini_kafka_cluster, postgres_url, ledger, mini_chaos):
     brokers = mini_chaos.via(mini_kafka_cluster)
-    env = {"FORM": form, "KAFKA_BOOTSTRAP_SERVERS": brokers, "DATABASE_URL": mini_chaos.via(postgres_url)}
+    env = {"VARIANT": variant, "KAFKA_BOOTSTRAP_SERVERS": brokers, "DATABASE_URL": mini_chaos.via(postgres_url)}
     producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "log_level": 0})
     producer.list_topics("payments", timeout=30)  # this creates the topic
     mini_chaos.start("worker", [sys.executable, Path(__file__).with_name("kafka_worker.py")], env=env)

@@ -1,4 +1,4 @@
-"""A Kafka consumer must count each payment once.  Two forms are wrong; `--runxfail` shows how they fail."""
+"""A Kafka consumer must count each payment once.  Two variants are wrong; `--runxfail` shows how they fail."""
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer

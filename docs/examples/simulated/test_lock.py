@@ -1,4 +1,4 @@
-"""Only the holder of a Redis lock may number invoices.  Two forms are wrong; `--runxfail` shows how they fail."""
+"""Only the holder of a Redis lock may number invoices.  Two variants are wrong; `--runxfail` shows how they fail."""
 
 import asyncio
 from contextlib import suppress

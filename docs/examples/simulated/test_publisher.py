@@ -1,4 +1,4 @@
-"""Each order in SQLite must reach RabbitMQ.  Two forms are wrong; `--runxfail` shows how they fail."""
+"""Each order in SQLite must reach RabbitMQ.  Two variants are wrong; `--runxfail` shows how they fail."""
 
 import asyncio
 import sqlite3
