@@ -13,5 +13,3 @@ def test_each_wrong_variant_fails_under_some_seed():
 def test_each_fixed_variant_passes_its_first_seeds():
     said = run_pytest(ROOT, "docs/examples/simulated", "-m", "not xfail", f"--mini-seeds={100 if THOROUGH else 1}")
     assert "5 passed" in said, said
-
-
