@@ -26,7 +26,7 @@ from mini_infra.testing.redis_cluster import RedisCluster
 from mini_infra.testing.redis_ha import RedisWithSentinels
 from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
-from mini_infra.testing.simulating.runs import Run, seeds_in
+from mini_infra.testing.simulating.runs import Run, name_to_type, seeds_in
 
 PrefixedNames.install()  # again, in case pytest has since put its own finder first
 
@@ -400,8 +400,7 @@ def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[
                 print(f"\n  {line}", end=" ", file=sys.stderr, flush=True)
 
     def command_for(trial: str) -> str:
-        test = request.config.cwd_relative_nodeid(request.node.nodeid)
-        return shlex.join(["pytest", str(test), f"--mini-trial={trial}"])
+        return shlex.join(["pytest", name_to_type(request.node), f"--mini-trial={trial}"])
 
     with closing(Chaos(say, command_for, request.config.option.mini_trial)) as chaos:
         request.node.stash[_CHAOS] = chaos

@@ -148,7 +148,7 @@ class Guard:
         if nodes < 1:
             raise ValueError(f"nodes {nodes}: expected 1 or more")
         self.breaker, self.failures, self.on_failure = breaker, 0, on_failure
-        self.outage = Outage(logger, "on_failure decides, and the default lets everybody pass", now_ms)
+        self.outage = Outage(logger, "on_failure decides; if that is not set, everybody passes", now_ms)
         self.last_error: OSError | None = None
         self._now_ms = now_ms
         self._substitute = Substitute(on_failure, nodes, memory or MemoryStore(LOCAL_KEYS, now_ms))

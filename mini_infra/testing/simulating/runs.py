@@ -1,5 +1,6 @@
 """What pytest asks of the worker, and what it gets back."""
 
+import os
 import re
 from argparse import ArgumentTypeError
 from collections.abc import Mapping, Sequence
@@ -57,6 +58,11 @@ class Outcome(NamedTuple):
 def name_in_file(item: Any) -> str:
     """Return the id of a pytest item without its file."""
     return "::".join(node.name for node in item.listchain() if "::" in node.nodeid)
+
+
+def name_to_type(item: Any) -> str:
+    """Return the argument that selects a pytest item, from the folder in which pytest was started."""
+    return f"{os.path.relpath(item.path, item.config.invocation_params.dir)}::{name_in_file(item)}"
 
 
 def seeds_in(text: str) -> range:

@@ -1,6 +1,5 @@
 """Looks for a seed that fails, drops the faults that the failure does not need, and tells what is left."""
 
-import os
 import shlex
 import sys
 from collections.abc import Callable, Sequence
@@ -15,7 +14,7 @@ import pytest
 from mini_infra.testing.simulating import evidence
 from mini_infra.testing.simulating.decorator import Options
 from mini_infra.testing.simulating.link import Link
-from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file
+from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file, name_to_type
 
 TRIES_MAX = 30
 NO_EVIDENCE = "No seed fails, but strict=True needs evidence that the test has tested something."
@@ -117,10 +116,9 @@ def _told(run: Run, outcome: Outcome, drawn: int) -> str:
 
 def _replay_command(item: pytest.Item, run: Run) -> str:
     config = item.config
-    test = f"{os.path.relpath(item.path, config.invocation_params.dir)}::{name_in_file(item)}"
     program = ["python", "-m", "pytest"] if sys.argv[0].endswith("__main__.py") else ["pytest"]
     more = ["-n0"] * hasattr(config, "workerinput") + ["--runxfail"] * config.option.runxfail
-    return shlex.join([*program, "-s", *more, test, f"--mini-replay={run}"])
+    return shlex.join([*program, "-s", *more, name_to_type(item), f"--mini-replay={run}"])
 
 
 def _fail(outcome: Outcome, text: str) -> NoReturn:

@@ -230,7 +230,7 @@ def test_it(bug, mini_redis, redis_client, mini_chaos):
 def test_under_pytest_a_pass_prints_its_table_and_a_failure_its_command(tmp_path):
     (tmp_path / "test_it.py").write_text(IN_A_PROJECT)
     (tmp_path / "lab.py").write_text("raise SystemExit('this is the lab of the project')")
-    said = pytest_in(tmp_path, "--mini-trial", "kill after BL*").stdout
+    said = pytest_in(tmp_path, "--rootdir", "..", "--mini-trial", "kill after BL*").stdout
     repeat = "Repeat it: pytest 'test_it.py::test_it[pops]' '--mini-trial=worker: kill after BLPOP jobs'"
     for part in ("1 failed, 1 passed", repeat, 'test_it[none]: "exactly once" holds: 1 ok', "BLMOVE jobs   ok"):
         assert part in said, said
