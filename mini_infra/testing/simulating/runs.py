@@ -57,7 +57,7 @@ class Outcome(NamedTuple):
 
 def name_in_file(item: Any) -> str:
     """Return the id of a pytest item without its file."""
-    return "::".join(node.name for node in item.listchain() if "::" in node.nodeid)
+    return "::".join(node.name for node in item.listchain() if node.path == item.path and "::" in node.nodeid)
 
 
 def name_to_type(item: Any) -> str:
