@@ -382,9 +382,7 @@ class Scripts:
             budget = engine.script_instructions_max
             if elapsed_us < threshold_ms * 1000 and not (budget and self.spent_instructions > budget):
                 return None
-            self.busy = True
-            self.fast.end()  # other clients are served from now on, and they may change the server's state
-            engine.guards.add("busy")
+            self.become_busy()
             logger.warning(
                 "Slow script detected: still in execution after %d milliseconds. You can try killing the script using the "
                 "%s KILL command. Script name is: %s.",
@@ -396,6 +394,12 @@ class Scripts:
             return KILLED
         engine.serve_while_busy()
         return KILLED if self.kill_asked else None
+
+    def become_busy(self) -> None:
+        """Note that other clients are served from now on.  They may change the server's state, so each call is checked."""
+        self.busy = True
+        self.fast.end()
+        self.engine.guards.add("busy")
 
     def _log(self, level: int, text: bytes) -> None:
         logger.log(LOG_LEVELS[level], "%s", text.decode("utf-8", "replace"))

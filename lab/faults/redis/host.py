@@ -157,17 +157,17 @@ def make_scripts_busy(server: Server, random: Random, interruption: Interruption
     server.rescue = SimulatedRescue(server.connections)  # type: ignore[assignment]
     engine = server.engine
     scripts = engine.scripts
-    carry_out = scripts.session.carry_out
+    call = scripts.call  # the fast path or the plain one
 
-    def carried_out_slowly(*call: Any) -> Any:
-        reply = carry_out(*call)
-        if interruption.deed is not None or random.random() < BUSY_CHANCE:
+    def call_slowly(*words: Any) -> Any:
+        reply = call(*words)
+        if scripts.running is not None and (interruption.deed is not None or random.random() < BUSY_CHANCE):
             interruption.happen()
-            scripts.busy = True
-            engine.guards.add("busy")
+            scripts.become_busy()
             engine.serve_while_busy()
             if scripts.kill_asked:
-                raise RedisError("ERR killed")
+                return scripts.for_lua(RedisError("ERR killed"))
         return reply
 
-    scripts.session.carry_out = carried_out_slowly  # type: ignore[method-assign, assignment]
+    scripts.call = call_slowly
+    scripts.sandbox = scripts.running_in = scripts.new_sandbox()  # a sandbox keeps the function that it was made with
