@@ -75,9 +75,8 @@ async def log(cluster: Cluster) -> None:
         ends = {each: each.end for each in partitions}
         batches = {each: Batch(cluster, random.randrange(2, 6)) for each in partitions}
         for each, reply in (await at_leaders(send, batches)).items():
-            highest = each.allowed.total() - len(
-                batches[each].values
-            )  # above the end only after a refusal or a timeout
+            # The offset may be above the end only after a refusal or a timeout.
+            highest = each.allowed.total() - len(batches[each].values)
             reply.expect(ends[each] <= reply.value["offset"] <= highest, f"offset={ends[each]}")
 
     async def read(partitions: Sequence[Partition]) -> None:

@@ -28,6 +28,7 @@ from .kafka_wire import ask, expect, part
 
 CONTROLLER = 0
 FAILOVER_S = 5  # more than the task's 3 s of silence and 4 s of lag
+STALLED_MS = 8000  # more than 4 s of lag and then a call to the controller that times out after 3 s
 SHORT_MS = 300  # the timeout of a write that is not meant to succeed
 AN_ERROR = "an error, such as 7 (REQUEST_TIMED_OUT)"
 
@@ -225,7 +226,7 @@ async def truncation(cluster: Cluster) -> str:
     cluster.rule = "A leader and one follower cannot commit behind the back of node 0."
     leader = await in_sync(partitions)
     cluster.isolate(CONTROLLER, others(leader)[0])
-    await together(each.send(Batch(cluster), leader, 1000 * FAILOVER_S) for each in partitions)
+    await together(each.send(Batch(cluster), leader, STALLED_MS) for each in partitions)
     await together(each.fetch(each.end, leader) for each in partitions)
     cluster.heal()
     await in_sync(partitions)

@@ -4,10 +4,11 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from itertools import cycle
+from time import monotonic
 
 from .cluster import EVENTUALLY_S, QUICK_REPLY_S, Cluster, Load, Stage, together
-from .failure import Failure, NoReply
-from .kv_client import Key, Keys, Read, expect_all, expect_status, few_at_once, words_of
+from .failure import Failure, NoReply, Retriable
+from .kv_client import SLOW_S, Key, Keys, Read, expect_all, expect_status, few_at_once, words_of
 
 LARGE = "Café\r\n\r\n-0123456789" * 5000  # 100,000 bytes
 
@@ -180,34 +181,51 @@ async def repair(cluster: Cluster) -> None:
     await each_has_all_alone()
 
 
-async def ring(cluster: Cluster) -> None:
-    async def holds(node: int, key: Key) -> bool:
+async def holders_of(key: Key, value: str) -> list[int]:
+    """Return the nodes that have a value in their own copy of a key.  All nodes must be isolated."""
+
+    async def holds(node: int) -> bool:
         with suppress(NoReply):
-            return (await key.request(node, "GET", "?r=1")).value.values == values[key]
+            return value in (await key.request(node, "GET", "?r=1")).value.values
         return False
 
-    async def holders_of(key: Key) -> list[int]:
-        held = await together(holds(node, key) for node in cluster.all)
-        return [node for node in cluster.all if held[node]]
+    return [node for node, held in enumerate(await together(map(holds, key.cluster.all))) if held]
 
-    cluster.rule = "All five nodes agree on a key's home nodes, so each finds every write."
-    values = {(key := Key(cluster)): {await key.write(number % 5, "value", "?w=3")} for number in range(25)}
-    await expect_all(cluster.random.choice(cluster.all), values)
+
+async def ring(cluster: Cluster) -> None:
+    async def find(key: Key, node: int) -> None:
+        """After a slow request, a fallback may have stood in for an owner.  Only then may the read be stale."""
+        began = monotonic()
+        try:
+            await key.check(node)
+        except Failure:
+            if not key.may_return and monotonic() - began < SLOW_S:
+                raise
+            await cluster.eventually(partial(key.check, node))
+
+    async def count_copies() -> None:
+        await asyncio.sleep(2)  # a repair that ignores the ring makes more copies meanwhile
+        for node in cluster.all:
+            cluster.isolate(node)
+        holders = await together(holders_of(key, value) for key, value in values.items())
+        cluster.heal()
+        # A node that was slow for a moment may have caused a fourth copy.  Four keys may keep one, and the others get time.
+        copies = sorted(map(len, holders))
+        if copies[0] < 3 or copies[-5] > 3 or len(set().union(*holders)) == 3:
+            sent = f"to each isolated node: GET with r=1, for {len(values)} keys that were written with w=3"
+            raise (Failure if copies[0] < 3 else Retriable)(
+                sent=sent, expected="each value from three nodes", received=f"the values from the nodes {holders}"
+            )
+
+    cluster.rule = "All five nodes agree on a key's owners, so each finds every write."
+    values = {(key := Key(cluster)): await key.write(number % 5, "value", "?w=3") for number in range(25)}
+    reader = cluster.random.choice(cluster.all)
+    for key in values:
+        await find(key, reader)
     cluster.rule = "Through any node, a write replaces exactly what its client had read."
     await write_with_old_clocks(cluster, list(cluster.all))
     cluster.rule = "Each key is on three of the five nodes, and not always on the same three."
-    await asyncio.sleep(2)  # a repair that ignores the ring makes more copies meanwhile
-    for node in cluster.all:
-        cluster.isolate(node)
-    holders = await together(map(holders_of, values))
-    cluster.heal()
-    # A node that was slow for a moment may have caused a fourth copy, so four keys may have one.
-    copies = sorted(map(len, holders))
-    if copies[0] < 3 or copies[-5] > 3 or len(set().union(*holders)) == 3:
-        sent = f"to each isolated node: GET with r=1, for {len(values)} keys that were written with w=3"
-        raise Failure(
-            sent=sent, expected="each value from three nodes", received=f"the values from the nodes {holders}"
-        )
+    await cluster.eventually(count_copies, despite=Retriable)
     survivor, *victims = cluster.random.sample(cluster.all, 5)
     await (spare := Key(cluster)).create(survivor)
     await cluster.kill(victims.pop())
@@ -242,10 +260,10 @@ async def chaos(cluster: Cluster) -> str:
     cluster.rule = "When the faults have ended, every acknowledged item is in its cart."
     count = await cluster.eventually(partial(expect_all, victims[0], carts, "?r=3"))
     survivors, victims = (nodes := cluster.random.sample(cluster.all, 5))[:2], nodes[2:]
-    keys = [Key(cluster) for _ in range(80)]  # about one in ten has no home among the two survivors
+    keys = [Key(cluster) for _ in range(80)]  # about one in ten has no owner among the two survivors
     for kinds, restarted in (["add"], []), (["replace", "add", "delete"], survivors):
         await asyncio.sleep(2)  # the fallbacks may drop their copies meanwhile
-        cluster.rule = "Writes and deletes reach the home nodes of their key, even if all three were dead."
+        cluster.rule = "Writes and deletes reach the owners of their key, even if all three were dead."
         await cluster.kill(*victims)
         for key, kind in zip(keys, cycle(kinds)):
             await key.change(kind, survivors[0])
@@ -254,7 +272,43 @@ async def chaos(cluster: Cluster) -> str:
         await cluster.start(*victims, *restarted)
         for key in keys:
             await cluster.eventually(partial(key.read, victims[0], "?r=3"))
+    cluster.rule = "A write with w=2 stays on two nodes, even if it reaches a fallback during a handoff."
+    await write_during_handoff(cluster)
     return count
+
+
+async def write_during_handoff(cluster: Cluster) -> None:
+    """Three nodes return.  One survivor hands its copies to them over slow links, and the other does not reach them.
+
+    So a write through the second is stored on the two survivors alone, while the first still sends the key's older copy.
+    """
+
+    async def write(key: Key) -> None:
+        with suppress(NoReply):
+            if (await key.request(writer, "PUT", body=(value := cluster.draw("late")))).value.status == 204:
+                acknowledged[key] = value
+
+    async def expect_two_copies(key: Key, value: str) -> None:
+        if len(holders := await holders_of(key, value)) < 2:
+            sent, received = f"to each isolated node: GET {key.path}?r=1", f"{value} from the nodes {holders}"
+            raise Failure(fallback, value, sent=sent, expected=f"{value} from two nodes or more", received=received)
+
+    acknowledged: dict[Key, str] = {}
+    keys, (fallback, writer, *returning) = [Key(cluster) for _ in range(30)], cluster.random.sample(cluster.all, 5)
+    await cluster.kill(*returning)
+    await few_at_once(key.change("add", writer) for key in keys)
+    for node in returning:
+        cluster.delay(fallback, node, 0.2)
+        cluster.cut(writer, node)
+    await cluster.start(*returning)
+    await asyncio.sleep(1)  # the handoff begins
+    await together(map(write, keys))
+    for node in returning:
+        cluster.delay(fallback, node, 0)
+    await asyncio.sleep(1.5)  # the handoff ends
+    for node in cluster.all:
+        cluster.isolate(node)
+    await together(cluster.eventually(partial(expect_two_copies, *each)) for each in acknowledged.items())
 
 
 STAGES = [

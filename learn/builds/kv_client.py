@@ -20,7 +20,7 @@ from .node import HOST
 
 CLOCK = "X-Riak-Vclock"
 WRITES = ("replace", "add", "delete", "nothing")  # "add" is a PUT without a clock
-SLOW_WRITE_S = 0.4  # during a slower write, a call between nodes may have timed out, and given the value two dots
+SLOW_S = 0.4  # during a slower request, a call between nodes may have timed out; a write may then get two dots
 
 
 class Result(NamedTuple):
@@ -57,9 +57,7 @@ class Key:
         self.cluster = cluster
         self.path = f"/buckets/{cluster.draw('b')}/keys/{name or cluster.draw('k')}"
         self.values: set[str] = set()  # acknowledged, and not replaced
-        self.may_return: set[str] = (
-            set()
-        )  # the values of slow or retried writes; a second dot can outlive their replacement
+        self.may_return: set[str] = set()  # of slow or retried writes; a second dot can outlive their replacement
         self.replaced_by: dict[str, str] = {}  # the request that has replaced a value, for the report
         self.last_read: Read | None = None
 
@@ -90,7 +88,7 @@ class Key:
 
         async def attempt() -> Read:
             reply = await self.request(node, "PUT" if value else "DELETE", query, value or "", after, split)
-            if reply.value.status == 503 or monotonic() - began > SLOW_WRITE_S:
+            if reply.value.status == 503 or monotonic() - began > SLOW_S:
                 self.may_return |= written
             expect_status(reply, 204)
             return reply

@@ -2,8 +2,8 @@
 
     python nano_dynamo.py    starts five nodes, and prints what to type
 
-The idea.  No node is a leader, so there is no failover to wait for.  Each key has N = 3 *home nodes*.  Any node coordinates
-a request: it asks N nodes, and answers when W have stored the write, or R have answered the read.  If a home node is down,
+The idea.  No node is a leader, so there is no failover to wait for.  Each key has N = 3 *owners*.  Any node coordinates
+a request: it asks N nodes, and answers when W have stored the write, or R have answered the read.  If an owner is down,
 a *fallback node* stands in for it.  So both sides of a network partition can take writes, and the copies can differ.
 Concurrent writes are all kept as *siblings*, and the client that reads them decides.
 
@@ -11,10 +11,10 @@ Three mechanisms make the copies equal again.  All three just send versions to a
 
     read repair       a read has met different copies
     hinted handoff    a fallback node returns what it has kept for others
-    anti-entropy      two home nodes compare Merkle trees in the background
+    anti-entropy      two owners compare Merkle trees in the background
 
 Guarantee.  An acknowledged write is on the disks of W nodes.  It survives kills, freezes and network partitions, and is
-replaced only by a write whose client has read it, or by a delete.  When the faults end, all home nodes get it.
+replaced only by a write whose client has read it, or by a delete.  When the faults end, all owners get it.
 
 Since R + W > N, a read usually meets a node that has the last write.  But during a fault the two may use different fallback
 nodes, so a read may be stale or find nothing.  A write that has waited at a frozen node may appear a second time, even
@@ -96,7 +96,7 @@ class Ring:
         start = bisect_left(self.points, (digest(key), ""))
         return list(dict.fromkeys(node for _, node in self.points[start:] + self.points[:start]))
 
-    def homes(self, key: str) -> list[str]:
+    def owners(self, key: str) -> list[str]:
         return self.preference_list(key)[:N]
 
 
@@ -267,13 +267,13 @@ class Node:
         """Let the first node that answers number the write, and then replicate it.  A failed write is not rolled back."""
         _, versions = await self.call_first(self.candidates(key), "new_version", key, value, seen)
         stored = await self.quorum(w, "write", key, versions)  # for the numbering node, this changes nothing
-        say(f"put {key!r}: its homes are {self.ring.homes(key)}, and {list(stored)} were the first to store it")
+        say(f"put {key!r}: its owners are {self.ring.owners(key)}, and {list(stored)} were the first to store it")
 
     async def get(self, key: str, r: int) -> list[Version]:
         copies = await self.quorum(r, "read", key)
         versions = merge(*copies.values())
         for node, copy in copies.items():
-            if copy != versions and node in self.ring.homes(key):
+            if copy != versions and node in self.ring.owners(key):
                 say(f"read repair: {node} has a stale copy of {key!r}")
                 self.in_background(self.call(node, "write", key, versions))
         return versions
@@ -285,7 +285,7 @@ class Node:
     async def quorum(self, needed: int, procedure: str, key: str, *arguments: object) -> dict[str, Any]:
         """Call N nodes at once, and return the first `needed` answers by node.  The slower calls go on in the background.
 
-        This is a sloppy quorum: if a call fails, the next candidate is asked, even if it is no home of the key.
+        This is a sloppy quorum: if a call fails, the next candidate is asked, even if it is no owner of the key.
         """
         unasked = self.candidates(key)  # the N calls share this list, so no node is asked twice
         calls = [self.in_background(self.call_first(unasked, procedure, key, *arguments)) for _ in range(N)]
@@ -330,18 +330,18 @@ class Node:
         self.in_background(swap_with(random.choice(self.others)))  # a frozen peer must not delay our next heartbeat
 
     async def hand_off(self) -> None:
-        """Send each key that we keep as a fallback to all its homes, and then drop it.
+        """Send each key that we keep as a fallback to all its owners, and then drop it.
 
         In Dynamo's paper, a hint beside the copy names the node that it is meant for.  Here the ring tells us that.
         """
         for key, versions in list(self.store.data.items()):
-            homes = self.ring.homes(key)
-            if self.name not in homes and self.membership.down.isdisjoint(homes):
-                for home in homes:
-                    await self.call(home, "write", key, versions)  # if this raises, we keep the key for the next round
-                if self.store.read(key) == versions:  # otherwise a write has come in, which the homes may lack
+            owners = self.ring.owners(key)
+            if self.name not in owners and self.membership.down.isdisjoint(owners):
+                for owner in owners:
+                    await self.call(owner, "write", key, versions)  # if this raises, we keep the key for the next round
+                if self.store.read(key) == versions:  # otherwise a write has come in, which the owners may lack
                     self.store.drop(key)
-                    say(f"hinted handoff: {key!r} is back at {homes}")
+                    say(f"hinted handoff: {key!r} is back at {owners}")
 
     async def anti_entropy(self) -> None:
         """Walk down a random peer's Merkle tree where it differs from ours, and pull the keys of those leaves."""
@@ -360,8 +360,8 @@ class Node:
                 self.store.write(key, versions)
 
     def shared_with(self, peer: str) -> dict[str, list[Version]]:
-        """Return our copies of the keys for which both nodes are homes."""
-        return {key: copy for key, copy in self.store.data.items() if {self.name, peer} <= set(self.ring.homes(key))}
+        """Return our copies of the keys for which both nodes are owners."""
+        return {key: copy for key, copy in self.store.data.items() if {self.name, peer} <= set(self.ring.owners(key))}
 
     def hashes(self, peer: str, branches: list[str]) -> dict[str, str]:
         tree = merkle_tree(self.shared_with(peer))
@@ -518,7 +518,7 @@ The nodes are called n1, n2 and so on, in this order.  Try, in another terminal:
     curl -i 127.0.0.1:{2}/buckets/carts/keys/ann
     curl 127.0.0.1:{0}/local
 Neither write has seen the other, so you get siblings.  A PUT with the read's X-Riak-Vclock header replaces both.
-Then kill a home node of the key, write again, and restart the node.  Or delete its folder before the restart.
+Then kill an owner of the key, write again, and restart the node.  Or delete its folder before the restart.
 """
 
 

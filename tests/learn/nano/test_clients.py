@@ -143,7 +143,7 @@ def test_three_kafka_clients_resume_from_each_others_commits(tmp_path):
 def test_dynamo_deletes_only_what_was_read_and_refuses_bad_requests(tmp_path):
     with Cluster("dynamo", tmp_path, 3) as cluster:
         ask = partial(request, cluster.ports[0], "/buckets/b/keys/k")
-        before = {"X-Riak-Vclock": ask()[2]["X-Riak-Vclock"]}
+        before = {"X-Riak-Vclock": until(lambda: ask()[2].get("X-Riak-Vclock"))}  # 503 if a call times out
         until(lambda: ask("PUT", "v")[0] == ask("DELETE", "", before)[0] == 204)
         until(lambda: ask()[:2] == (200, "v"))
         until(lambda: (ask("DELETE")[0], ask()[0]) == (204, 404))

@@ -55,7 +55,7 @@ async def test_a_node_that_has_forgotten_a_key_reuses_no_number(nano, folder):
 
 @rule(
     quorum=("len(answers) >= needed", "answers"),
-    fallbacks=("unasked = self.candidates(key)", "unasked = self.ring.homes(key)"),
+    fallbacks=("unasked = self.candidates(key)", "unasked = self.ring.owners(key)"),
 )
 async def test_a_write_needs_w_nodes_of_any_kind(nano, folder):
     nodes, down = cluster(nano, folder)
@@ -66,12 +66,12 @@ async def test_a_write_needs_w_nodes_of_any_kind(nano, folder):
 
 @rule(
     second_look=("if self.store.read(key) == versions:", "if True:"),
-    all_homes=("for home in homes:", "for home in homes[:1]:"),
+    all_owners=("for owner in owners:", "for owner in owners[:1]:"),
 )
-async def test_a_fallback_drops_only_what_all_homes_have(nano, folder):
-    (*homes, fallback, _), down = cluster(nano, folder)
+async def test_a_fallback_drops_only_what_all_owners_have(nano, folder):
+    (*owners, fallback, _), down = cluster(nano, folder)
     fallback.store.new_version("k", "1", {})
-    down.add(homes[2])
+    down.add(owners[2])
     await asyncio.gather(fallback.hand_off(), return_exceptions=True)
     assert values(fallback) == ["1"]
     down.clear()
@@ -79,7 +79,7 @@ async def test_a_fallback_drops_only_what_all_homes_have(nano, folder):
     fallback.store.new_version("k", "2", {})
     await handoff
     await fallback.hand_off()
-    assert list(map(values, [*homes, fallback])) == [["1", "2"]] * 3 + [[]]
+    assert list(map(values, [*owners, fallback])) == [["1", "2"]] * 3 + [[]]
 
 
 @rule(read_repair=("if copy != versions and", "if False and"), anti_entropy=("if not differing:", "if True:"))

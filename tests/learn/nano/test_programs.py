@@ -4,6 +4,7 @@ import re
 import socket
 import sys
 from contextlib import ExitStack, suppress
+from functools import partial
 from random import Random
 
 import pytest
@@ -50,7 +51,10 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
         lines = [
             line for line in re.findall(r"(?m)^    (.*)", program.log.read_text()) if not re.search("slow|leaky", line)
         ]
-        shown = run(sys.executable if server == "rabbit" else "sh", "-c", "\n".join(lines))
+        type_them = partial(run, sys.executable if server == "rabbit" else "sh", "-c", "\n".join(lines))
+        shown = type_them()
+        if server == "dynamo" and expected[-1] not in shown.stdout:  # a call has timed out, so the read may be stale
+            shown = until(lambda: expected[-1] in (again := type_them()).stdout and again)
         assert [text for text in expected if text not in shown.stdout] == [], shown
         assert program.running and "Traceback" not in program.log.read_text()
         program.stop()
