@@ -89,8 +89,9 @@ BUGS = [
     Bug("kafka", "5b", "the generation is not checked", "earlier generation",
         {"require(generation == self.generation,": "require(True,"}),
     Bug("kafka", "5c", "a member that waits counts as silent", "session timeout", {"not member.is_joining and ": ""}),
-    Bug("kafka", "6a", "every broker takes itself for the leader", "same leader",
-        {" if state.leader == self.broker else None": ""}),
+    Bug("kafka", "6a", "a follower takes writes", "follower refuses",
+        {"if leader := self.replicas[partition].leader:":
+         "if leader := (it := self.replicas[partition]).leader or Leader(partition, it.log, it.state):"}),
     Bug("kafka", "6b", "consumers read up to the log's end", "only the leader has",
         {"return self.high_watermark\n": "return self.log.end\n"}),
     Bug("kafka", "6b", "a majority is enough", "slowest follower",
