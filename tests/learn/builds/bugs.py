@@ -44,7 +44,7 @@ BUGS = [
         {"for replica in self.replicas:": 'for replica in self.replicas if change[0] != "del" else ():'}),
     Bug("redis", 6, "the stream has no expiry times", "Each SET, INCR and DEL",
         {"[self.offset, change]": '[self.offset, [*change[:3], None] if change[0] == "set" else change]'}),
-    Bug("redis", 6, "changes are lost between the snapshot and the stream", "during a resync",
+    Bug("redis", 6, "changes are lost between the snapshot and the stream", "reach",  # in any resync
         {"self.replicas[replica] = -1": "await asyncio.sleep(0.005); self.replicas[replica] = -1"}),
     Bug("redis", 6, "a full resync is merged into the old data", "catches up",
         {"= OrderedDict(values), expires_at": "= self.values | values, expires_at"}),
