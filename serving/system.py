@@ -59,7 +59,7 @@ def next_signal(blocked: Collection[int]) -> tuple[int, bool]:
 
     macOS does not tell the sender.  There, the terminal is assumed if this process is in its foreground.
     """
-    if LINUX:
+    if sys.platform == "linux":  # mypy knows only this form
         found = signal.sigwaitinfo(blocked)
         return found.si_signo, found.si_code > 0
     number = signal.sigwait(blocked)
