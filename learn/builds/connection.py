@@ -64,10 +64,8 @@ class Connection:
         def record(reply: Reply[T]) -> None:
             entry.text, entry.reply = reply.sent.removeprefix(address)[:TEXT_MAX], reply.received[:TEXT_MAX]
 
-        entry, address = (
-            self.cluster.log.add("request", [self.node], sent),
-            f"to node {self.node}{', in pieces' * split}: ",
-        )
+        entry = self.cluster.log.add("request", [self.node], sent)
+        address = f"to node {self.node}{', in pieces' * split}: "
         sent = address + sent
         cuts = [2, len(data) // 2, len(data) - 1] if split else []
         kind: type[Failure] = NoReply
@@ -88,9 +86,8 @@ class Connection:
             raw, self._reader.recorded = self._reader.recorded, b""
             reply = Reply(self.node, sent, self._show(raw), raw, value)
             entry.reply_time_s, entry.is_answered = self.cluster.log.now_s(), True
-            asyncio.get_running_loop().call_soon(
-                record, reply
-            )  # by then, the caller has put the reply into better words
+            # The reply is logged in the next turn, because the caller first puts it into better words.
+            asyncio.get_running_loop().call_soon(record, reply)
             return reply
         received = self._show(self._reader.recorded) or "nothing"
         entry.reply_time_s, entry.reply = self.cluster.log.now_s(), problem[:TEXT_MAX]

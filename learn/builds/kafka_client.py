@@ -120,9 +120,8 @@ class Partition:
 
     async def produce(self, batch: Batch | None = None, **expected: Any) -> int:
         """Write a batch with acks=all, and return its offset."""
-        offset: int = (await self.at_leader(partial(self.send, batch or Batch(self.cluster)), **expected)).value[
-            "offset"
-        ]
+        reply = await self.at_leader(partial(self.send, batch or Batch(self.cluster)), **expected)
+        offset: int = reply.value["offset"]
         return offset
 
     async def read(self, start: int, end: int) -> list[str]:
@@ -182,10 +181,8 @@ async def send(batches: Mapping[Partition, Batch], node: int, timeout_ms: int = 
             value for value in batch.values if not (batch.is_idempotent and partition.allowed[value])
         )
     cluster, topics = partition.cluster, nested({each: {"records": batch.data} for each, batch in batches.items()})
-    timeout_ms, about = (
-        timeout_ms or int(500 * cluster.reply_s),
-        " and ".join(batch.about for batch in batches.values()),
-    )
+    timeout_ms = timeout_ms or int(500 * cluster.reply_s)  # half of the time that the checker waits
+    about = " and ".join(batch.about for batch in batches.values())
     reply = await ask(cluster, node, "Produce", f" with {about}", acks=-1, timeout_ms=timeout_ms, topics=topics)
     replies = {partition: partition.within(reply) for partition in batches}
     for partition, each in replies.items():
