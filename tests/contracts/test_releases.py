@@ -116,9 +116,17 @@ def play(history, old, new, folder):
     return set(seen or ())
 
 
+MIXED = {
+    f"{row.name}: {title}-{release}": (row.name, case, release)
+    for row in ROWS
+    for title, case in of_part(row.name, "HISTORIES").items()
+    for release in RELEASES
+    if release not in case.too_old
+}
+
+
 @pytest.mark.slow
-@each_release
-@each("HISTORIES")
+@pytest.mark.parametrize(("part", "case", "release"), MIXED.values(), ids=MIXED)
 def test_old_and_new_nodes_agree_and_lose_nothing(part, case, release, tmp_path, tmp_path_factory):
     seen = play(case, released(RELEASES[release], tmp_path_factory), Source(ROOT), tmp_path)
     shared = kinds.of_today(part).keys() & kinds.recorded(part, RELEASES[release]).keys()

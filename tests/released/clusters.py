@@ -2,6 +2,7 @@
 
 They were made by `python -P tests/released/clusters.py FOLDER [SERVER...]`, with an export of that release in PYTHONPATH.
 All nodes were killed in the end.  An archive has the folder `data`, and in that a folder for each node.
+redis-cluster.tar.xz has sentinels.  The Redis Cluster is in redis-resharded-cluster.tar.xz, from b0b47ef8 on.
 """
 
 import json
@@ -13,7 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import httpx
-import pika
 import redis
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import (
@@ -28,8 +28,18 @@ from lab.processes.child import Child, free_ports
 from lab.processes.rabbit import rabbit_answers
 from lab.processes.rabbit_cluster import Cluster
 from lab.processes.redis_ha import MASTER_NAME, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
-from mini_infra.testing import KafkaCluster
-from tests.released.stores import TIMEOUT_S, channel_of, pack, write_rabbit, write_redis
+from mini_infra.testing import KafkaCluster, RedisCluster
+from miniredis.keyspace.slots import key_slot
+from tests.released.stores import (
+    TIMEOUT_S,
+    channel_of,
+    guest_channel,
+    pack,
+    write_priorities,
+    write_rabbit,
+    write_redis,
+)
+from tests.resharding import begin_move, finish_move
 from tests.waiting import until
 
 # Redis
@@ -96,15 +106,35 @@ def write_redis_cluster(folder):
         file.write_text(re.sub(r"(?m)^dir .*$", 'dir "."', file.read_text()))
 
 
+RESHARDED_KEYS = [f"key {number}" for number in range(20)] + ["{b}moved", "{c}moving"]
+
+
+def write_resharded_cluster(folder):
+    """The slot of "b" moves from node 1 to node 2.  Node 6 replaces node 3.  The slot of "c" stays open, from 2 to 1."""
+    with RedisCluster(settings={"cluster-node-timeout": 15_000}) as cluster:
+        first, second, third, *_, sixth = cluster.nodes
+        with redis.RedisCluster.from_url(first.url) as client:
+            for key in RESHARDED_KEYS:
+                client.set(key, key)
+        begin_move(key_slot(b"b"), first, second)
+        finish_move(key_slot(b"b"), first, second)
+        cluster.wait_until_agreed()
+
+        ask(sixth.port, "CLUSTER", "FAILOVER")
+        until(lambda: follows(third.port, sixth.port))
+        cluster.wait_until_agreed()
+        begin_move(key_slot(b"c"), second, first)
+
+        cluster.kill(*cluster.nodes)
+        for node in cluster.nodes:
+            node.folder.rename(folder / node.name)
+
+
 # RabbitMQ
 
 
 BATCHED = {"imported": [b"1", b"2", b"3"], "loaded": [b"1", b"2", b"3"]}
 """From 81948547 on, these queues of "/" got two policies in one batch, by an import and by `load_definitions`."""
-
-
-def guest_channel(port):
-    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port)).channel()
 
 
 def two_policies(queue):
@@ -144,7 +174,21 @@ def write_rabbit_cluster(folder):
             channel.basic_publish("", "tail", body)
         channel.basic_ack(channel.basic_get("tail")[0].delivery_tag)
         channel.basic_get("tail")
-    shutil.rmtree(folder / "rabbit-cluster")  # the secret
+    remove_secret_and_logs(folder)
+
+
+def write_rabbit_4_2_cluster(folder):
+    """As above, the first queue is in a snapshot, and the second one only in the log."""
+    for queue, options in {"snapshot": ["--cluster-snapshot-after", "1000"], "tail": []}.items():
+        with Cluster(folder, options=["--rabbitmq_version", "4.2", *options]) as cluster:
+            write_priorities(cluster.ports["rabbit-1"], queue)
+            for _ in range(10):  # so that a snapshot is due
+                write_priorities(cluster.ports["rabbit-1"], "filler")
+    remove_secret_and_logs(folder)
+
+
+def remove_secret_and_logs(folder):
+    shutil.rmtree(folder / "rabbit-cluster")
     for log in folder.glob("*.log"):
         log.unlink()
 
@@ -204,7 +248,13 @@ def write_kafka_cluster(folder):
             node.folder.rename(folder / node.name)
 
 
-CLUSTERS = {"redis": write_redis_cluster, "rabbit": write_rabbit_cluster, "kafka": write_kafka_cluster}
+CLUSTERS = {
+    "redis": write_redis_cluster,
+    "redis-resharded": write_resharded_cluster,
+    "rabbit": write_rabbit_cluster,
+    "rabbit-4.2": write_rabbit_4_2_cluster,
+    "kafka": write_kafka_cluster,
+}
 
 if __name__ == "__main__":
     for name in sys.argv[2:] or CLUSTERS:

@@ -3,6 +3,7 @@
 The archives were made by `python -P tests/released/stores.py FOLDER`, with an export of that release in PYTHONPATH.  Each
 store is there twice, shut down gracefully and killed.  up.tar.xz is the folder of a whole `mini up`, without its logs.
 From 134e189d on, redis-fields.tar.xz has hash fields that expire.
+From b0b47ef8 on, rabbit-4.2.tar.xz has run as RabbitMQ 4.2.
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
 """
@@ -184,6 +185,29 @@ IN_RABBIT = {
 }
 
 
+def guest_channel(port):
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port)).channel()
+
+
+def write_priorities(port, queue):
+    """Fill a quorum queue with messages whose bodies are their priorities.  RabbitMQ 4.2 prefers those above 4."""
+    channel = guest_channel(port)
+    channel.confirm_delivery()
+    channel.queue_declare(queue, durable=True, arguments=QUEUES["quorum"])
+    for priority in (0, 1, 9, 5, 7):
+        channel.basic_publish("", queue, str(priority), pika.BasicProperties(priority=priority))
+    channel.connection.close()
+
+
+def read_priorities(port, queue):
+    channel = guest_channel(port)
+    with channel.connection:
+        return [int(channel.basic_get(queue)[2]) for _ in PRIORITIES_DELIVERED]
+
+
+PRIORITIES_DELIVERED = [9, 5, 0, 7, 1]
+
+
 # The key-value store
 
 
@@ -269,6 +293,10 @@ def write_archives(into):
         write_expiring_fields(server.port)
         server.kill()
         pack(server.folder, into / "redis-fields.tar.xz")
+    with Rabbit({"rabbitmq_version": "4.2"}) as server:
+        write_priorities(server.port, "jobs")
+        server.kill()
+        pack(server.folder, into / "rabbit-4.2.tar.xz")
     with tempfile.TemporaryDirectory() as folder:
         with lab_in(folder) as ports:
             for name, (_, write, _, _) in STORES.items():

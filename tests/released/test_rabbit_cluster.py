@@ -9,8 +9,16 @@ from pathlib import Path
 import pytest
 
 from lab.processes.rabbit_cluster import Cluster
-from tests.released.clusters import BATCHED, guest_channel
-from tests.released.stores import IN_RABBIT, channel_of, read_rabbit
+from tests.released.clusters import BATCHED
+from tests.released.stores import (
+    IN_RABBIT,
+    PRIORITIES_DELIVERED,
+    channel_of,
+    guest_channel,
+    read_priorities,
+    read_rabbit,
+)
+from tests.released.test_folders import unpack
 
 
 @pytest.mark.slow
@@ -21,6 +29,7 @@ from tests.released.stores import IN_RABBIT, channel_of, read_rabbit
         ("folders_9f6d6358/rabbit-cluster.tar.xz", "data"),
         ("folders_134e189d/rabbit-cluster.tar.xz", "data"),
         ("folders_81948547/rabbit-cluster.tar.xz", "data"),
+        ("folders_b0b47ef8/rabbit-cluster.tar.xz", "data"),
     ],
 )
 def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
@@ -38,6 +47,14 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
             (False, b"ready"),
             (None, None),
         ]
-        if "81948547" in archive:
+        if "81948547" in archive or "b0b47ef8" in archive:
             channel = guest_channel(port)
             assert {queue: [channel.basic_get(queue)[2] for _ in range(3)] for queue in BATCHED} == BATCHED
+
+
+@pytest.mark.slow
+def test_a_cluster_that_ran_as_4_2_keeps_its_priorities(tmp_path):
+    unpack("b0b47ef8", "rabbit-4.2-cluster", tmp_path)
+    with Cluster(tmp_path / "data", options=["--rabbitmq_version", "4.2"]) as cluster:
+        for queue in ("snapshot", "tail"):
+            assert read_priorities(cluster.ports["rabbit-2"], queue) == PRIORITIES_DELIVERED

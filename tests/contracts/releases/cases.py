@@ -19,11 +19,13 @@ class History:
                kinds that it has seen in the nodes' logs or on their links.  The contract kills the children afterwards
     covers     patterns for the kinds that `run` must have seen, if both the release and this tree have them
     left_out   {pattern: reason} for the kinds among them that the history cannot cause
+    too_old    the releases that lack the feature
     """
 
     run: object
     covers: tuple = ()
     left_out: dict = field(default_factory=dict)
+    too_old: tuple = ()
 
 
 def both_ways(what, history):

@@ -1,21 +1,28 @@
-"""A Redis master and its replica of another release, and two sentinels that need each other's vote."""
+"""A Redis master and its replica of another release, two sentinels that need each other's vote, and a Redis Cluster."""
 
 import shlex
 from contextlib import ExitStack, closing
 from hashlib import sha1
+from types import SimpleNamespace
 
 from lab.faults.planted import Change
+from lab.processes import redis_cluster
 from lab.processes.child import free_port, our_program
 from lab.processes.redis import redis_answers
 from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
 from miniredis.cluster.migration import Migration
+from miniredis.cluster.sockets import Bus
 from miniredis.commands import hash_getex_setex, hashes, migrate, sets, strings
+from miniredis.keyspace.slots import key_slot
 from miniredis.persistence import rdb
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents, field
+from tests.released.sources import RELEASES
+from tests.resharding import begin_move, finish_move
 
+BEFORE_0_6 = ("0.4.0", "0.5.0")
 SCRIPT = "return redis.call('INCR', KEYS[1])"
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function(keys) return redis.call('INCR', keys[1]) end)"
 LONG = "x" * 100  # too long for a listpack
@@ -57,7 +64,7 @@ HSETEX t5 FNX EX 9000 FIELDS 3 a 1 b 2 c 3; HSETEX t5 KEEPTTL FIELDS 1 a 4; HGET
 HGETEX t5 EX 8000 FIELDS 1 b; HGETEX t5 EX 0 FIELDS 1 c
 SET u 1 IFNE 0 EX 9000; SET u 2 IFEQ 1 KEEPTTL GET; SET u 3 IFDNE 0000000000000000; DELEX u IFEQ 3
 """
-"""Commands that a release lacks.  Only a master of this tree gets them, and it passes them on as older commands."""
+"""Commands that 0.5.0 lacks.  A master that has them passes them on as older commands."""
 MIGRATION = "; DUMP t; RESTORE-ASKING leaving 0 $reply; MIGRATE 127.0.0.1 {} leaving 0 20000"
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
@@ -117,8 +124,10 @@ def run(first, second, folder):
         [dying] = first.children
         replica = connect(start_redis(second, "replica", folder, *DIRECTIVES))
         ask(replica, f"REPLICAOF 127.0.0.1 {master.port}")
-        newer = "" if first.commit else NEWER_WRITES + MIGRATION.format(start_redis(second, "target", folder))
-        seen = write_everything(master, replica, WRITES + newer)
+        writes = WRITES
+        if first.commit not in [RELEASES[release] for release in BEFORE_0_6]:
+            writes += NEWER_WRITES + MIGRATION.format(start_redis(second, "target", folder))
+        seen = write_everything(master, replica, writes)
         acknowledged = contents(master)
 
         # The sentinels find each other by their hellos.
@@ -137,21 +146,56 @@ def run(first, second, folder):
     return seen
 
 
+def start_cluster_node(source, name, folder, stack):
+    """Start a node of a Redis Cluster, and return its ports, its URL and a client."""
+    bus = free_port()
+    settings = redis_cluster.SETTINGS | {"cluster-port": str(bus), "cluster-node-timeout": "60000"}
+    directives = [word for setting, value in settings.items() for word in (f"--{setting}", value)]
+    port = start_redis(source, name, folder, *directives)
+    client = stack.enter_context(closing(RawClient(port)))
+    return SimpleNamespace(port=port, bus=bus, url=f"redis://127.0.0.1:{port}", client=client)
+
+
+def run_cluster(old, new, folder):
+    """Each of two shards has a node of each source.  A slot moves both ways, and then both replicas are elected."""
+    with ExitStack() as stack:
+        sources = {"old-master": old, "new-master": new, "new-replica": new, "old-replica": old}
+        nodes = [start_cluster_node(source, name, folder, stack) for name, source in sources.items()]
+        old_master, new_master, new_replica, old_replica = nodes
+        addresses = [f"127.0.0.1:{node.port}" for node in nodes]
+        redis_cluster.form([vars(node) for node in nodes], replicas=1)
+        redis_cluster.until_agreed(addresses)
+
+        for key, source, target in (("b", old_master, new_master), ("a", new_master, old_master)):
+            assert ask(source.client, f"SET {key} moved") == b"OK"
+            begin_move(key_slot(key.encode()), source, target)
+            finish_move(key_slot(key.encode()), source, target)
+            redis_cluster.until_agreed(addresses)
+
+        for key, replica in (("a", new_replica), ("b", old_replica)):
+            assert ask(replica.client, "CLUSTER FAILOVER") == b"OK"
+            until(lambda replica=replica: field(replica.client, "role") == "master")
+            redis_cluster.until_agreed(addresses)
+            assert ask(replica.client, f"GET {key}") == b"moved"
+
+
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
-BOTH = ("0.4.0", "0.5.0")
+HISTORIES["a cluster reshards and fails over"] = History(run_cluster, too_old=BEFORE_0_6)
 GUARDS = [
+    # Only a node with `cluster-enabled yes` has a bus.
+    Guard(("bus *",), BEFORE_0_6, Bus),
     # These are passed on as older commands.
-    Guard(("command hgetdel",), BOTH, hashes.hgetdel),
-    Guard(("command hgetex",), BOTH, hash_getex_setex.hgetex),
-    Guard(("command hsetex",), BOTH, hash_getex_setex.hsetex),
-    Guard(("command delex",), BOTH, strings.delex),
-    Guard(("command set: IF*",), BOTH, strings.set_),
-    Guard(("command migrate",), BOTH, Migration._finish),
-    Guard(("command restore-asking",), BOTH, migrate.restore_asking),
+    Guard(("command hgetdel",), BEFORE_0_6, hashes.hgetdel),
+    Guard(("command hgetex",), BEFORE_0_6, hash_getex_setex.hgetex),
+    Guard(("command hsetex",), BEFORE_0_6, hash_getex_setex.hsetex),
+    Guard(("command delex",), BEFORE_0_6, strings.delex),
+    Guard(("command set: IF*",), BEFORE_0_6, strings.set_),
+    Guard(("command migrate",), BEFORE_0_6, Migration._finish),
+    Guard(("command restore-asking",), BEFORE_0_6, migrate.restore_asking),
     # The formats of Redis 8 are read, and never written.
     Guard(
         ("snapshot: newest=*", "snapshot types and opcodes: 2[678]", "snapshot types and opcodes: 243"),
-        BOTH,
+        BEFORE_0_6,
         rdb.snapshot,
     ),
 ]

@@ -1,6 +1,7 @@
-"""The commands that a Redis master may pass on, the contents of its snapshots, and what sentinels tell each other."""
+"""The commands that a Redis master may pass on, the contents of its snapshots, and the messages of sentinels and the bus."""
 
 import re
+from importlib.util import find_spec
 
 import miniredis.commands  # noqa: F401  fills the table
 from miniredis.command import COMMANDS, MAY_REPLICATE, WRITE
@@ -20,4 +21,10 @@ def kinds():
     found["snapshot types and opcodes"] = [str(number) for number in sorted(numbers)]
     found["sentinel hello"] = [HELLO_CHANNEL, f"fields={HELLO.groups}"]
     found["sentinel vote"] = [",".join(sentinel.COMMANDS["sentinel|is-master-down-by-addr"][0].split()[2:])]
+    if find_spec("miniredis.cluster"):
+        from miniredis.cluster import messages
+
+        for each in messages.Type:
+            found[f"bus {each.name}"] = [f"number={each.value}"]
+        found["bus format"] = [f"version={messages.VERSION}", messages.HEADER.format, messages.GOSSIP.format]
     return found
