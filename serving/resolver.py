@@ -25,6 +25,7 @@ from concurrent.futures import Executor, Future
 from functools import partial
 from typing import Any, TypeVar
 
+from serving.outgoing import connect_to_address
 from serving.staggering import AnyProtocol, first_to_accept
 
 T = TypeVar("T")
@@ -49,7 +50,7 @@ async def create_connection(
         options.setdefault("server_hostname", host)  # the certificate must match the name, not the address
 
     def connect(make: Callable[[], Any], address: str) -> Awaitable[tuple[asyncio.Transport, Any]]:
-        return asyncio.get_running_loop().create_connection(make, address, port, **options)
+        return connect_to_address(make, address, port, **options)
 
     addresses = await addresses_of(host)
     try:

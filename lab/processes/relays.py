@@ -23,6 +23,7 @@ from contextlib import suppress
 from typing import cast
 
 from lab.processes.child import free_port
+from serving.outgoing import connect_to_address
 from serving.system import CAN_RESERVE_PORTS
 
 PIECE_BYTES = 65536
@@ -139,7 +140,7 @@ class Relay:
                 await loop.connect_accepted_socket(lambda: near, accepted)
                 if not self._is_cut:
                     await self.flowing.wait()
-                    await loop.create_connection(lambda: far, self.target_host, self.target_port)
+                    await connect_to_address(lambda: far, self.target_host, self.target_port)
                     near.joining = None
         finally:
             if near.joining:

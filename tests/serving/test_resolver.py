@@ -102,12 +102,12 @@ def test_the_next_connection_follows_a_name_that_has_moved(lookup_s, pause_s):
         async def connect(make, address, port):
             if address != now_at:
                 raise ConnectionRefusedError
-            return address
+            return address, make()
 
         world.loop.create_connection = connect
         world.loop.resolver._look_up = lambda name: asyncio.sleep(lookup_s, [now_at])
         for now_at in "10.0.0.1", "10.0.0.2", "10.0.0.3":
-            assert await create_connection(None, "peer", 1) == now_at
+            assert (await create_connection(asyncio.Protocol, "peer", 1))[0] == now_at
             await asyncio.sleep(pause_s)
 
     World(seed=1).run(scenario)
