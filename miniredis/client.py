@@ -64,6 +64,7 @@ class Client(Connection):
         if not session.authenticated:
             self._set_client_class(UNAUTHENTICATED)
         engine.stats.connections_received += 1
+        self.server.sleeping.hold_if_asleep(self)
         if self.server.ending:
             self.hold(ENDING)
         if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:

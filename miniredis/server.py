@@ -38,6 +38,7 @@ from miniredis.persistence.files import FilePersistence, LoadFailed
 from miniredis.persistence.snapshotter import Snapshotter
 from miniredis.process import stopping
 from miniredis.process.host import Host, ShutdownOptions
+from miniredis.process.sleeping import SleepingConnections
 from miniredis.replication.connection import connect
 from miniredis.scripting.busy import BusyScript
 from miniredis.session import REPLY_BUFFER
@@ -119,6 +120,10 @@ class Server:
 
     def _end_turn(self) -> None:
         """Write the changes of this turn to the log.  Then send the replies, or let them wait at the gate."""
+        if self.engine.pause.is_asleep:
+            return
+        if self.bus is not None:
+            self.bus.cluster.commit_commands()
         self._queue_for_replicas()
         self.persistence.flush()
         if self.failed:
@@ -173,7 +178,7 @@ class Server:
 
     def _cron(self) -> None:
         """Do the periodic work.  Called `hz` times a second."""
-        if self.ending or self.engine.cron_paused:
+        if self.ending or self.engine.cron_paused or self.engine.pause.is_asleep:
             return
         engine = self.engine
         period_ms = 1000 // self.settings.hz
@@ -247,6 +252,7 @@ class Server:
 
     async def stop(self) -> None:
         """Wait for the replicas, save a snapshot if there are save points, and send the remaining replies."""
+        self.engine.pause.wake()
         if not self.failed and not self.ending and not self.shut_down(ShutdownOptions()):
             raise StopRefused("the snapshot could not be written; SHUTDOWN NOSAVE ends without it")
         if self.engine.shutdown.is_waiting:
@@ -287,6 +293,8 @@ class Server:
         self.rescue = Rescue(self.connections, lambda: self.listener.sockets, self.client)
         self._busy_script = BusyScript(self)
         self.engine.serve_while_busy = self._busy_script.serve_others
+        self.sleeping = SleepingConnections(self.engine.pause)
+        self.engine.pause.on_sleep_change = self._follow_sleep
         self._apply_limits()
         self.settings.on_change(lambda _: self._apply_limits())
 
@@ -296,6 +304,19 @@ class Server:
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         return self.listener.addresses
+
+    def _follow_sleep(self) -> None:
+        """Silence all connections when DEBUG SLEEP begins, and resume them when it ends."""
+        if self.engine.pause.is_asleep:
+            self.connections.use_idle_seconds(0)
+            peers = self.bus.open_sockets() if self.bus is not None else []
+            clients = [session.connection for session in self.engine.sessions.values()]
+            for connection in peers + clients:
+                self.sleeping.hold_if_asleep(connection)
+        else:
+            self.connections.use_idle_seconds(self.settings.timeout)
+            self._end_turn()
+            self.sleeping.resume()
 
     def _apply_limits(self) -> None:
         """Apply the settings that limit clients."""

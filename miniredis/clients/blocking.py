@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.command import Command
 from miniredis.errors import RedisError
+from miniredis.keyspace.slots import SlotIndex
 from miniredis.numbers import parse_float
 from miniredis.wire.replies import NULL_ARRAY
 from miniredis.wire.requests import Request
@@ -115,6 +116,7 @@ class Waiting:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.sessions: dict[Session, Blocked] = {}
+        self.by_slot: SlotIndex[Session] = SlotIndex()  # only in a cluster, where the keys of a command share a slot
         self.needed_keys: Counter[tuple[Database, bytes]] = Counter()  # how many wait for each with `needs_keys`
         self.serving = False
 
@@ -132,6 +134,8 @@ class Waiting:
             database.blocked.setdefault(key, OrderedDict())[session] = None
             if wait.needs_keys:
                 self.needed_keys[database, key] += 1
+        if self.engine.cluster is not None and wait.keys:
+            self.by_slot.add(wait.keys[0], session)
         session.block()
 
     def leave(self, session: Session) -> Blocked | None:
@@ -141,6 +145,8 @@ class Waiting:
             return None
         if blocked.timer is not None:
             blocked.timer.cancel()
+        if self.engine.cluster is not None and blocked.wait.keys:
+            self.by_slot.remove(blocked.wait.keys[0], session)
         lines = blocked.database.blocked
         for key in blocked.wait.keys:
             if (line := lines.get(key)) is not None:

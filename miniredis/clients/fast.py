@@ -56,7 +56,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             or (cluster is not None and not cluster.serves(command, request))
         ):
             run_checked(session, request)
-            if session.stop_before(remaining, began_us):
+            if session.stop_before(remaining, requests, began_us):
                 break
             started = now_ns()
             continue
@@ -126,7 +126,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         if session.closing:
             break
         if ended > look_at_ns:
-            if session.stop_before(remaining, began_us):
+            if session.stop_before(remaining, requests, began_us):
                 break
             look_at_ns = 1000 * engine.refresh_at_us
     if command is not None and command.fewest <= command.most:

@@ -5,11 +5,12 @@ continue in order of arrival.  The data must not change by itself during a pause
 removed.
 
 A shutdown that waits for replicas pauses writes too, and so does a manual failover in a cluster.  Each of these pauses ends
-independently of the others.  MIGRATE holds single commands back in the same way.
+independently of the others.  MIGRATE holds single commands back in the same way, and DEBUG SLEEP holds all.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from miniredis.command import Command, Flag
@@ -34,6 +35,10 @@ class Pause:
         self.until_ms = 0  # on the monotonic clock
         self.timer: Timer | None = None
         self.held: dict[Session, None] = {}  # in the order in which they came
+        self.is_asleep = False  # because of DEBUG SLEEP
+        self.on_sleep_change: Callable[[], None] = lambda: None  # a server silences its connections, or resumes them
+        self._wake_at_ms = 0
+        self._wake_timer: Timer | None = None
 
     def begin(self, what: str, timeout_ms: int) -> None:
         now_ms = self.engine.monotonic_ms()
@@ -67,9 +72,31 @@ class Pause:
         if not paused:
             self.release()
 
+    def sleep(self, duration_ms: int) -> None:
+        """Hold all commands for `duration_ms`.  The sleeps of one transaction add up."""
+        now_ms = self.engine.monotonic_ms()
+        self._wake_at_ms = max(self._wake_at_ms, now_ms) + duration_ms
+        if self._wake_timer is not None:
+            self._wake_timer.cancel()
+        self._wake_timer = self.engine.call_later((self._wake_at_ms - now_ms) / 1000, self.wake)
+        self.is_asleep = True
+        self._combine()
+        self.on_sleep_change()
+
+    def wake(self) -> None:
+        """End the sleep, if there is one."""
+        if self.is_asleep:
+            self.is_asleep = False
+            self._wake_at_ms = 0
+            self._combine()
+            self.release()
+            self.on_sleep_change()
+
     def _combine(self) -> None:
         guards = self.engine.guards
         self.what = self._asked or (WRITES if self._for_shutdown or self._for_failover else None)
+        if self.is_asleep:
+            self.what = ALL
         (guards.add if self.what else guards.discard)("paused")
 
     def release(self) -> None:

@@ -11,6 +11,7 @@ from typing import Protocol, TypeVar
 
 from miniredis.environment import Environment
 from miniredis.keyspace.glob import CompiledPatterns, compiled
+from miniredis.keyspace.slots import SlotIndex
 from miniredis.wire.replies import Push
 from serving.shrinking import shrink
 
@@ -35,6 +36,7 @@ class PubSub:
         self.channels: dict[bytes, dict[Subscriber, None]] = {}
         self.patterns: dict[bytes, dict[Subscriber, None]] = {}
         self.shard_channels: dict[bytes, dict[Subscriber, None]] = {}
+        self.shard_channels_by_slot: SlotIndex[bytes] = SlotIndex()
         self._compiled = CompiledPatterns()
 
     def publish(self, channel: bytes, message: bytes) -> int:
@@ -55,11 +57,15 @@ class PubSub:
         """Add a subscription to one of the three tables."""
         if table is self.patterns and name not in table:
             self._compiled[name] = compiled(name)  # or the next PUBLISH would compile all new patterns in one step
+        if table is self.shard_channels:
+            self.shard_channels_by_slot.add(name, name)
         self.add(table, name, session)
 
     def unsubscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
         """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""
         self.remove(table, name, session)
+        if table is self.shard_channels and name not in table:
+            self.shard_channels_by_slot.remove(name, name)
         if name not in self.patterns:
             self._compiled.pop(name, None)
             shrink(self._compiled)

@@ -5,7 +5,7 @@
     a command  CLUSTER ... changes the view (commands/cluster.py)
 
 Each of them ends with `settle`, which draws all consequences of the changed view.  So the code that changes the view need
-not know what follows from that.
+not know what follows from that.  The commands of one turn share the expensive part, which is to write nodes.conf.
 
 Next: gossip.py.
 """
@@ -15,7 +15,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from miniredis.cluster import messages, nodes_file, routing
 from miniredis.cluster.failover import Failover
@@ -27,7 +27,7 @@ from miniredis.cluster.messages import Message, Type
 from miniredis.cluster.view import NEVER, Node, View
 from miniredis.command import Command
 from miniredis.errors import RedisError
-from miniredis.keyspace.slots import ALL_SLOTS, KeysBySlot, key_slot
+from miniredis.keyspace.slots import ALL_SLOTS, KeysBySlot
 from miniredis.wire.replies import Push
 from miniredis.wire.requests import Request
 from serving.clock import RunningTime
@@ -48,6 +48,15 @@ The second delay is the node timeout, within these bounds.
 SILENT_LINK_MS = 60_000  # added to the node timeout; then an inbound link is closed
 
 
+class Routes(NamedTuple):
+    """What decides whether a client may go on waiting on this node."""
+
+    is_up: bool
+    master: Node  # of this node's shard
+    slots: int  # of that master
+    moving: int  # the slots that this node is importing or migrating
+
+
 class Cluster:
     """The view of one node, and the parts that act on it.  It implements `contract.ClusterNode`.
 
@@ -59,6 +68,7 @@ class Cluster:
         self.engine, self.settings, self.view = engine, engine.settings, view
         self.bus_port, self.dial, self.store = bus_port, dial, store
         self._running = RunningTime(engine.monotonic_ms, step_max=2 * TICK_MS)
+        self._wall_ahead_ms = 0  # how far the wall clock is ahead of `running_ms`
         self.links: dict[Link, None] = {}
         self.gossip, self.failures, self.failover = Gossiping(self), Failures(self), Failover(self)
         self.fast = FastRouting()
@@ -70,14 +80,15 @@ class Cluster:
         # What `settle` has last acted on.
         self._stored = ""
         self._announced: Any = None
-        self._routes: Any = None
+        self._routes = Routes(False, view.shard_master, 0, 0)
+        self._has_uncommitted_commands = False
 
         # Counters for CLUSTER INFO.
         self.sent, self.received = Counter[int](), Counter[int]()
         self.overfull_links = 0
         self._bad_peer_logged_at = NEVER
 
-        self._describe_myself()
+        self.describe_myself()
         if (master := view.myself.master) is not None:
             engine.replication.start_as_replica(master.ip, master.port)
 
@@ -87,7 +98,12 @@ class Cluster:
 
     def wall_ms(self, at: int | None) -> int:
         """Convert a time of `running_ms` to milliseconds since 1970.  What has not happened gets 0."""
-        return 0 if at is None or at == NEVER else max(0, self.engine.clock.now_ms() - (self.running_ms() - at))
+        if at is None or at == NEVER:
+            return 0
+        ahead_ms = self.engine.clock.now_ms() - self.running_ms()
+        if abs(ahead_ms - self._wall_ahead_ms) > TICK_MS:  # or rounding would give each reply another time
+            self._wall_ahead_ms = ahead_ms
+        return max(0, at + self._wall_ahead_ms)
 
     @property
     def timeout_ms(self) -> int:
@@ -120,6 +136,9 @@ class Cluster:
         view = self.view
         if view.myself.is_master:
             self._account_for_keys()
+        for node in view.others:
+            if node.has_failed:  # nodes.conf does not say since when
+                node.failed_at = self.running_ms()
         if view.others:
             self._down_until = self.running_ms() + RESTART_DELAY_MS
         self.is_running = True
@@ -142,7 +161,7 @@ class Cluster:
     def tick(self) -> None:
         if not self.is_running:
             return
-        self._describe_myself()
+        self.describe_myself()
         self.gossip.tick()
         self.failures.tick()
         self.failover.tick()
@@ -248,6 +267,23 @@ class Cluster:
 
     def settle(self) -> None:
         """Bring replication, the cluster's state, the clients and the other nodes in line with the view."""
+        self._apply_view()
+        self._announce_news()
+
+    def settle_command(self) -> None:
+        """Apply what a command has changed.  The server calls `commit_commands` before it sends any reply."""
+        self._apply_view()
+        self._has_uncommitted_commands = True
+
+    def commit_commands(self) -> None:
+        """Make the changes of this turn's commands durable, and tell the other nodes."""
+        if self._has_uncommitted_commands:
+            self._has_uncommitted_commands = False
+            self.save()
+            self._announce_news()
+
+    def _apply_view(self) -> None:
+        """Draw the consequences for this node and its clients."""
         view, myself = self.view, self.view.myself
         self._follow_master()
         for node in view.nodes.values():
@@ -256,14 +292,20 @@ class Cluster:
 
         moving = sum(1 << slot for slot in {*view.migrating, *view.importing})
         self.fast.use(myself.slots & ~moving if self.is_up else 0)
-        if (routes := (self.is_up, view.shard_master.slots, moving)) != self._routes:
+        routes = Routes(self.is_up, view.shard_master, view.shard_master.slots, moving)
+        if routes != self._routes:
+            self._tell_waiting_clients(self._routes, routes)
             self._routes = routes
-            self._redirect_waiting_clients()
 
-        # News need not wait for the next PING.  But it must be durable first, or a restart could take it back.
+    def _announce_news(self) -> None:
+        """Send news without waiting for the next PING.  It is made durable first, or a restart could take it back."""
+        view = self.view
+        myself = view.myself
+        # It is no news that the target of a move has claimed the slot.  After a restart, ASK would still lead there.
+        slots = myself.slots | sum(1 << slot for slot in view.migrating)
         suspects = [node for node in view.nodes.values() if node.is_suspected]
         has_offset = self.engine.replication_offset > 0
-        news = (myself.master, myself.config_epoch, myself.slots, len(view.others), suspects, has_offset)
+        news = (myself.master, myself.config_epoch, slots, len(view.others), suspects, has_offset)
         if news != self._announced:
             self._announced = news
             self.save()
@@ -275,7 +317,8 @@ class Cluster:
             self.store(text)
             self._stored = text
 
-    def _describe_myself(self) -> None:
+    def describe_myself(self) -> None:
+        """Take this node's announced address and its flags from the settings."""
         settings, myself = self.settings, self.view.myself
         myself.ip = settings.cluster_announce_ip or myself.ip
         myself.port = settings.cluster_announce_port or settings.port
@@ -308,20 +351,35 @@ class Cluster:
             level = logging.INFO if is_up else logging.WARNING
             logger.log(level, text, "ok" if is_up else "fail", self.settings.port, extra={"event": event})
 
-    def _redirect_waiting_clients(self) -> None:
-        """Tell the blocked clients and the shard subscribers whose slot is not served here any more.
+    def _tell_waiting_clients(self, old: Routes, new: Routes) -> None:
+        """Tell the blocked clients and the shard subscribers of the slots whose routes have changed."""
+        if new.master is old.master:
+            changed = (old.slots ^ new.slots) | (old.moving ^ new.moving)
+            kept = old.slots & new.slots
+        else:  # after a failover, each slot of the shard has a new owner
+            changed = ALL_SLOTS
+            kept = 0
+        self._redirect_blocked_clients(changed if new.is_up == old.is_up else ALL_SLOTS)
+        self._end_shard_subscriptions(changed & ~kept)
+
+    def _redirect_blocked_clients(self, slots: int) -> None:
+        """Send an error to the clients that wait for keys of `slots`, if these are not served here any more.
 
         A client that waits for a key of a moving slot goes on waiting, on both nodes, until the move has ended.
         """
-        engine, view = self.engine, self.view
-        for session, blocked in list(engine.waiting.sessions.items()):
-            text = routing.refusal(self, session, blocked.command, blocked.wait.keys) if blocked.wait.keys else None
+        waiting = self.engine.waiting
+        for session in waiting.by_slot.within(slots):
+            blocked = waiting.sessions[session]
+            text = routing.refusal(self, session, blocked.command, blocked.wait.keys)
             if text and not text.startswith(("ASK", "TRYAGAIN")):
-                engine.waiting.interrupt(session, RedisError(text))
-        channels = engine.pubsub.shard_channels
-        for channel in [channel for channel in channels if not view.shard_master.slots >> key_slot(channel) & 1]:
-            for session in cast("list[Session]", list(channels[channel])):
+                waiting.interrupt(session, RedisError(text))
+
+    def _end_shard_subscriptions(self, slots: int) -> None:
+        """Send `sunsubscribe` for the channels of `slots`.  Their clients must find the new owner and subscribe again."""
+        pubsub = self.engine.pubsub
+        for channel in pubsub.shard_channels_by_slot.within(slots):
+            for session in cast("list[Session]", list(pubsub.shard_channels[channel])):
                 del session.shard_channels[channel]
-                engine.pubsub.unsubscribe(channels, channel, session)
+                pubsub.unsubscribe(pubsub.shard_channels, channel, session)
                 session.push(Push([b"sunsubscribe", channel, len(session.shard_channels)]))
                 session.state_changed()

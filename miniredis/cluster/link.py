@@ -52,6 +52,7 @@ class Link:
         self.cluster, self.node = cluster, node
         self.is_inbound = node is None
         self.created_at = self.heard_at = cluster.running_ms()
+        self.created_wall_ms = cluster.engine.clock.now_ms()
         self._input = bytearray()
         cluster.links[self] = None
 

@@ -4,7 +4,7 @@
     1c97..  127.0.0.1:7000@17000 myself,master  -       0    0     1      connected  0-5460 [5061->-b5a2..]
 
 The file has more facts behind the address, and a last line with two epochs.  redis-server reads our file, and we read its.
-Our file leaves out who is reachable, so that it changes only when the configuration does.
+Our file says who has failed.  It leaves out mere suspicions, times and the state of links, so that it seldom changes.
 
 Source: Redis 7.2 `cluster.c`, clusterGenNodeDescription and clusterLoadConfig.
 """
@@ -50,7 +50,7 @@ def file_text(view: View) -> str:
     lines = []
     for node in (view.myself, *view.others):
         facts = f",{node.hostname},tls-port=0,shard-id={node.shard_id}"
-        lines.append(_line(view, node, facts, node.flags & ~(messages.PFAIL | messages.FAIL), "0 0", is_connected=True))
+        lines.append(_line(view, node, facts, node.flags & ~messages.PFAIL, "0 0", is_connected=True))
     return "\n".join([*lines, f"vars currentEpoch {view.current_epoch} lastVoteEpoch {view.last_vote_epoch}", ""])
 
 
@@ -104,6 +104,8 @@ def _node(row: re.Match[str], random: Random) -> Node:
         "noaddr" in flags,
         "nofailover" in flags,
     )
+    if "fail" in flags and "myself" not in flags:
+        node.failed_at = 0
     node.config_epoch = int(row["epoch"]) if node.is_master else 0
     if max(node.port, node.bus_port) > 65535 or (row["slots"] and not node.is_master):
         raise ValueError(f"cannot understand {row[0][:200]!r}")

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from functools import partial
 from posixpath import join
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from durable.disk import Disk
 from durable.replace_file import replace_file
@@ -66,6 +66,7 @@ class Bus:
             raise StartError(f"a node keeps its state in {self.path}, but cannot write it: {error}") from None
         self.settings.on_change(lambda _: self._follow_bind(), "bind")
         self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port", "cluster-announce-ip")
+        self.settings.on_change(lambda _: self.cluster.describe_myself())
         self._warn_if_open()
 
     def start(self) -> None:
@@ -76,7 +77,13 @@ class Bus:
         self.listener.stop_accepting()
         self.cluster.stop()
 
+    def open_sockets(self) -> list[Socket]:
+        """Return the connections with other nodes, except those that are still connecting."""
+        return [cast(Socket, link.wire) for link in self.cluster.links if link.wire.peer_ip]
+
     def _tick(self) -> None:
+        if self.server.engine.pause.is_asleep:
+            return
         self.server.engine.refresh_time()
         self.cluster.tick()
         self.server.after_background_work()
@@ -130,6 +137,7 @@ class Socket(Connection):
             self.abort()
             return
         self.local_ip, self.peer_ip = own_end[0], other_end[0]
+        self.server.sleeping.hold_if_asleep(self)
         while self.early:
             self.send(self.early.pop(0))
 

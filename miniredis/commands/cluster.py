@@ -51,8 +51,7 @@ def subcommand(
             cluster = cast("Cluster", session.engine.cluster or switched_off(session))
             reply = handler(cluster, *words)
             if flags & ADMIN:
-                cluster.settle()
-                cluster.save()
+                cluster.settle_command()
             return reply
 
         run.__doc__ = handler.__doc__
@@ -154,15 +153,19 @@ def _address(cluster: Cluster, node: Node) -> list[Any]:
 
 @subcommand("SHARDS", LOADING | STALE, since="7.0.0")
 def shards(cluster: Cluster) -> list[Any]:
-    """Return each master with its slots and its replicas.  O(N) in the nodes."""
+    """Return each shard with its slots and its nodes.  O(N) in the nodes."""
     view = cluster.view
+    owners = {master.shard_id: master for master in view.voters}
+    members = {node: [node, *view.replicas_of(node)] for node in (view.myself, *view.others) if node.is_master}
+    for master in list(members):
+        if not master.slots and master.shard_id in owners:  # it was replaced, and has not returned as a replica yet
+            members[owners[master.shard_id]] += members.pop(master)
     return [
         {
             b"slots": [slot for pair in ranges_of(master.slots) for slot in pair],
-            b"nodes": [_details(cluster, node) for node in (master, *view.replicas_of(master))],
+            b"nodes": [_details(cluster, node) for node in shard],
         }
-        for master in (view.myself, *view.others)
-        if master.is_master
+        for master, shard in members.items()
     ]
 
 
@@ -190,11 +193,11 @@ def _health(cluster: Cluster, node: Node) -> bytes:
 @subcommand("LINKS", since="7.0.0")
 def links(cluster: Cluster) -> list[dict[bytes, Any]]:
     """Describe each connection of the cluster bus.  O(N) in the nodes."""
-    return [
+    described: list[dict[bytes, Any]] = [
         {
             b"direction": b"from" if link.is_inbound else b"to",
             b"node": link.node.id.encode(),
-            b"create-time": cluster.wall_ms(link.created_at),
+            b"create-time": link.created_wall_ms,
             b"events": b"rw" if link.wire.unsent_bytes else b"r",
             b"send-buffer-allocated": link.wire.unsent_bytes,
             b"send-buffer-used": link.wire.unsent_bytes,
@@ -202,6 +205,7 @@ def links(cluster: Cluster) -> list[dict[bytes, Any]]:
         for link in cluster.links
         if link.node is not None
     ]
+    return sorted(described, key=lambda link: (link[b"node"], link[b"direction"] == b"from"))
 
 
 @subcommand("MYID")

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from xxhash import xxh3_64_intdigest
 
 from miniredis.clients.blocking import Wait
-from miniredis.clients.pausing import ALL
 from miniredis.command import ADMIN, COMMANDS, LOADING, NOSCRIPT, STALE, command
 from miniredis.errors import NoSuchKey, RedisError, wrong_subcommand
 from miniredis.keyspace import digest
@@ -75,12 +74,11 @@ def debug_help(session: Session) -> list[Status]:
 
 @subcommand("SLEEP", 1)
 def sleep(session: Session, seconds: bytes) -> Any:
-    """Answer no client for the given number of seconds."""
-    engine = session.engine
+    """Answer no client and no other server for the given number of seconds."""
     milliseconds = round((parse_float(seconds) or 0.0) * 1000)
-    if milliseconds <= 0 or session.in_exec:
+    if milliseconds <= 0:
         return OK
-    engine.pause.begin(ALL, milliseconds)
+    session.engine.pause.sleep(milliseconds)
     return Wait((), milliseconds, timeout_reply=OK)
 
 

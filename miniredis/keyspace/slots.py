@@ -13,12 +13,16 @@ import re
 from binascii import crc_hqx
 from collections import defaultdict
 from functools import lru_cache
+from typing import Generic, TypeVar
 
 from miniredis.keyspace.buckets import Buckets
+from serving.shrinking import shrink
 
 SLOTS = 16384
 ALL_SLOTS = (1 << SLOTS) - 1
 OPENING_BRACE = ord("{")
+
+Item = TypeVar("Item")
 
 
 def key_slot(key: bytes) -> int:
@@ -54,6 +58,37 @@ def ranges_of(slots: int) -> tuple[tuple[int, int], ...]:
     ((0, 99), (500, 500))
     """
     return tuple((run.start(), run.end() - 1) for run in re.finditer("1+", digits_of(slots)))
+
+
+class SlotIndex(Generic[Item]):
+    """Channels or blocked clients by their slots, so that the move of one slot need not look at all of them."""
+
+    def __init__(self) -> None:
+        self._items: dict[int, dict[Item, None]] = {}
+
+    def add(self, key: bytes, item: Item) -> None:
+        """Enter `item` under the slot of `key`."""
+        self._items.setdefault(key_slot(key), {})[item] = None
+
+    def remove(self, key: bytes, item: Item) -> None:
+        """Remove `item`, which was added with `key`."""
+        slot = key_slot(key)
+        items = self._items[slot]
+        del items[item]
+        if items:
+            shrink(items)
+        else:
+            del self._items[slot]
+            shrink(self._items)
+
+    def within(self, slots: int) -> list[Item]:
+        """Return the items of a set of slots."""
+        found: list[Item] = []
+        if self._items:
+            for first, last in ranges_of(slots):
+                for slot in range(first, last + 1):
+                    found.extend(self._items.get(slot, ()))
+        return found
 
 
 class KeysBySlot(Buckets):

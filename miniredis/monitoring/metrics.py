@@ -61,6 +61,8 @@ def admin_of(server: Server) -> Admin:
     def health_error() -> str | None:
         if server.engine.loading:
             return "loading"
+        if server.engine.pause.is_asleep:
+            return "asleep"
         return "cannot write" if server.engine.write_error else None
 
     return Admin("miniredis", metrics_of(server), health_error, browsers=Guard(server.settings.allowed_hosts))

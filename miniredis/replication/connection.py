@@ -48,6 +48,7 @@ class MasterConnection(Client):
         self.session = session = Session(engine, address=ends[0], local_address=ends[1])
         session.connection = self
         session.become_master()
+        self.server.sleeping.hold_if_asleep(self)
         if self.replica.state == CONNECTING:
             self.replica.connected(session, self.server.persistence)
             self.server.after_background_work()

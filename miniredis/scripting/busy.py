@@ -56,6 +56,8 @@ class BusyScript:
         script is written first, and under `always` fsynced.
         """
         server = self.server
+        if server.bus is not None:
+            server.bus.cluster.commit_commands()
         server.persistence.keep_now()
         if not server.failed:
             server.answering.pop(client, None)

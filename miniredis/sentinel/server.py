@@ -30,6 +30,7 @@ from serving.clock import Clock
 from serving.config import SettingError
 from serving.connection import Connection, Limits
 from serving.encodings import decode_bytes
+from serving.fairness import UNINTERRUPTED_COMMANDS
 from serving.listener import Endpoint, Listener, Tcp, Unix
 from serving.open_connections import OpenConnections
 from serving.program import StartError
@@ -191,17 +192,24 @@ class Client(Connection):
             return
         self.requests += self.reader.receive(data)
         self.check_query_buffer(self.reader.buffered)
-        self.resumed()
+        self._run_requests(at_least=UNINTERRUPTED_COMMANDS)
 
     def resumed(self) -> None:
+        self._run_requests(at_least=1)
+
+    def _run_requests(self, at_least: int) -> None:
         """Run requests.  A client that sends many must give way, or the sentinel would miss its ticks."""
-        session, began = self.session, self.loop.time()
+        session = self.session
+        began = self.loop.time()
+        done = 0
         while self.requests and not self.held and not self._wait_for_name(self.requests[0]):
             self.heard = True
             self.write(session.execute(self.requests.popleft()))
             if session.closing:
                 self.close()
-            began = self.count_work(began)
+            done += 1
+            if done >= at_least or not self.requests:
+                began = self.count_work(began)
         self.idle_allowed = bool(session.channels or session.patterns)
         if self.reader.error is not None and not self.requests:
             self.write(self.reader.error.reply())

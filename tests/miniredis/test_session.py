@@ -1,5 +1,6 @@
 """One client: the order of its replies, the checks before a command, and what ends it."""
 
+from itertools import count
 from random import Random
 
 import pytest
@@ -126,3 +127,18 @@ def test_wake_is_an_alias_of_connection():
     session = Redis().client
     session.wake = connection = object()
     assert session.wake is session.connection is connection
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+def test_the_first_eight_commands_of_each_pipeline_run_together_on_a_busy_machine(fast_paths):
+    redis = Redis(fast_paths=fast_paths)
+    redis.clock.monotonic_us = count(redis.clock.us, 20_000).__next__
+    session = redis.client
+    session.connection = object()  # without one, a session never gives way
+    for _ in range(2):
+        session.run([[b"PING"]] * 10)
+        turns = [redis.said(session)]
+        while session.queue:
+            session.go_on()
+            turns.append(redis.said(session))
+        assert [replies.count(b"PONG") for replies in turns] == [8, 1, 1]

@@ -1,9 +1,12 @@
 """Nodes join, leave, restart and take over.  `mini simulate redis-cluster` mixes all this with faults."""
 
 import asyncio
+from unittest.mock import patch
 
 from durable.replace_file import replace_file
-from tests.miniredis.cluster.stories import begun, formed, node_in, open_slot, part, soon
+from miniredis.cluster import routing
+from tests.miniredis.cluster.bench import Bench
+from tests.miniredis.cluster.stories import begun, formed, give_slot, node_in, open_slot, part, said, soon
 from tests.miniredis.replication.cluster import simulated
 
 
@@ -92,7 +95,9 @@ async def test_a_node_reports_its_shards_and_links(cluster):
     assert first[:3] == [b"slots", [0, 8191], b"nodes"]
     assert [(node[1].decode(), node[-1]) for node in first[3]] == [(a.id, b"online"), (replica.id, b"online")]
     assert await a("CLUSTER MYSHARDID") == await replica("CLUSTER MYSHARDID") != await b("CLUSTER MYSHARDID")
-    assert sorted(link[1] for link in await a("CLUSTER LINKS")) == [b"from", b"from", b"to", b"to"]
+    links = await a("CLUSTER LINKS")
+    pairs = [(way, peer) for peer in sorted([b.id, replica.id]) for way in (b"to", b"from")]
+    assert [(link[1], link[3].decode()) for link in links] == pairs
     assert await a.info("redis_mode", "cluster_enabled", "cluster_connections") == ["cluster", "1", "4"]
 
 
@@ -101,3 +106,75 @@ async def test_config_set_cannot_switch_on_the_tls_that_the_start_refuses(cluste
     (a,) = await formed(cluster, 1)
     assert "a cluster has no TLS here" in await a("CONFIG SET tls-cluster yes")
     assert await a("CONFIG GET tls-cluster") == [b"tls-cluster", b"no"]
+
+
+@simulated
+async def test_a_dead_master_stays_in_the_shard_of_its_successor(cluster):
+    a, b, _, replica = await formed(cluster, 3, 1)
+    cluster.world.kill(a.name)
+    await soon(lambda: part(b).view.nodes[replica.id].slots)
+    shards = sorted((shard[1], [node[-1] for node in shard[3]]) for shard in await b("CLUSTER SHARDS"))
+    assert shards == [([0, 5460], [b"online", b"fail"]), ([5461, 10922], [b"online"]), ([10923, 16383], [b"online"])]
+
+
+def test_reported_times_do_not_vary_with_the_rounding_of_two_clocks():
+    redis = Bench("a").redis
+    before = [redis.ask("CLUSTER LINKS"), redis.ask("CLUSTER NODES")]
+    with patch.object(redis.clock, "now_ms", return_value=redis.clock.now_ms() + 1):
+        assert [redis.ask("CLUSTER LINKS"), redis.ask("CLUSTER NODES")] == before
+
+
+@simulated
+async def test_a_new_announced_address_shows_at_once(cluster):
+    (a,) = await formed(cluster, 1)
+    change = "CONFIG SET cluster-announce-port 7 cluster-announce-bus-port 8 cluster-announce-hostname a.test"
+    assert b":7@8,a.test myself" in await a(change, "CLUSTER NODES")
+
+
+@simulated
+async def test_a_failover_ends_the_shard_subscriptions_on_each_node_of_that_shard(cluster):
+    a, b, winner, other = await formed(cluster, 2, 2)
+    channels = {a: "bar", winner: "bar", other: "bar", b: "foo"}
+    clients = {node: await node.client() for node in channels}
+    for node, channel in channels.items():
+        await said(clients[node], f"SSUBSCRIBE {channel}")
+    await winner("CLUSTER FAILOVER")
+    await asyncio.sleep(2)
+    heard = [await said(client, "PING") for client in clients.values()]
+    assert heard == [[b"sunsubscribe", b"bar", 0]] * 3 + [[b"pong", b""]]
+
+
+def test_a_change_of_one_slot_looks_at_no_client_of_another():
+    redis = Bench("e").redis
+    redis.engine.cluster.is_up = True
+    redis.engine.cluster.settle()
+    for key in ("foo", "bar"):
+        redis("BLPOP", key, 0, client=redis.connect())
+        redis("SSUBSCRIBE", key, client=redis.connect())
+    with patch.object(routing, "refusal", wraps=routing.refusal) as refusal:
+        redis.ask("CLUSTER SETSLOT 5061 NODE", "a" * 40)
+    assert [list(call.args[-1]) for call in refusal.call_args_list] == [[b"bar"]]
+    assert redis.ask("PUBSUB SHARDCHANNELS") == ["foo"]
+
+
+@simulated
+async def test_each_step_of_a_move_writes_one_file_and_the_new_owner_is_durable_before_the_reply(cluster):
+    a, b = await formed(cluster, 2, 0, "cluster-node-timeout 9000")
+    with patch.object(part(b), "store", wraps=part(b).store) as store:
+        await open_slot(12182, b, a)
+        await give_slot(12182, b, a)
+    assert store.call_count == 2
+    for node in (a, b):
+        cluster.world.power_loss(node.name)
+    for node in (a, b):
+        assert b" 0-8191 12182\n" in node.disk.read("nodes.conf")
+
+
+@simulated
+async def test_the_changes_of_a_pipeline_become_durable_together(cluster):
+    a = await node_in(cluster, "a")
+    await asyncio.sleep(1)
+    with patch.object(part(a), "store", wraps=part(a).store) as store:
+        await a(*(f"CLUSTER ADDSLOTS {slot}" for slot in range(20)))
+    await restart(cluster, a)
+    assert (store.call_count, (await a("CLUSTER SLOTS"))[0][:2]) == (1, [0, 19])
