@@ -259,6 +259,23 @@ def test_the_wait_grows_if_a_better_replica_shows_up_meanwhile():
     assert 1500 <= time_to_election_ms(bench) <= 2000
 
 
+def test_equal_replicas_wait_for_different_times():
+    waits = set()
+    for seed in range(4):
+        bench = Bench("r")
+        bench.engine.random.seed(seed)
+        bench.fail("a")
+        waits.add(time_to_election_ms(bench))
+    assert len(waits) > 1
+
+
+def test_a_replica_tells_its_rivals_its_offset_when_the_master_fails():
+    bench = Bench("r")
+    bench.outbox.clear()
+    bench.fail("a")
+    assert "s" in bench.receivers(Type.PONG)
+
+
 def test_a_candidate_asks_in_a_new_epoch_that_is_durable():
     request, file = candidate().last_sent(Type.AUTH_REQ)
     assert (request.current_epoch, request.config_epoch, request.slots) == (EPOCH + 1, 1, slot_range(0, 99))
@@ -278,6 +295,13 @@ def test_the_majority_does_not_shrink_during_an_election():
     bench = candidate()
     bench.redis.ask("CLUSTER DELSLOTSRANGE 300 16383")
     assert not wins_with(bench, "bc")
+
+
+def test_a_vote_is_void_once_its_master_has_lost_all_slots():
+    bench = candidate()
+    wins_with(bench, "bc")
+    bench.redis.ask("CLUSTER DELSLOTSRANGE 100 199")
+    assert not wins_with(bench, "d")
 
 
 def test_an_election_ends_after_two_node_timeouts():
@@ -394,6 +418,13 @@ def test_the_replica_asks_as_soon_as_it_has_all_writes_of_its_paused_master(flag
     bench.redis.ask("CLUSTER FAILOVER")
     bench.hear("a", Type.PING, message_flags=flags, offset=offset)
     assert (bench.receivers(Type.MFSTART), bool(bench.receivers(Type.AUTH_REQ))) == ("a", asks)
+
+
+def test_the_offset_of_a_replica_does_not_count_before_its_resync():
+    bench = Bench("r")
+    bench.redis.ask("CLUSTER FAILOVER")
+    bench.hear("a", Type.PING, message_flags=messages.PAUSED, offset=0)
+    assert bench.receivers(Type.AUTH_REQ) == ""
 
 
 def test_a_forced_failover_does_not_wait_for_the_master():

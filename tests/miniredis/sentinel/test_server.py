@@ -227,3 +227,14 @@ async def test_a_client_of_the_first_socket_does_not_hear_the_id_before_it_is_du
     own_id = await (await client()).call("SENTINEL", "MYID")
     assert own_id in cluster.world.host("s").disk.read("sentinel.conf")
     await starting
+
+
+@simulated
+async def test_a_short_pipeline_runs_whole_although_its_turn_is_used(cluster, monkeypatch):
+    monkeypatch.setattr("serving.connection.TURN_SECONDS", 0)
+    server = await started(cluster)
+    client = Client(await asyncio.open_connection("s", server.settings.port))
+    await client.pipeline([[b"PING"]])
+    (connection,) = server.connections
+    connection.data_received(b"PING\r\n" * 10)
+    assert len(connection.requests) == 2
