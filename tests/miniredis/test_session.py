@@ -130,15 +130,15 @@ def test_wake_is_an_alias_of_connection():
 
 
 @pytest.mark.parametrize("fast_paths", [True, False])
-def test_the_first_eight_commands_of_each_pipeline_run_together_on_a_busy_machine(fast_paths):
+def test_the_first_five_commands_of_each_pipeline_run_together_on_a_busy_machine(fast_paths):
     redis = Redis(fast_paths=fast_paths)
     redis.clock.monotonic_us = count(redis.clock.us, 20_000).__next__
     session = redis.client
     session.connection = object()  # without one, a session never gives way
     for _ in range(2):
-        session.run([[b"PING"]] * 10)
+        session.run([[b"PING"]] * 7)
         turns = [redis.said(session)]
         while session.queue:
             session.go_on()
             turns.append(redis.said(session))
-        assert [replies.count(b"PONG") for replies in turns] == [8, 1, 1]
+        assert [replies.count(b"PONG") for replies in turns] == [5, 1, 1]

@@ -236,5 +236,5 @@ async def test_a_short_pipeline_runs_whole_although_its_turn_is_used(cluster, mo
     client = Client(await asyncio.open_connection("s", server.settings.port))
     await client.pipeline([[b"PING"]])
     (connection,) = server.connections
-    connection.data_received(b"PING\r\n" * 10)
+    connection.data_received(b"PING\r\n" * 7)
     assert len(connection.requests) == 2
