@@ -23,9 +23,6 @@ SLICE_BYTES = 32 * 1024
 """The size of a connection's first slice.  Even the smallest requests of this much input take only milliseconds."""
 TURN_SECONDS = 0.004
 """How long one connection may work before it gives way.  Shorter turns would make the batches of a log too small."""
-UNINTERRUPTED_COMMANDS = 5
-"""So many commands of a Redis pipeline run before the clock may end its turn.  The clock also counts the time in which the
-process did not run.  So on a busy machine it would split even short pipelines, which Redis runs whole."""
 SLICE_BYTES_MAX = 128 * 1024
 """The size of the largest slice.  Cutting large values into small slices would halve their rate.  The price is one
 long turn, of some tens of milliseconds, if tiny requests follow large ones."""

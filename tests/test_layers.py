@@ -103,6 +103,7 @@ CONNECTIONS = {
     "minirabbit/cluster/port.py",
     "miniredis/client.py",
     "miniredis/cluster/sockets.py",
+    "miniredis/process/sleeping.py",
     "miniredis/replication/connection.py",
     "kvstore/network/peers.py",
     "kvstore/api/redis_connection.py",

@@ -24,13 +24,12 @@ from miniredis.sentinel.session import Session
 from miniredis.sentinel.typed_settings import SentinelSettings
 from miniredis.settings.option_kinds import dialed
 from miniredis.wire.replies import encode_error
-from miniredis.wire.requests import Request, RequestReader
+from miniredis.wire.requests import UNINTERRUPTED_COMMANDS, Request, RequestReader
 from serving.background import Background
 from serving.clock import Clock
 from serving.config import SettingError
 from serving.connection import Connection, Limits
 from serving.encodings import decode_bytes
-from serving.fairness import UNINTERRUPTED_COMMANDS
 from serving.listener import Endpoint, Listener, Tcp, Unix
 from serving.open_connections import OpenConnections
 from serving.program import StartError
