@@ -44,7 +44,7 @@ from .matching.callers import short
 from .matching.client_address import UNIX_SOCKET, Prefixes
 from .matching.verdicts import strictness
 from .responses.headers import Field, HeaderWriter, Spoken, limit_prefix, policy_item, retry_after
-from .stores.failing import Blind, Guard, OnFailure, guarded, hit
+from .stores.failing import Blind, Guard, OnFailure, guarded, guarded_with_timeout, hit
 
 Result = TypeVar("Result")
 HowMuch = str | Limit | Sequence[Limit] | None
@@ -98,6 +98,7 @@ class RouteLimit:
     name        routes with the same name, limit and store share their count; without a name each route has its own
     store       keeps the state: a RedisStore, or by default a new MemoryStore
     on_failure  while the store is down: open, closed or local.  The default is open, or what a GuardedStore says
+    timeout_ms  how long a request waits for a RedisStore before `on_failure` decides.  The default is 50
     """
 
     def __init__(
@@ -109,6 +110,7 @@ class RouteLimit:
         cost: int = 1,
         store: Store | AsyncStore | None = None,
         on_failure: OnFailure | None = None,
+        timeout_ms: int | None = None,
     ) -> None:
         """Check the limit and set up the store.  Raises LimitError, TypeError, ValueError."""
         check_functions(key=key)
@@ -125,7 +127,10 @@ class RouteLimit:
                 on_failure = None
         self._key, self._name, self._cost, self._on_failure = key, name, cost, on_failure
         self._headers = HeaderWriter()
-        self.store = guarded(store, on_failure or "open")
+        if timeout_ms is None:
+            self.store = guarded(store, on_failure or "open")
+        else:
+            self.store = guarded_with_timeout(store, on_failure or "open", timeout_ms)
 
     async def __call__(self, request: HTTPConnection, response: Response) -> None:
         """Count the request or the WebSocket handshake; FastAPI calls this.  Raises TooManyRequests."""

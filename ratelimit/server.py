@@ -31,8 +31,7 @@ from .matching.verdicts import Verdict
 from .service.busiest import Busiest
 from .service.http_api import HttpApi
 from .service.typed_settings import ServiceSettings
-from .stores.circuit_breaker import CircuitBreaker
-from .stores.failing import GuardedStore
+from .stores.failing import GuardedStore, store_breaker
 from .stores.memory import MemoryStore
 
 logger = logging.getLogger("ratelimit")
@@ -58,7 +57,7 @@ def store_of(
         raise StartError(str(error)) from None
     timeout_ms = settings.store_timeout_ms
     memory = MemoryStore(settings.max_keys) if "max-keys" in settings.where else None  # for the time of an outage
-    breaker = CircuitBreaker(open_ms_max=2000)  # a probe costs little, and limits are not enforced until one succeeds
+    breaker = store_breaker()
     return GuardedStore(RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=breaker, memory=memory)
 
 

@@ -73,6 +73,8 @@ class Registry(ABC):
         try:
             return await link.call(*words)
         except (StoreUnavailable, ReplyError) as error:
+            if str(error).startswith("READONLY"):  # a master that was demoted: the name may lead to its successor
+                link.redial(str(error))
             self._links.rotate(-1)
             raise RegistryDown(str(error).removeprefix("Redis at ")) from None
 

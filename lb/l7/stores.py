@@ -10,8 +10,7 @@ from ratelimit.idempotency.handler import Handler
 from ratelimit.idempotency.policy import Policy
 from ratelimit.idempotency.redis_store import RedisStore as KeysInRedis
 from ratelimit.idempotency.store import Store
-from ratelimit.stores.circuit_breaker import CircuitBreaker
-from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.failing import GuardedStore, store_breaker
 from ratelimit.stores.memory import MemoryStore
 from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
@@ -30,7 +29,7 @@ class Stores:
             self.limits, self._keys = MemoryStore(now_ms=now_ms), idempotency.MemoryStore(now_ms)
         else:
             link = RedisLink(url, timeout_ms=timeout_ms, random=random, dial=create_connection)
-            self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=CircuitBreaker(), now_ms=now_ms)
+            self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=store_breaker(), now_ms=now_ms)
             self._keys = KeysInRedis(link)
         self._random = random
         self._handlers: dict[Idempotency, Handler] = {}

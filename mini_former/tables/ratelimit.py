@@ -49,7 +49,10 @@ NAMES: dict[str, dict[str, str]] = {
         "ratelimit.service.http_api": "FIELD_NAMES FORBIDDEN Handler TOP_MOST USAGE as_response json_response"
     },
     "ratelimit.stores.memory": {"ratelimit.stores.shards": "SWEPT_AT_ONCE TICKS TRIES TRIES_MAX"},
-    "ratelimit.stores.redis": {"ratelimit.stores.sync_redis": "SyncRedisStore"},
+    "ratelimit.stores.redis": {
+        "ratelimit.stores.sync_redis": "SyncRedisStore",
+        "ratelimit.stores.redis_cluster": "Unheard",
+    },
     "ratelimit.stores.redis_link": {"ratelimit.stores.redis_address": "AddressError without_password"},
     "ratelimit.timeout": {"ratelimit.timeout": "Patience=PauseAwareTimeout"},
 }

@@ -14,7 +14,7 @@ from hashlib import sha1
 from importlib.resources import files
 from typing import Protocol, cast
 
-from ..stores.redis_cluster import REDIRECTIONS_MOST, Nodes
+from ..stores.redis_cluster import Nodes
 from ..stores.redis_link import RedisLink
 from .record import Claim, Outcome, Verdict
 from .store import StoreUnavailable
@@ -30,7 +30,7 @@ class Link(Protocol):
 
 
 class RedisStore:
-    """A Store on `link`.  With a RedisLink, it follows the MOVED redirections of a Redis Cluster.
+    """A Store on `link`.  With a RedisLink, it follows the redirections of a Redis Cluster.
 
     ttl_ms   how long a record outlives its last change; at least as long as a client may try again
     now_ms   None: the server's clock
@@ -47,7 +47,7 @@ class RedisStore:
         if not callable(getattr(link, "call", None)):
             raise TypeError(f"an idempotency RedisStore asks through a RedisLink, not {link!r}")
         self._link, self._prefix, self._now_ms = link, prefix, now_ms
-        self._nodes = Nodes(link) if isinstance(link, RedisLink) else None
+        self._nodes = Nodes(link, prefix) if isinstance(link, RedisLink) else None
         self._ttl_ms = b"%d" % ttl_ms
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome:
@@ -83,17 +83,12 @@ class RedisStore:
 
     async def _call(self, key: bytes, *arguments: bytes) -> object:
         """Send a command to the node that holds `key`.  Raises StoreUnavailable, with the server's error text if any."""
-        link = self._link if self._nodes is None else self._nodes.link_of(key.decode())
-        for _ in range(REDIRECTIONS_MOST):
-            try:
-                return await link.call(*arguments)
-            except Exception as error:
-                if self._nodes is None or not str(error).startswith("MOVED "):
-                    unavailable = StoreUnavailable(str(error) or type(error).__name__)
-                    unavailable.sent = getattr(error, "sent", True)
-                    unavailable.cause = getattr(error, "cause", "store")
-                    if self._nodes is not None and isinstance(error, OSError) and unavailable.cause != "own limit":
-                        self._nodes.forget(link)
-                    raise unavailable from error
-                link = self._nodes.redirected(str(error))
-        raise StoreUnavailable("too many redirections")
+        try:
+            if self._nodes is None:
+                return await self._link.call(*arguments)
+            return await self._nodes.call(key.decode(), *arguments)
+        except Exception as error:
+            unavailable = StoreUnavailable(str(error) or type(error).__name__)
+            unavailable.sent = getattr(error, "sent", True)
+            unavailable.cause = getattr(error, "cause", "store")
+            raise unavailable from error

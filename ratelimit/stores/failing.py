@@ -30,6 +30,7 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import lru_cache
+from math import inf
 from typing import Any, Literal, get_args
 
 from ..callbacks import awaited
@@ -51,6 +52,8 @@ CONNECT_MS = 1000
 """How long `connect` waits for a store at the start."""
 RETRY_MS = 1000
 """The shortest wait that a closed rule reports, since nobody knows when the store will be back."""
+PROBE_MS = 2000
+"""The longest time for which a store's circuit breaker stays open.  Limits are not enforced until a probe succeeds."""
 LOCAL_KEYS = 100_000
 """How many keys `local` remembers for each limit."""
 
@@ -238,14 +241,17 @@ class GuardedStore(Guard):
                 with PauseAwareTimeout(self._timeout_s):
                     decisions = await self.store.hit(asks, now_ms)
             except OSError as error:  # this includes TimeoutError and StoreUnavailable
-                self._failed(ticket, self._with_reason(error), answers)
+                self._failed(ticket, self._with_reason(error, asks), answers)
             else:
                 self._succeeded(ticket)
                 return decisions
         return self._decide_without_store(asks, now_ms, on_failure)
 
-    def _with_reason(self, error: OSError) -> OSError:
-        """Return `error`.  A timeout without a connection gets the reason, such as a name that does not resolve."""
+    def _with_reason(self, error: OSError, asks: Sequence[Ask]) -> OSError:
+        """Return `error`, or one that says more: which node of a cluster is silent, or why there is no connection."""
+        node_failure = getattr(self.store, "node_failure", None)
+        if node_failure is not None and "CLUSTERDOWN" not in str(error):
+            error = node_failure(asks, self._timeout_s or inf) or error
         link: Any = getattr(self.store, "link", None)
         if isinstance(error, TimeoutError) and not getattr(link, "connected", True):
             return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
@@ -282,7 +288,7 @@ class GuardedStore(Guard):
             with PauseAwareTimeout(self._timeout_s):
                 await store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(error, answers)
+            self.outage.blames_store(self._with_reason(error, asks), answers)
             self._substitute.give_back(asks)
 
 
@@ -342,6 +348,26 @@ class SyncGuardedStore(Guard):
             self._substitute.give_back(asks)
 
 
+def store_breaker(timeout_ms: int = TIMEOUT_MS) -> CircuitBreaker:
+    """Return the circuit breaker for a store.  It stays open for at least `timeout_ms`, or a slow probe would not count."""
+    return CircuitBreaker(open_ms=max(RETRY_MS, timeout_ms), open_ms_max=max(PROBE_MS, timeout_ms))
+
+
+def guarded_with_timeout(store: Any, on_failure: OnFailure, timeout_ms: int) -> MemoryStore | GuardedStore:
+    """Return a store that always answers within `timeout_ms`.  Raises ValueError if `store` has a timeout of its own."""
+    if timeout_ms < 1:
+        raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more")
+    if store is None:
+        return MemoryStore()
+    if isinstance(store, MemoryStore):
+        return store
+    if isinstance(store, Guard) or not awaits(store):
+        raise ValueError(f"timeout_ms: a {type(store).__name__} has its own timeout, so set it there")
+    if hasattr(store, "with_timeout"):
+        store = store.with_timeout(timeout_ms)
+    return GuardedStore(store, timeout_ms=timeout_ms, on_failure=on_failure, breaker=store_breaker(timeout_ms))
+
+
 def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
     """Return a store that always answers: a new MemoryStore for None, or `store`, in a guard if it needs one."""
     if store is None:
@@ -349,11 +375,11 @@ def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
     if isinstance(store, MemoryStore | Guard):
         return store
     if not awaits(store):
-        return SyncGuardedStore(store, on_failure=on_failure, breaker=CircuitBreaker())
+        return SyncGuardedStore(store, on_failure=on_failure, breaker=store_breaker())
     if _link_timeout_ms(store) > 2 * TIMEOUT_MS:  # that is more than the link's default
-        advice = "to wait longer, pass GuardedStore(store, timeout_ms=...)"
+        advice = "to wait longer, give RouteLimit a timeout_ms, or pass GuardedStore(store, timeout_ms=...)"
         logger.warning("RedisLink: timeout_ms has no effect, since a hit gets %d ms; %s", TIMEOUT_MS, advice)
-    return GuardedStore(store, on_failure=on_failure, breaker=CircuitBreaker())
+    return GuardedStore(store, on_failure=on_failure, breaker=store_breaker())
 
 
 async def hit(store: Any, asks: Sequence[Ask], on_failure: OnFailure | None) -> list[Decision]:

@@ -7,6 +7,7 @@ fails now and then costs at most two lines a second, whatever the load.
 
 An *overload* is not an outage.  A call may meet a limit of this process, or time out behind our own calls while the store
 answers those.  If that counted as a failure of the store, a burst would open the circuit breaker and turn the limits off.
+The same holds for one *node* of a cluster that does not answer, because the other nodes still enforce their limits.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from typing import Literal
 
 CALM_MS = 1000
 OVERLOAD_LOG_MS = 10_000
-"""An overload is logged at most once in this time."""
+"""An overload, or the failure of a node, is logged at most once in this time."""
 
-Cause = Literal["store", "timeout", "own limit"]
+Cause = Literal["store", "node", "timeout", "own limit"]
 """Why a call has failed.  The errors of the stores have it as `cause`."""
 
 
@@ -37,10 +38,10 @@ class Outage:
         self._logger, self._meanwhile, self._now_ms = logger, meanwhile, now_ms
         self._failed_at_ms = 0
         self.answers = 0
-        self._overload_logged_ms: int | None = None
+        self._logged_ms: dict[str, int] = {}  # by the text of the line
 
     def blames_store(self, error: BaseException, answers_before: int) -> bool:
-        """Note a failed call as an outage or as an overload, and return whether it is an outage.
+        """Note a failed call and its cause, and return whether it shows an outage of the whole store.
 
         answers_before  the value of `answers` when the call began
         """
@@ -48,9 +49,12 @@ class Outage:
         if cause == "store" or (cause == "timeout" and self.answers == answers_before):
             self.failed(error)
             return True
-        if self._overload_logged_ms is None or self._now_ms() - self._overload_logged_ms >= OVERLOAD_LOG_MS:
-            self._overload_logged_ms = self._now_ms()
+        if cause == "node":
+            text = "A node of the store does not answer: %s.  For its keys, %s."
+        else:
             text = "Too many calls wait for the store: %s.  For those that fail, %s."
+        if text not in self._logged_ms or self._now_ms() - self._logged_ms[text] >= OVERLOAD_LOG_MS:
+            self._logged_ms[text] = self._now_ms()
             self._logger.warning(text, str(error) or "no answer in time", self._meanwhile)
         return False
 

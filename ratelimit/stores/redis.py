@@ -27,7 +27,7 @@ too much.
 
 **A cluster** is recognised by its first redirection or CROSSSLOT.  redis_cluster.py follows the redirections.
 
-Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, ASKING; in scripts TIME, GET, SET, PTTL, and for the log LINDEX,
+Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, PTTL, ASKING; in scripts TIME, GET, SET, PTTL, and for the log LINDEX,
 LLEN, RPUSH, LTRIM, PEXPIRE.  Next: redis_script.py builds the calls, redis_link.py sends them, failing.py handles
 outages.
 """
@@ -35,6 +35,7 @@ outages.
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -44,7 +45,7 @@ from ..decision import Ask, Decision
 from ..limit import Limit
 from .outage import Cause
 from .redis_cluster import REDIRECTIONS_MOST, Nodes, SlotsDiffer
-from .redis_connection import ReplyError, pack
+from .redis_connection import ReplyError
 from .redis_link import RedisLink, StoreUnavailable
 from .redis_script import (
     PREFIX,
@@ -97,12 +98,43 @@ class RedisStore:
             raise TypeError(
                 f"a RedisStore asks through a RedisLink or a URL, not {link!r}; SyncRedisStore through redis-py"
             )
-        self.nodes = Nodes(link)
-        self.link, self.prefix, self.cluster = link, prefix, cluster
+        self.prefix = prefix
         self.location = (link.address.path or link.address.host, link.address.port, link.address.database, prefix)
-        self.asking = 0  # callers whose script is under way
+        self._cluster = cluster
         self._now_ms = now_ms
+        self._use(link)
+
+    def _use(self, link: RedisLink) -> None:
+        """Set up all that belongs to one link."""
+        self.link = link
+        self.nodes = Nodes(link, self.prefix)
+        self.asking = 0  # callers whose script is under way
         self._gathered: list[tuple[str, bytes, bytes, Caller]] = []  # algorithm, key, arguments, caller
+        self._copies: dict[int, RedisStore] = {}  # by their timeouts
+
+    @property
+    def cluster(self) -> bool:
+        """Whether the server is known to be a node of a cluster."""
+        return self._cluster or bool(self.link.redirections)
+
+    @cluster.setter
+    def cluster(self, cluster: bool) -> None:
+        self._cluster = cluster
+
+    def with_timeout(self, timeout_ms: int) -> RedisStore:
+        """Return a store with the same keys whose link waits at least `timeout_ms`.  It is closed with this one."""
+        if timeout_ms <= self.link.timeout_ms:
+            return self
+        if timeout_ms not in self._copies:
+            store = copy.copy(self)
+            store._use(self.link.like(self.link.address, timeout_ms))
+            self._copies[timeout_ms] = store
+        return self._copies[timeout_ms]
+
+    def node_failure(self, asks: Sequence[Ask], waited_s: float) -> StoreUnavailable | None:
+        """Return an error that names the cluster's node because of which a hit has failed, if there is such a node."""
+        failures = (self.nodes.node_failure(tag_of(ask.key), waited_s) for ask in asks)
+        return next(filter(None, failures), None)
 
     async def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
@@ -166,15 +198,10 @@ class RedisStore:
 
     async def _call_node(self, key: str, *limit_arguments: str | bytes | int) -> Any:
         """Send one command to the node that holds `key`, and return its reply."""
-        link = self.nodes.link_of(tag_of(key))
-        for _ in range(REDIRECTIONS_MOST):
-            try:
-                return await link.call(*limit_arguments)
-            except ReplyError as error:
-                if not str(error).startswith("MOVED "):
-                    raise self.refused(error, link) from error
-                link = self.nodes.redirected(str(error))
-        raise StoreUnavailable(f"Redis at {link.address}: too many redirections")
+        try:
+            return await self.nodes.call(tag_of(key), *limit_arguments)
+        except ReplyError as error:
+            raise StoreUnavailable(f"Redis at {self.link.address}: {error}") from error
 
     async def connect(self, timeout_ms: int | None = None) -> None:
         """Connect before the first hit has to.  Raises StoreUnavailable."""
@@ -187,6 +214,8 @@ class RedisStore:
     async def close(self) -> None:
         """Close all connections."""
         await self.nodes.close()
+        for store in self._copies.values():
+            await store.close()
 
     async def _hit_in_two_steps(
         self, asks: Sequence[Ask], groups: list[list[Ask]], now_ms: int | None
@@ -274,9 +303,7 @@ class RedisStore:
     def refused(self, error: ReplyError, link: RedisLink | None = None) -> StoreUnavailable:
         """Return the exception for an error reply that came over `link`.  After READONLY, also reconnect."""
         text, link = str(error), link or self.link
-        if text.startswith("READONLY"):  # a master that was demoted: the name may lead to its successor
-            link.here().redial(text)
-            self.nodes.forget(link)
+        self.nodes.refused(link, text)
         kind = SlotsDiffer if text.startswith("CROSSSLOT") else StoreUnavailable
         return kind(f"Redis at {link.address}: {text}")
 
@@ -332,8 +359,6 @@ class Evaluation:
                 self._follow(text)
                 return
             error = self._store.refused(error, self._link)
-        elif cause != "own limit":
-            self._store.nodes.forget(self._link)
         self._end()
         for caller in self._callers:
             if not caller.done():
@@ -344,26 +369,13 @@ class Evaluation:
         """Ask the node that a cluster has named.  It may not know the script, so it gets the text."""
         self._redirections += 1
         self._store.cluster = True
-        self._link = self._store.nodes.redirected(refusal)
-        link = self._link.here()
-        if refusal.startswith("ASK "):
-            link.send_for(Unheard(), pack(("ASKING",)))
+        self._link = self._store.nodes.follow(refusal)
         self._by_name = False
-        link.send_for(self, self._command.packed(whole=True))
+        self._link.here().send_for(self, self._command.packed(whole=True))
 
     def _end(self) -> None:
         self._over = True
         self._store.asking -= len(self._callers)
-
-
-class Unheard:
-    """Takes a reply that nobody waits for."""
-
-    def done(self) -> bool:
-        return False
-
-    def set_result(self, reply: Any) -> None: ...
-    def set_exception(self, error: Exception) -> None: ...
 
 
 keep_former_names(globals())

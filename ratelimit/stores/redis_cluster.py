@@ -4,8 +4,13 @@
     MOVED 7638 10.0.0.7:6379            <── nothing was done: that node holds the slot from now on
     ASK   7638 10.0.0.7:6379            <── the slot is moving: send only this command there, after ASKING
 
-A redirected script has not begun, so it may be sent again.  A slot's node is remembered until that node is lost.  Then
-a replica takes over its slots, and any other node can name that replica.
+A redirected script has not begun, so it may be sent again.  A slot's node is remembered, but while that node is silent,
+another one is asked first.  That one names the silent node again, or the replica that has taken over.  The choice depends
+on the state of the link, and not on a failed call, because a caller's own timeout may come before any error.
+
+All keys of a client may be on the node of its URL.  It must still know another node when that one dies.  So the greeting
+asks for the TTL of three keys in distant slots, which a cluster redirects.  Unlike CLUSTER SLOTS, that is no error for a
+single Redis.
 
 Source: Redis Cluster specification, "Keys distribution model", "MOVED Redirection", "ASK redirection".
 """
@@ -14,11 +19,14 @@ from __future__ import annotations
 
 from binascii import crc_hqx  # CRC-16/XMODEM, which the specification asks for
 from dataclasses import replace
+from typing import Any
 
+from .redis_connection import ReplyError, pack
 from .redis_link import RedisLink, StoreUnavailable
 
 SLOTS = 16_384
 REDIRECTIONS_MOST = 5
+PROBE_TAGS = ("b", "c", "a")  # the slots 3300, 7365 and 15495
 
 
 class SlotsDiffer(StoreUnavailable):
@@ -30,23 +38,88 @@ def slot_of(tag: str) -> int:
     return crc_hqx(tag.encode(), 0) % SLOTS
 
 
-class Nodes:
-    """The links to all known nodes of a cluster.  `first` is the one that the user gave."""
+class Unheard:
+    """Takes a reply that nobody waits for."""
 
-    def __init__(self, first: RedisLink) -> None:
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, reply: Any) -> None: ...
+    def set_exception(self, error: Exception) -> None: ...
+
+
+class Nodes:
+    """The links to all known nodes of a cluster.  `first` is the one that the user gave.  All keys begin with `prefix`."""
+
+    def __init__(self, first: RedisLink, prefix: str = "") -> None:
         self.first = first
+        if not first.probes:  # two stores may share a link
+            first.probes += [("PTTL", f"{prefix}{{{tag}}}") for tag in PROBE_TAGS]
+        self._timeout_s = first.timeout_ms / 1000
         self._nodes: dict[str, RedisLink] = {}
         self._slots: dict[int, RedisLink] = {}
 
     def link_of(self, tag: str) -> RedisLink:
         """Return the link to ask first about a key: to the node that holds it, or to any node that can name that one."""
         if not self._nodes:
+            for refusal in self.first.redirections:
+                self.redirected(refusal)
+        if not self._nodes:
             return self.first
-        link = self._slots.get(slot_of(tag))
-        if link is None:
-            links = (self.first, *self._nodes.values())
-            link = next((one for one in links if one.here().connected), self.first)
+        link = self._owner_of(tag)
+        if link.here().is_silent(self._timeout_s):
+            return self._other_than(link) or link
         return link
+
+    def _owner_of(self, tag: str) -> RedisLink:
+        """Return the link to the node that was last known to hold a key, or else the first link."""
+        return self._slots.get(slot_of(tag), self.first)
+
+    def _other_than(self, silent: RedisLink) -> RedisLink | None:
+        """Return the link to another node that is not silent, if there is one."""
+        for link in (self.first, *self._nodes.values()):
+            if link.address != silent.address and not link.here().is_silent(self._timeout_s):
+                return link
+        return None
+
+    def node_failure(self, tag: str, waited_s: float) -> StoreUnavailable | None:
+        """Explain a call that has failed after up to `waited_s`: return an error if the key's node is silent, but not all."""
+        link = self._owner_of(tag).here()
+        # A redirection may have taken a part of the time.
+        if not link.is_silent(min(waited_s, self._timeout_s) / 2) or self._other_than(link) is None:
+            return None
+        reason = "no reply in time" if link.connected else f"no connection: {link.last_error}"
+        return StoreUnavailable(f"Redis at {link.address}: {reason}", cause="node")
+
+    async def call(self, tag: str, *words: str | bytes | int) -> Any:
+        """Send one command to the node that holds a key, and return its reply.  Raises StoreUnavailable, ReplyError."""
+        link = self.link_of(tag)
+        for _ in range(REDIRECTIONS_MOST):
+            try:
+                return await link.call(*words)
+            except StoreUnavailable as error:
+                if self.node_failure(tag, self._timeout_s):
+                    error.cause = "node"
+                raise
+            except ReplyError as error:
+                if not str(error).startswith(("MOVED ", "ASK ")):
+                    self.refused(link, str(error))
+                    raise
+                link = self.follow(str(error))
+        raise StoreUnavailable(f"Redis at {link.address}: too many redirections")
+
+    def follow(self, refusal: str) -> RedisLink:
+        """Return the link on which a redirected command must be sent next.  After ASK, send ASKING there."""
+        link = self.redirected(refusal)
+        if refusal.startswith("ASK "):
+            link.here().send_for(Unheard(), pack(("ASKING",)))
+        return link
+
+    def refused(self, link: RedisLink, refusal: str) -> None:
+        """Reconnect if `refusal` comes from a master that was demoted.  Its name may lead to its successor."""
+        if refusal.startswith("READONLY"):
+            link.here().redial(refusal)
+            self.forget(link)
 
     def redirected(self, refusal: str) -> RedisLink:
         """Return the link to the node that a MOVED or ASK names.  After MOVED, remember it for the slot."""
@@ -61,7 +134,7 @@ class Nodes:
         return link
 
     def forget(self, link: object) -> None:
-        """Forget the slots of a node that does not answer, so that the other nodes are asked about them."""
+        """Forget the slots of a node, so that the other nodes are asked about them."""
         if self._slots:
             self._slots = {slot: one for slot, one in self._slots.items() if one is not link}
 

@@ -26,16 +26,22 @@ class Connection(asyncio.Protocol):
         self._link = link
         self._reader = hiredis.Reader(notEnoughData=NOT_YET)
         self._greeting: asyncio.Future[None] | None = None
-        self._unanswered = 0  # commands of the greeting
+        self._unanswered = 0  # commands of the greeting, and probes
+        self._probes = 0
+        self.redirections: list[str] = []  # the MOVED errors that the probes have got
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
 
-    async def greet(self, commands: list[tuple[str, ...]]) -> None:
-        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database."""
-        self._unanswered = len(commands)
+    async def greet(self, commands: list[tuple[str, ...]], probes: Sequence[tuple[str, ...]] = ()) -> None:
+        """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database.
+
+        probes  further commands, which the server may refuse
+        """
+        self._unanswered = len(commands) + len(probes)
+        self._probes = len(probes)
         self._greeting = asyncio.get_running_loop().create_future()
-        self.transport.write(b"".join(map(pack, commands)))
+        self.transport.write(b"".join(map(pack, [*commands, *probes])))
         await self._greeting
         self._greeting = None
 
@@ -56,8 +62,10 @@ class Connection(asyncio.Protocol):
 
     def _greeted(self, replies: list[Any]) -> None:
         assert self._greeting is not None
+        required = replies[: max(0, self._unanswered - self._probes)]
         self._unanswered -= len(replies)
-        refused = next((reply for reply in replies if isinstance(reply, ReplyError)), None)
+        self.redirections += [str(reply) for reply in replies if str(reply).startswith("MOVED ")]
+        refused = next((reply for reply in required if isinstance(reply, ReplyError)), None)
         if self._greeting.done():
             return
         if refused is not None:

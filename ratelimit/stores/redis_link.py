@@ -95,6 +95,8 @@ class RedisLink:
         self.timeout_ms, self.waiting_max = timeout_ms, waiting_max
         self.dials = 0  # connections that were opened and greeted
         self.last_error = "not dialled yet"
+        self.probes: list[tuple[str, ...]] = []  # they are sent with each greeting; see redis_cluster.py
+        self.redirections: list[str] = []  # what a cluster has last answered to them
         self._timeout_s = timeout_ms / 1000
         self._silence_s = max(SILENCE_S_MIN, SILENCE_TIMES * self._timeout_s)
         self._random, self._create_connection = random or Random(), dial
@@ -131,14 +133,16 @@ class RedisLink:
             return self
         link = self.like(self.address)
         link._loop, link._closed = loop, self._closed
+        link.probes = self.probes
+        link.redirections = self.redirections
         self._elsewhere[loop] = link
         return link
 
-    def like(self, address: RedisAddress) -> RedisLink:
-        """Return a link to another address with the same options."""
+    def like(self, address: RedisAddress, timeout_ms: int | None = None) -> RedisLink:
+        """Return a link to another address with the same options, or with another timeout."""
         return RedisLink(
             address,
-            timeout_ms=self.timeout_ms,
+            timeout_ms=timeout_ms or self.timeout_ms,
             waiting_max=self.waiting_max,
             random=self._random,
             dial=self._create_connection,
@@ -165,6 +169,12 @@ class RedisLink:
         """Whether the link is connected and has nothing in flight, so that a command would leave at once."""
         return not self._waiting and self._connection is not None
 
+    def is_silent(self, seconds: float) -> bool:
+        """Return whether the link cannot connect, or whether calls have waited for `seconds` without any reply."""
+        if self._connection is None and self._first is not None and self._first.done():
+            return True
+        return bool(self._waiting) and self._awake_time(self._event_loop()) - self._heard_at >= seconds
+
     def call(self, *words: str | bytes | int) -> asyncio.Future[Any]:
         """Send a command and return a future of its reply.  Errors, such as ReplyError, are set on the future."""
         return self.send(pack(words))
@@ -186,8 +196,9 @@ class RedisLink:
         now = self._awake_time(loop)
         idle = not self._waiting
         self._waiting.append((waiter, now + self._timeout_s))
-        if self._timer is None:
+        if idle:
             self._heard_at = now
+        if self._timer is None:
             self._set_timer(loop, self._timeout_s)
         if self._connection is not None and idle:
             self._connection.transport.write(packed)
@@ -412,10 +423,11 @@ class RedisLink:
             opening = dial(made, address.host, address.port, ssl=address.context())
         _, connection = await opening
         try:
-            await connection.greet(address.greeting())
+            await connection.greet(address.greeting(), self.probes)
         except BaseException:
             connection.transport.abort()
             raise
+        self.redirections[:] = connection.redirections
         return connection
 
     def lost(self, connection: Connection | None, reason: str) -> None:

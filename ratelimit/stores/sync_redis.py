@@ -7,22 +7,22 @@ It uses the same keys and scripts, so that both kinds of callers share their lim
 
 A burst must not look like an outage.  Redis answers one call after the other, so the last of a hundred would time out.  The
 store of `from_url` therefore sends only a few at once, and the others wait here.  And redis-py 8 raises when all connections
-of a pool are taken.  In both cases a call waits for as long as Redis answers the other calls.
+of a pool are taken.  In both cases a call waits for its turn in call_queue.py.
 """
 
 from __future__ import annotations
 
 import errno
-import threading
-import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
 from types import MethodType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from ..decision import Ask, Decision
 from ..limit import Limit
+from .call_queue import Call, CallQueue
 from .redis_address import REDIS_PY_NAMES, AddressError, RedisAddress, without_password
 from .redis_link import FIRST_S, StoreUnavailable
 from .redis_script import (
@@ -53,8 +53,6 @@ if TYPE_CHECKING:
 
 IN_FLIGHT_MAX = 16
 """How many calls a store of `from_url` sends at once, unless its URL has `max_connections`."""
-POLL_S = 0.01
-"""How often a call looks for a free connection.  The pool wakes nobody, and the application may use it too."""
 
 
 class SyncRedisStore:
@@ -80,27 +78,30 @@ class SyncRedisStore:
         import redis.asyncio
         import redis.exceptions
 
+        from .lazy_cluster import LazyCluster
+
         if isinstance(client, redis.asyncio.Redis | redis.asyncio.RedisCluster) or not hasattr(client, "evalsha"):
             raise TypeError(
                 f"a SyncRedisStore asks through redis.Redis, not {client!r}; on an event loop use RedisStore"
             )
         self.client, self.prefix = client, prefix
-        self.cluster = cluster or isinstance(client, redis.RedisCluster)
+        self._has_nodes = isinstance(client, redis.RedisCluster | LazyCluster)
+        self.cluster = cluster or self._has_nodes
         self._now_ms = now_ms
         self._errors = redis.exceptions
         self._plain_client: object = None  # a client that `_hit_one` may bypass
-        self._answered_at = self._down_at = -inf
-        self._in_flight: threading.Semaphore | None = None
-        settings = _connection_settings(client)
+        self._failures = (redis.RedisError, redis.exceptions.RedisClusterException)  # they have no common base
+        settings = {} if isinstance(client, LazyCluster) else _connection_settings(client)
         server = settings.get("path") or settings.get("host") or id(client)  # a Sentinel's client names no server
         self.location = (server, settings.get("port", 6379), settings.get("db", 0), prefix)
-        self._pool_wait_s = max(FIRST_S, settings.get("socket_timeout") or 0)
+        self._queue = _queue_for(None if self._has_nodes else client)
+        self._node_queues: dict[str, CallQueue] = {}
 
     @classmethod
     def from_url(cls, url: str, *, timeout_ms: int = 100, cluster: bool = False, **options: Any) -> SyncRedisStore:
         """Return a store for the Redis at `url`.  With `cluster`, the URL may name any node of a Redis Cluster.
 
-        The URL is one of RedisAddress, and may have redis-py's other options too.
+        The URL is one of RedisAddress, and may have redis-py's other options too.  Redis may be down.
         Raises AddressError, ValueError, and ImportError with what to install if redis-py is missing.
         """
         if timeout_ms <= 0:
@@ -112,14 +113,19 @@ class SyncRedisStore:
         from redis.backoff import NoBackoff
         from redis.retry import Retry
 
+        from .lazy_cluster import cluster_client
+
         seconds, url = timeout_ms / 1000, _url_for_redis_py(url)
         kind: Any = redis.RedisCluster if cluster else redis.Redis
-        client = kind.from_url(url, socket_timeout=seconds, socket_connect_timeout=seconds, retry=Retry(NoBackoff(), 0))
-        if not cluster:  # the client of a cluster has connected already
+        connect = partial(
+            kind.from_url, url, socket_timeout=seconds, socket_connect_timeout=seconds, retry=Retry(NoBackoff(), 0)
+        )
+        client: Any = cluster_client(connect) if cluster else connect()
+        if not cluster:
             _check_options(client.connection_pool, url)
         store = cls(client, **options)
-        if not cluster and "max_connections=" not in url:  # in a cluster, a silent node would hold up the others
-            store._in_flight = threading.Semaphore(IN_FLIGHT_MAX)
+        if not cluster and "max_connections=" not in url:
+            store._queue.limit = IN_FLIGHT_MAX
         # A URL's query may change how keys are encoded.  Before 5.3, the pool has another interface.
         if not cluster and "?" not in url and redis.VERSION >= (5, 3):
             store._plain_client = client
@@ -151,13 +157,13 @@ class SyncRedisStore:
         """Forget what `key` has spent of `limit`, and return whether it was known."""
         if not limit.rate:
             return False
-        return bool(self._call(self.client.delete, f"{self.prefix}{tagged(key)}:{limit.fingerprint}"))
+        return bool(self._call(key, self.client.delete, f"{self.prefix}{tagged(key)}:{limit.fingerprint}"))
 
     def give_back(self, asks: Sequence[Ask]) -> None:
         """Undo hits that were admitted."""
         for ask in asks:
             if ask.limit.rate:
-                self._call(self.client.eval, *giving_back(self.prefix, ask))
+                self._call(ask.key, self.client.eval, *giving_back(self.prefix, ask))
 
     def _decide(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> list[Decision]:
         if now_ms is None and self._now_ms is not None:
@@ -169,50 +175,69 @@ class SyncRedisStore:
         limit_arguments.append("" if now_ms is None else now_ms)
         for ask in asks:
             limit_arguments += words_of(ask.limit, ask.cost)
-        return decisions_of(self._evaluate(program, len(asks), limit_arguments))
+        return decisions_of(self._evaluate(program, asks, limit_arguments))
 
-    def _evaluate(self, program: Script, asks: int, limit_arguments: list[Word]) -> Any:
+    def _evaluate(self, program: Script, asks: Sequence[Ask], limit_arguments: list[Word]) -> Any:
+        key = asks[0].key if asks else ""
         try:
-            return self._call(self.client.evalsha, program.sha, asks, *limit_arguments)
+            return self._call(key, self.client.evalsha, program.sha, len(asks), *limit_arguments)
         except self._errors.NoScriptError:
-            return self._call(self.client.eval, program.text, asks, *limit_arguments)
+            return self._call(key, self.client.eval, program.text, len(asks), *limit_arguments)
 
-    def _call(self, command: Callable[..., Any], *arguments: Any) -> Any:
-        """Run a command when it is its turn, and return its reply.  Raises StoreUnavailable, NoScriptError."""
-        if self._in_flight is None:
-            return self._call_on_free_connection(command, arguments)
-        began = time.monotonic()
-        with self._in_flight:
-            if self._down_at > began:
-                raise StoreUnavailable("Redis has not answered the calls before this one", cause="own limit")
-            return self._call_on_free_connection(command, arguments)
+    def _call(self, key: str, command: Callable[..., Any], *arguments: Any) -> Any:
+        """Run a command about `key` when it is its turn, and return its reply.  Raises StoreUnavailable, NoScriptError."""
+        queue = self._queue_of_node(key) if self._has_nodes else self._queue
+        call = queue.new_call()
+        try:
+            queue.enter(call)
+            return self._call_on_free_connection(queue, call, command, arguments)
+        finally:
+            queue.leave(call)
 
-    def _call_on_free_connection(self, command: Callable[..., Any], arguments: Sequence[Any]) -> Any:
-        began = tried_at = time.monotonic()
+    def _queue_of_node(self, key: str) -> CallQueue:
+        """Return the queue of the node that holds `key`.  With one queue for all, a silent node would hold up the others."""
+        try:
+            node = cast("redis.RedisCluster", self.client).get_node_from_key(self.prefix + tagged(key))
+        except self._errors.SlotNotCoveredError:
+            node = None  # the command will make redis-py ask for the slots again
+        except self._failures as error:
+            raise StoreUnavailable(f"Redis: {error}") from error
+        if node is None:
+            return self._queue
+        if node.name not in self._node_queues:
+            self._node_queues.setdefault(node.name, _queue_for(node.redis_connection))  # another thread may be first
+        return self._node_queues[node.name]
+
+    def _call_on_free_connection(
+        self, queue: CallQueue, call: Call, command: Callable[..., Any], arguments: Sequence[Any]
+    ) -> Any:
+        """Run a command, and tell `queue` how it went.  Wait again if the application has taken the pool's connections."""
         while True:
+            answers_before = queue.answers
             try:
                 reply = command(*arguments)
             except self._errors.NoScriptError:
-                self._answered_at = time.monotonic()
+                queue.answers += 1
                 raise
-            except self._errors.RedisError as error:
+            except self._failures as error:
                 if not _lacks_connection(error):
-                    if self._answered_at < tried_at:  # no other call was answered either
-                        self._down_at = time.monotonic()
-                    raise self._unavailable(error) from error
-                time.sleep(POLL_S)
-                tried_at = time.monotonic()
-                # Give up if Redis is down, or if the application keeps all connections for its own commands.
-                if self._down_at > began or tried_at - max(began, self._answered_at) > self._pool_wait_s:
-                    raise StoreUnavailable(f"Redis: {error}", cause="own limit") from error
+                    is_down = queue.answers == answers_before  # no other call was answered either
+                    if is_down:
+                        queue.outages += 1
+                    raise self._unavailable(error, is_down) from error
+                queue.requeue(call)
             else:
-                self._answered_at = time.monotonic()
+                queue.answers += 1
                 return reply
 
-    def _unavailable(self, error: Exception) -> StoreUnavailable:
+    def _unavailable(self, error: Exception, is_down: bool) -> StoreUnavailable:
+        """Return our exception for one of redis-py."""
         if isinstance(error, self._errors.MovedError):
             return StoreUnavailable(f"Redis is a cluster, and needs a redis.RedisCluster: {error}")
         is_timeout = isinstance(error, self._errors.TimeoutError)
+        # If no node of a cluster answers, redis-py raises a RedisClusterException instead of these two.
+        if self._has_nodes and is_down and (is_timeout or type(error) is self._errors.ConnectionError):
+            return StoreUnavailable(f"Redis: {error}", sent=True, cause="node")
         return StoreUnavailable(f"Redis: {error}", sent=True, cause="timeout" if is_timeout else "store")
 
     # The fast path
@@ -227,7 +252,7 @@ class SyncRedisStore:
         head = packed_head(script(ALONE[ask.limit.algorithm], "hit", now_ms is not None), 1, 1, False)
         key, limit_arguments = named(self.prefix, ask)
         try:
-            return [self._call(self._send_packed, head + key + moment(now_ms) + limit_arguments)]
+            return [self._call(ask.key, self._send_packed, head + key + moment(now_ms) + limit_arguments)]
         except self._errors.NoScriptError:
             return self._decide([ask], now_ms, "hit")
 
@@ -239,6 +264,13 @@ class SyncRedisStore:
             return decision_of(connection.read_response())
         finally:
             pool.release(connection)
+
+
+def _queue_for(client: object) -> CallQueue:
+    """Return a queue that lets as many calls run as the pool of `client` has connections."""
+    size = getattr(getattr(client, "connection_pool", None), "max_connections", None)
+    timeout_s = _connection_settings(client).get("socket_timeout") or 0
+    return CallQueue(size if isinstance(size, int) else inf, max(FIRST_S, timeout_s))
 
 
 def _lacks_connection(error: Exception) -> bool:

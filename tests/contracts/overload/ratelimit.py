@@ -14,6 +14,7 @@ from anyio.from_thread import start_blocking_portal
 from lab.faults.planted import Change
 from ratelimit import Ask, Limit, MemoryStore, RedisStore, SyncRedisStore, idempotency
 from ratelimit.stores import sync_redis
+from ratelimit.stores.call_queue import CallQueue
 from ratelimit.stores.failing import Guard, guarded
 from ratelimit.stores.outage import Outage
 from ratelimit.stores.redis import Evaluation
@@ -148,7 +149,7 @@ def threads_on_our_own_client():
 
 
 def threads_on_the_users_pool():
-    """Redis stands still until the pool is exhausted."""
+    """Redis stands still until the pool is exhausted.  The application has taken some of its connections."""
     exhausted = threading.Event()
 
     def get_connection(*arguments, **options):
@@ -163,6 +164,8 @@ def threads_on_the_users_pool():
             SyncRedisStore(redis.Redis.from_url(f"redis://127.0.0.1:{live.port}", socket_timeout=DEADLINE_S))
         )
         pool = store.client.connection_pool
+        for _ in range(10):
+            pool.get_connection()
         with store.client, patch.object(pool, "get_connection", get_connection):
             if pool.max_connections < BURST:  # before version 8, the pool has no limit
                 thread.start_task_soon(exhausted.wait, DEADLINE_S)
@@ -186,7 +189,7 @@ OVERLOAD = {
     "SyncRedisStore, the user's client": threads_on_the_users_pool,
 }
 PLANTED_BUGS = [
-    ("SyncRedisStore", Change(SyncRedisStore._call, "self._in_flight is None", "True")),
+    ("SyncRedisStore", Change(CallQueue.enter, "self._running < self.limit", "True")),
     ("SyncRedisStore, the user's client", Change(sync_redis._lacks_connection, '"Too many connections"', '""')),
     ("waiting_max", Change(RedisStore._gather, '"own limit"', '"store"')),
     ("waiting_max", Change(Guard._failed, "self.breaker and is_outage", "self.breaker")),

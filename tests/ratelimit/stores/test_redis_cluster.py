@@ -140,10 +140,19 @@ async def test_a_count_survives_each_step_of_a_resharding_and_a_failover(mini_re
     until(lambda: len({row["offset"] for row in shard_of(cluster, target)}) == 1)
     cluster.kill(target)
     assert cluster.leader_of("user:7") not in (source, target)
-    with suppress(StoreUnavailable):  # only this failure tells the store that the node is gone
+    with suppress(StoreUnavailable):  # the blocked loop has not seen yet that the connection is lost
         await store.peek(asks)
     assert await remaining() == 6
     await store.close()
+
+
+@pytest.mark.slow
+async def test_an_idempotency_key_follows_a_slot_that_is_moving(masters, link):
+    store = IdempotencyStore(link, prefix="{b}")
+    begin_move(slot_of("b"), *masters)
+    outcome = await store.begin("0" * 64, Claim(holder=b"0" * 16, fingerprint=b"f" * 16, lease_ms=1000), True)
+    finish_move(slot_of("b"), *masters)
+    assert outcome.verdict == Verdict.ACQUIRED
 
 
 def shard_of(cluster, master):

@@ -4,8 +4,6 @@ import asyncio
 import errno
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from itertools import count
 from unittest.mock import patch
 
 import pytest
@@ -13,56 +11,67 @@ import redis
 
 from ratelimit import Ask, Limit, RedisStore, SyncRedisStore
 from ratelimit.stores import sync_redis
+from ratelimit.stores.call_queue import CallQueue
 from ratelimit.stores.redis_address import AddressError
 from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
 from serving.listener import Bound, tls_context
 from tests.certificates import make_certificate
 from tests.miniredis.live_server import live_server
+from tests.waiting import until
 
 FIVE = [Ask(Limit.parse("5 per hour"), "ann")]
 
 
 def test_calls_that_wait_for_a_connection_give_up_when_redis_is_silent():
-    with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor(1) as thread:
+    with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor(2) as thread:
         store = SyncRedisStore.from_url(
             f"redis://127.0.0.1:{silent.getsockname()[1]}?max_connections=1", timeout_ms=60_000
         )
         first = thread.submit(store.hit, FIVE)
         connection, _ = silent.accept()
-
-        def first_fails(_):
-            connection.close()
-            assert first.exception().cause == "store"
-
-        with patch.object(sync_redis.time, "sleep", first_fails), pytest.raises(StoreUnavailable) as second:
-            store.hit(FIVE)
-    assert (second.value.cause, second.value.sent) == ("own limit", False)
-
-
-def test_calls_that_wait_for_their_turn_give_up_when_redis_is_silent():
-    store = SyncRedisStore.from_url("redis://127.0.0.1:1")
-
-    @contextmanager
-    def turn_after_a_failed_call():
-        store._in_flight = None
-        with pytest.raises(StoreUnavailable) as first:
-            store.hit(FIVE)
-        assert first.value.cause == "store"
-        yield
-
-    store._in_flight = turn_after_a_failed_call()
-    with pytest.raises(StoreUnavailable, match="has not answered the calls before") as second:
-        store.hit(FIVE)
-    assert (second.value.cause, second.value.sent) == ("own limit", False)
+        second = thread.submit(store.hit, FIVE)
+        until(lambda: store._queue._waiting)
+        connection.close()
+    assert (first.exception().cause, second.exception().cause, second.exception().sent) == ("store", "own limit", False)
 
 
 def test_the_wait_ends_if_the_application_keeps_all_connections():
-    store = SyncRedisStore.from_url("redis://127.0.0.1:1?max_connections=1")
+    with patch.object(sync_redis, "FIRST_S", 0.05):
+        store = SyncRedisStore.from_url("redis://127.0.0.1:1?max_connections=1", timeout_ms=1)
     store.client.connection_pool.make_connection()
-    with patch.object(sync_redis, "time") as time, pytest.raises(StoreUnavailable) as caught:
-        time.monotonic.side_effect = (step / 4 for step in count())
+    with pytest.raises(StoreUnavailable, match="no free connection") as caught:
         store.hit(FIVE)
-    assert (caught.value.cause, time.sleep.call_count) == ("own limit", 5)
+    assert caught.value.cause == "own limit"
+
+
+def test_a_call_that_gives_up_behind_a_hanging_one_takes_no_turn_with_it():
+    queue = CallQueue(1, silence_s=0.01)
+    hanging, waiting, later = (queue.new_call() for _ in range(3))
+    queue.enter(hanging)
+    with pytest.raises(StoreUnavailable):
+        queue.enter(waiting)
+    queue.leave(waiting)
+    queue.leave(hanging)
+    queue.enter(later)
+    assert later.runs
+
+
+def test_a_call_that_finds_no_connection_keeps_its_place():
+    queue = CallQueue(1, silence_s=60)
+    older, newer = (queue.new_call() for _ in range(2))
+    queue.enter(older)
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(queue.enter, newer)
+        until(lambda: queue._waiting)
+        queue.requeue(older)
+        assert (older.runs, newer.runs) == (True, False)
+        queue.leave(older)
+
+
+@pytest.mark.parametrize("login", ["", "ann:wrong@"], ids=["no cluster", "a wrong password"])
+def test_a_mistake_in_the_url_of_a_cluster_still_fails_the_start(redis_port, login):
+    with pytest.raises(redis.exceptions.RedisClusterException):
+        SyncRedisStore.from_url(f"redis://{login}127.0.0.1:{redis_port}", cluster=True, timeout_ms=60_000)
 
 
 def test_a_call_waits_while_the_process_is_out_of_files(redis_port):

@@ -38,9 +38,9 @@ def redis_on(host):
     return _server_on(host, REDIS_OPTIONS.load(read_arguments(arguments).given))
 
 
-async def post(port, path, body, fields=()):
-    """Send a POST to n1 on a new connection, and return the status, the fields and the body of its response."""
-    reader, writer = await asyncio.open_connection("n1", port)
+async def post(port, path, body, fields=(), host="n1"):
+    """Send a POST on a new connection, and return the status, the fields and the body of its response."""
+    reader, writer = await asyncio.open_connection(host, port)
     with closing(writer):
         writer.writelines(message(f"POST {path} HTTP/1.1", {"host": "localhost", **dict(fields)}, body, False))
         (_, status, _), fields = await read_head(reader)

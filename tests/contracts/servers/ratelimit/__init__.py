@@ -24,6 +24,6 @@ PLANTED_BUGS = {
     "CLOCKS, guard": ("pauses", Change(GuardedStore.hit, "with PauseAwareTimeout(", "async with asyncio.timeout(")),
     "CLOCKS, sleep": ("a night", Change(steady_ms, "_CLOCK is None", "True")),
     "NAMES": ("the store", RESOLVES_ONCE),
-    "NAMES, log": ("a name that vanishes", Change(GuardedStore.hit, "self._with_reason(error)", "error")),
+    "NAMES, log": ("a name that vanishes", Change(GuardedStore.hit, "self._with_reason(error, asks)", "error")),
     "READY": ("a distant store", Change(GuardedStore.connect, "if connect is not None:", "if False:")),
 }
