@@ -1,7 +1,9 @@
 """`mini book` shows the chapters and the manual, in a browser or as text.  lab/up/page/book.py has the site."""
 
 import asyncio
+import shutil
 from contextlib import suppress
+from pathlib import Path
 from threading import Thread
 
 import click
@@ -13,6 +15,7 @@ from lab.up.page.book import Book
 from lab.up.page.reading import readable_files
 
 BOOK_PORT = 8500
+EXAMPLES = Path("docs/examples")
 
 EPILOG = """
 \b
@@ -32,11 +35,33 @@ def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list
     return [name for name in pages_with(typed) if name.startswith(typed)]
 
 
+def copy_examples(context: click.Context, _: click.Parameter, is_given: bool) -> None:
+    """Copy the manual's examples to the path that they have in a clone, so that the manual's commands find them."""
+    if not is_given or context.resilient_parsing:
+        return
+    source = readable_files()["README.md"].parent / EXAMPLES
+    try:
+        shutil.copytree(source, EXAMPLES, ignore=shutil.ignore_patterns("__pycache__"))
+    except FileExistsError:
+        raise click.ClickException(f"{EXAMPLES} exists already, so nothing was copied") from None
+    except OSError as error:
+        raise click.ClickException(f"cannot write {EXAMPLES}: {error.strerror or error}") from None
+    click.echo(f"The examples are in {EXAMPLES}.")
+    context.exit()
+
+
 @click.command(epilog=EPILOG)
 @click.argument("page", required=False, shell_complete=complete)
 @click.option("--port", type=click.IntRange(0, 65535), help=f"The default is the first free port from {BOOK_PORT}.")
 @click.option("--no-browser", is_flag=True, help="Print the URL, and open no browser.")
 @click.option("--text", "as_text", is_flag=True, help="Print the page's Markdown, and start no server.")
+@click.option(
+    "--copy-examples",
+    is_flag=True,
+    expose_value=False,
+    callback=copy_examples,
+    help=f"Copy the manual's example tests to ./{EXAMPLES}.",
+)
 def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) -> None:
     """Open the chapters, the guides and the reference in a browser.  The book works offline, and starts no lab.
 

@@ -162,7 +162,14 @@ Example:
 )
 @with_postgres
 @click.option("--host", "hosts", multiple=True, help="Break only these hosts, such as worker, worker-2 or kafka-1.")
-@click.option("--kind", "kinds", multiple=True, type=Choice(list(KINDS)), help="Inject only these kinds of faults.")
+@click.option(
+    "--kind",
+    "kinds",
+    multiple=True,
+    type=Choice([*KINDS, "cut"]),
+    metavar="KIND",
+    help=f"Inject only these faults: {', '.join(KINDS)}.",
+)
 @click.option("--moment", "moments", multiple=True, help="Only kill at these moments, such as 'after redis pop'.")
 @click.option("--longest", default=LONGEST_S, show_default=True, help="The seconds that a fault lasts at most.")
 @click.option("--timeout", "timeout_s", default=TIMEOUT_S, show_default=True, help="The seconds to wait for a moment.")

@@ -35,7 +35,7 @@ SECTIONS = {
         "example": Word("cli.example", "example", "start an application on the stack, such as a URL shortener"),
     },
     "Run a lab": {
-        "up": Word("cli.up", "up", "start the lab: all servers, or the named ones"),
+        "up": Word("cli.up", "up", "start the lab: the default servers, or the named ones"),
         "down": Word("cli.up", "down", "stop all servers"),
         "ps": Word("cli.up", "ps", "show the servers of a running `mini up`"),
         "dashboard": Word("cli.open", "open_page", "open the lab's dashboard in a browser"),
@@ -66,7 +66,7 @@ SECTIONS = {
         "bench": Word("cli.bench", "bench", "benchmark a server against the real one"),
     },
     "Use one server": {
-        "redis": Word("cli.redis", "redis", "miniredis: `mini redis start`"),
+        "redis": Word("cli.redis", "redis", "miniredis: `mini redis start`, `sentinel`, `status`"),
         "kafka": Word("cli.kafka", "kafka", "minikafka: `mini kafka start`, `mini kafka topics`, ..."),
         "rabbit": Word("cli.rabbit", "rabbit", "minirabbit: `mini rabbit start`, `mini rabbit publish`, ..."),
         "kv": Word("cli.kv", "kv", "the Dynamo-style store: `mini kv cluster`, `put`, `get`, `ring`"),

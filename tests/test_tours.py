@@ -34,7 +34,7 @@ DEADLINE_S = 60
 
 
 class Reader:
-    """A reader's terminal in a folder where `make up` runs.  `mini` is there only as `.venv/bin/mini`."""
+    """A reader's terminal in a folder where the lab runs.  At first, `mini` is there only as `.venv/bin/mini`."""
 
     needs_lab = True
 
@@ -45,7 +45,11 @@ class Reader:
         own = {"PYTHONPATH": str(ROOT), "PATH": f"{folder}/programs:{os.environ['PATH']}"}
         self.environment = {**kept, **own, "MINI_RATELIMIT_STORE_TIMEOUT_MS": "5000"}  # the machine may be busy
         self.program(".venv/bin/mini", f'exec "{sys.executable}" -m cli.main "$@"')
-        self.program("programs/mini", "echo 'mini: command not found'; exit 127")
+        self.put_mini_on_the_path(False)
+
+    def put_mini_on_the_path(self, is_installed):
+        missing = "echo 'mini: command not found'; exit 127"
+        self.program("programs/mini", f'exec "{self.folder}/.venv/bin/mini" "$@"' if is_installed else missing)
 
     def program(self, path, line):
         (file := self.folder / path).parent.mkdir(parents=True, exist_ok=True)
@@ -124,6 +128,11 @@ def sessions_of(page):
     return [fence["body"] for fence in FENCE.finditer(page.read_text()) if fence["mark"] == "run: up"]
 
 
+@pytest.mark.parametrize("page", [*TOURS[1:], ROOT / "docs/breaking.md"], ids=name_of)
+def test_a_tour_needs_no_clone(page):
+    assert not re.search(r"`make up`|\.venv/bin/mini", page.read_text())
+
+
 def test_each_server_has_a_tour_that_is_run():
     assert len(PACKAGES) == len(FIXTURES) + 1  # one is the lab
     assert all(map(sessions_of, TOURS))
@@ -144,6 +153,7 @@ def test_each_block_of_commands_is_run_or_says_why_not(page):
 @pytest.mark.slow
 @pytest.mark.parametrize("page", list(filter(sessions_of, PAGES)), ids=name_of)
 def test_a_tour_goes_as_shown(page, reader):
+    reader.put_mini_on_the_path(page != ROOT / "README.md")  # only that page begins with a fresh clone
     for session in sessions_of(page):
         for command, _, shown in steps_of(session):
             reader.follow(command, shown)

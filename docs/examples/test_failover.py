@@ -46,8 +46,8 @@ def test_the_producer_leaves_a_leader_that_is_cut_off(mini_kafka_cluster):
     producer.produce("orders", "first")
     producer.flush(60)
 
-    kafka.cut(leader := kafka.leader_of("orders"))
-    leader.link.cut()  # or it would go on telling the producer that it leads
+    kafka.partition(leader := kafka.leader_of("orders"))
+    leader.link.partition()  # or it would go on telling the producer that it leads
     producer.produce("orders", "second", on_delivery=lambda error, _: errors.append(error))
     producer.flush(60)
 

@@ -48,7 +48,7 @@ def summary(rows: Sequence[Row], data: Path) -> str:
             *(table(rows) if len(rows) <= TABLE_ROWS_MAX else commands(rows)),
             "",
             f"Data and logs: {data}.  Ctrl-C stops everything.",
-            f"From a second terminal: {mini()} ps|events|logs|kill|pause|cut|heal|down{data_flag(data)}",
+            f"From a second terminal: {mini()} ps|events|logs|kill|partition|heal|down{data_flag(data)}",
         ]
     )
 

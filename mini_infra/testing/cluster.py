@@ -140,7 +140,7 @@ class Cluster(ABC, Generic[Node]):
         for node in self._find(nodes) or [node for node in self.nodes if node.pid]:
             node.resume()
 
-    def cut(self, *nodes: Node | str) -> None:
+    def partition(self, *nodes: Node | str) -> None:
         """Cut these nodes off from the others, silently.  They still reach each other, and clients reach both sides.
 
         If no others are left, each node is isolated from all others.  Raises ValueError in a cluster of one.
@@ -148,6 +148,8 @@ class Cluster(ABC, Generic[Node]):
         names = self._linked(nodes)
         for side in [names] if len(names) < len(self.nodes) else [[name] for name in names]:
             self._links("cut", side)
+
+    cut = partition  # the released name
 
     def slow(self, *nodes: Node | str, delay_ms: float) -> None:
         """Delay all that these nodes send to other nodes, and all that they receive from them.  Raises ValueError."""

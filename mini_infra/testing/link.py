@@ -25,9 +25,11 @@ class Link:
         """Delay all bytes in each direction, so that a response comes twice that much later.  Raises ValueError."""
         self._ask("delay", self._node, checked_delay(delay_ms))
 
-    def cut(self) -> None:
+    def partition(self) -> None:
         """Let no byte pass.  Connections stay open, so clients notice it only by their timeouts."""
         self._ask("relay", self._node, "hold")
+
+    cut = partition  # the released name
 
     def reset(self) -> None:
         """End all open connections with a TCP reset.  The bytes on their way are lost, and new connections work."""

@@ -21,6 +21,15 @@ def said(*arguments):
     return CliRunner().invoke(main, list(arguments))
 
 
+def test_book_copies_the_examples_and_overwrites_nothing(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert said("book", "--copy-examples").exit_code == 0
+    example = tmp_path / "docs/examples/simulated/test_lock.py"
+    assert "@simulated" in example.read_text()
+    example.write_text("mine")
+    assert (said("book", "--copy-examples").exit_code, example.read_text()) == (1, "mine")
+
+
 def test_help_lists_every_command_and_examples():
     result = said("--help")
     assert result.exit_code == 0

@@ -80,6 +80,16 @@ class Cluster:
         self.servers.wait_until_agreed()
 
 
+class WithoutFailover(Cluster):
+    """Three masters.  Neither they nor the client time out, however busy the machine is."""
+
+    def __init__(self):
+        self.servers = RedisCluster(3, {"cluster-node-timeout": 60_000})
+
+    def store(self):
+        return SyncRedisStore.from_url(self.servers.nodes[1].url, cluster=True, timeout_ms=60_000)
+
+
 class Sentinels(Cluster):
     """The user's own client, with the options that the store's docstring asks for."""
 
@@ -165,8 +175,7 @@ def test_ratelimit_survives_the_loss_of_all_servers(topology):
 
 
 def test_ratelimit_keeps_its_breaker_closed_while_only_one_node_is_lost(caplog):
-    topology = Cluster()
-    topology.servers = RedisCluster(3, {"cluster-node-timeout": 60_000})
+    topology = WithoutFailover()
     with topology.servers, closing(Worker(topology)) as worker:
         until(worker.limits_exactly)
         master = topology.master()
@@ -220,16 +229,11 @@ def test_the_contract_catches_a_ratelimit_thread_that_takes_its_turn_back():
         check_order("", 16)
 
 
-@pytest.mark.parametrize(
-    "change",
-    [
-        Change(SyncRedisStore.__init__, " redis.exceptions.RedisClusterException)", ")"),
-        Change(cluster_client, "not _is_outage(error)", "True"),
-    ],
-    ids=["in a hit", "at the start"],
-)
-def test_the_contract_catches_a_cluster_error_that_escapes_ratelimit(change):
-    topology = Cluster()
-    topology.servers = RedisCluster(2)
-    with topology.servers, change.applied(), pytest.raises(RedisClusterException):
-        test_ratelimit_survives_the_loss_of_all_servers(topology)
+def test_the_contract_catches_a_cluster_error_that_escapes_ratelimit():
+    in_a_hit = Change(SyncRedisStore.__init__, " redis.exceptions.RedisClusterException)", ")")
+    at_the_start = Change(cluster_client, "not _is_outage(error)", "True")
+    topology = WithoutFailover()
+    with topology.servers:
+        for change in (in_a_hit, at_the_start):  # the first leaves the servers dead
+            with change.applied(), pytest.raises(RedisClusterException):
+                test_ratelimit_survives_the_loss_of_all_servers(topology)

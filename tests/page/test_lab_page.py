@@ -36,7 +36,7 @@ def test_a_student_kills_a_leader_cuts_the_store_and_sees_that_nothing_was_lost(
     visit(page, "Key-value store")
     node(page, "kv-1").click()
     node(page, "kv-2").click(modifiers=["Shift"])
-    press(page, "Cut mini partition kv-1 kv-2")
+    press(page, "Partition mini partition kv-1 kv-2")
     expect(page.locator(".link.cut")).to_have_count(2 * 3)
     expect(page.locator("title", has_text="believes").filter(has_text="is dead")).to_have_count(2 * 2 * 3)
     expect(page.locator(".hint").first).to_be_attached()

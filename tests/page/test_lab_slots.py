@@ -18,7 +18,7 @@ SERVERS = ("redis-cluster",)
 
 
 def test_a_slot_moves_under_traffic_and_nothing_is_lost(page, lab):
-    visit(page, "Slots")
+    visit(page, "Redis Cluster")
     start_traffic(page)
     expect(page.get_by_text("redis-1: 0 to 5,460")).to_be_visible()
     source, target = (SimpleNamespace(**lab.rows()[name]) for name in ("redis-1", "redis-2"))
@@ -31,7 +31,7 @@ def test_a_slot_moves_under_traffic_and_nothing_is_lost(page, lab):
 
 
 def test_a_replica_takes_over_the_slots_of_a_killed_master_which_returns_as_a_replica(page):
-    visit(page, "Slots")
+    visit(page, "Redis Cluster")
     start_traffic(page)
     expect(page.locator(".node.leads")).to_have_count(3)
     (killed,) = run_experiment(page, "Kill a master")

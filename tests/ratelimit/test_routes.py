@@ -28,6 +28,10 @@ from ratelimit import (
     RouteLimit,
 )
 from ratelimit.routes import TooManyRequests
+from ratelimit.stores.failing import GuardedStore
+from tests.contracts.clients.simulated import scope_of
+from tests.contracts.clients.topologies import OneRedis
+from tests.contracts.subject import play
 from ratelimit.stores.redis import RedisStore
 from tests.ratelimit.test_asgi import NOW, client_of
 
@@ -292,3 +296,33 @@ async def test_the_parameter_called_request_may_be_the_body():
 async def test_an_endpoint_that_gets_no_request_says_so():
     with pytest.raises(TypeError, match="use Depends"):
         await limit_of("1/minute").around(lambda request: None)("a query parameter")
+
+
+def test_a_route_waits_for_its_own_timeout_and_the_others_for_theirs():
+    async def scenario(servers):
+        await servers.set_up()
+        store = ratelimit.RedisStore(servers.url)
+        login = RouteLimit("2/hour", name="both", store=store, timeout_ms=3000)
+        search = RouteLimit("2/hour", name="both", store=store)
+        for limit in (login, search):
+            await limit.count(Request(scope_of("ann")))
+
+        servers.world.pause("store")
+        servers.world.loop.call_later(2.9, servers.world.resume, "store")
+        assert await search.count(Request(scope_of("ann"))) == {}
+        with pytest.raises(TooManyRequests, match="429"):
+            await login.count(Request(scope_of("ann")))
+        await store.close()
+        assert not login.store.store.link.connected
+        assert not servers.said("no effect")
+
+    play(OneRedis, scenario)
+
+
+def test_a_timeout_that_cannot_apply_is_refused():
+    url = "redis://127.0.0.1:1"
+    for store in (GuardedStore(ratelimit.RedisStore(url)), ratelimit.SyncRedisStore.from_url(url)):
+        with pytest.raises(ValueError, match="has its own timeout"):
+            RouteLimit("1/hour", store=store, timeout_ms=3000)
+    with pytest.raises(ValueError, match="1 or more"):
+        RouteLimit("1/hour", timeout_ms=0)

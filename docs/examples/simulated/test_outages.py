@@ -29,7 +29,7 @@ async def counter(url, counts):
 async def test_the_counter_recovers_from_a_long_partition(sim):
     url, counts = await sim.redis(), []
     sim.start("counter", counter, url, counts)
-    async with sim.faults(hosts=["redis"], kinds=["cut"]):
+    async with sim.faults(hosts=["redis"], kinds=["partition"]):
         await asyncio.sleep(60)
     counts.clear()
     await sim.eventually(lambda: counts, timeout_s=15)

@@ -238,6 +238,7 @@ class Chaos:
         if self._is_injecting or not self._hosts.workers:
             raise RuntimeError("faults() needs a worker from start(), and cannot be nested")
         victims, kinds = self._hosts.selected(_names("hosts", hosts)), _names("kinds", kinds) or KINDS
+        kinds = ["partition" if kind == "cut" else kind for kind in kinds]  # "cut" is the released name
         if unknown := [kind for kind in kinds if kind not in KINDS]:
             raise ValueError(f"{unknown[0]!r} is no kind of fault; the kinds are {list(KINDS)}")
         seed = secrets.randbelow(10_000) if seed is None else seed
@@ -279,12 +280,14 @@ class Chaos:
         """Let these hosts go on, or all."""
         self._each(Verb.RESUME, names)
 
-    def cut(self, *names: str) -> None:
+    def partition(self, *names: str) -> None:
         """Cut each host off silently: a node from the rest of its cluster, and any other host from everybody else."""
         self._each(Verb.CUT, names)
 
+    cut = partition  # the released name
+
     def slow(self, *names: str, delay_ms: float) -> None:
-        """Delay all that passes the links which `cut` would cut."""
+        """Delay all that passes the links which `partition` would cut."""
         self._each(Verb.SLOW, names, checked_delay(delay_ms))
 
     def heal(self, *names: str) -> None:

@@ -18,7 +18,7 @@ from mini_infra.testing.chaos.hosts import UNDO, Hosts, Verb
 from mini_infra.testing.chaos.moments import MOMENTS, Moment
 from mini_infra.testing.chaos.state import Kills, State
 
-KINDS = {"kill": [Verb.KILL], "pause": [Verb.PAUSE], "stop": [Verb.STOP], "cut": [Verb.CUT, Verb.ISOLATE]}
+KINDS = {"kill": [Verb.KILL], "pause": [Verb.PAUSE], "stop": [Verb.STOP], "partition": [Verb.CUT, Verb.ISOLATE]}
 """The verbs of each kind of fault.  To isolate differs from a cut only for a node that has peers."""
 PASSES = (1, 4)
 CALM_S = (0.0, 0.2)

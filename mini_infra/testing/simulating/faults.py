@@ -76,12 +76,12 @@ ACTIONS = {
     Action.KILL: Traits("kill", (0.1, 3)),
     Action.STOP: Traits("stop", (0.1, 3)),
     Action.PAUSE: Traits("pause", (1, 12)),
-    Action.ISOLATE: Traits("cut", (1, 12)),
-    Action.CUT_FROM_PEERS: Traits("cut", (4, 14)),
-    Action.SPLIT_BRAIN: Traits("cut", (4, 14)),
+    Action.ISOLATE: Traits("partition", (1, 12)),
+    Action.CUT_FROM_PEERS: Traits("partition", (4, 14)),
+    Action.SPLIT_BRAIN: Traits("partition", (4, 14)),
 }
 KINDS = sorted({traits.kind for traits in ACTIONS.values()})
-DEFAULT_KINDS = "kill", "pause", "cut"
+DEFAULT_KINDS = "kill", "pause", "partition"
 LONGEST_S = max(traits.duration_s[1] for traits in ACTIONS.values())
 
 QUIET_S = 0.5, 2.5  # the hosts get some work done between two faults, and even a block of seconds meets one
@@ -264,6 +264,7 @@ class Faults:
         """Begin a block.  Raises ValueError for bad arguments of `sim.faults`."""
         if self._nemeses:
             raise RuntimeError("sim.faults() is under way already")
+        kinds = tuple("partition" if kind == "cut" else kind for kind in kinds)  # "cut" is the released name
         if not kinds or not set(kinds) <= set(KINDS):
             raise ValueError(f"kinds must be some of {KINDS}, but they are {kinds!r}")
         if longest_s is None:

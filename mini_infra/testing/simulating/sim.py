@@ -180,7 +180,7 @@ class Sim:
         """Break servers and the application's hosts during an `async with` block.  At its end, restore them all.
 
         hosts     the hosts that faults may hit; by default, all
-        kinds     some of "kill", "pause", "cut" and "stop", which is a graceful restart
+        kinds     some of "kill", "pause", "partition" and "stop", which is a graceful restart
         longest   the seconds that a fault may last: by default 14, or 300 with `simulated(long_outages=True)`
         """
         caller = sys._getframe(1)
@@ -215,14 +215,16 @@ class Sim:
         frozen = [name for name in self._selected(names) if self._world.host(name).process.paused]
         self._each(frozen, "{} goes on.", self._world.resume)
 
-    def cut(self, *names: str) -> None:
+    def partition(self, *names: str) -> None:
         """Cut these hosts off silently: a node from the rest of its cluster, and any other host from everybody else."""
         self._hosts.cut(self._paths(names))
-        self._faults.kinds.append("cut")
+        self._faults.kinds.append("partition")
         self._story.tell(f"The network cuts off {', '.join(self._selected(names))}.")
 
+    cut = partition  # the released name
+
     def slow(self, *names: str, delay_ms: float) -> None:
-        """Delay all that passes the links which `cut` would cut."""
+        """Delay all that passes the links which `partition` would cut."""
         seconds = checked_delay(delay_ms) / 1000
         for path in self._paths(names):
             self._world.network.slow(*path, seconds)

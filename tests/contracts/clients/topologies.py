@@ -13,6 +13,14 @@ from tests.contracts.servers.redis_cluster import PORT, REPLICA, A, B, Sharded
 from tests.contracts.subject import TIMEOUT_S, Subject
 
 
+async def until(condition):
+    for _ in range(300):
+        if await condition():
+            return
+        await asyncio.sleep(0.2)
+    raise TimeoutError(condition.__name__)
+
+
 class OneRedis(Subject):
     """A Redis that comes back at its address."""
 
@@ -45,8 +53,10 @@ class BehindAName(OneRedis):
         self.admin = Admin({name: (name, PORT) for name in self.hosts})
         await self.start()
         await self.admin.ask("new", "REPLICAOF", "old", PORT)
-        while b"master_link_status:up" not in await self.admin.ask("new", "INFO", "replication"):
-            await asyncio.sleep(1)
+        await until(self._has_resynced)
+
+    async def _has_resynced(self):
+        return b"master_link_status:up" in await self.admin.ask("new", "INFO", "replication")
 
     async def recover(self):
         if not self.runs("new"):
@@ -71,8 +81,7 @@ class Cluster(Sharded):
         if not self.runs(B):
             await self.set_up()
             return
-        while not await self._has_failed_over():
-            await asyncio.sleep(0.2)
+        await until(self._has_failed_over)
 
     async def _has_failed_over(self):
         role, *_ = await self.admin.ask(REPLICA, "ROLE")

@@ -156,6 +156,7 @@ ROWS |= {
     "RouteLimit.cost": Works(route, 2, "200 200", "200 429", limit="2/hour", script="/users, /users"),
     "RouteLimit.cost, too high": Warns(route, 2, "can never pass"),
     "RouteLimit.store": Works(route, FORGETFUL, "200 429", "200 200"),
+    "RouteLimit.timeout_ms": Works(probes.slow_route, 100, "200", "429"),
     "RouteLimit.on_failure": Works(route, "local", "200 200", "200 429", store=AsyncDown()),
     "RouteLimit.on_failure, sync": Works(route, "closed", "200 200", "503 503", store=Down()),
     "RouteLimit.on_failure, guard": Works(

@@ -166,6 +166,11 @@ async def guard(script="/, /, /", store=None, show="", **options):
 
 
 @virtual
+async def slow_route(script="/", **options):
+    return await route(script, store=Slow(), **options)
+
+
+@virtual
 async def redials(random=None, dial=None):
     """Return whether a link to a simulated port that refuses uses our own `random` or `dial`."""
     dice, refuse = Random(1), Mock(side_effect=ConnectionRefusedError)

@@ -94,7 +94,7 @@ def test_missing_evidence_is_a_loud_line_and_fails_a_strict_test(said, test, dou
 
 
 def test_a_pass_counts_its_seeds_faults_and_crashes(said):
-    assert "::test_strict_by_hand: 2 seeds; faults: cut 2, pause 2; crashes: worker 8\n" in said, said
+    assert "::test_strict_by_hand: 2 seeds; faults: partition 2, pause 2; crashes: worker 8\n" in said, said
     assert "4 failed, 9 passed, 1 xfailed in" in said
 
 
@@ -103,4 +103,4 @@ def test_only_a_strict_test_has_early_faults_of_a_server(said):
 
 
 def test_a_burst_of_work_meets_a_fault_even_if_it_outlasts_the_body_of_the_block(said):
-    assert "::test_burst: 2 seeds; faults: cut 2, kill 2; crashes: worker 0\n" in said, said
+    assert "::test_burst: 2 seeds; faults: kill 2, partition 2; crashes: worker 0\n" in said, said

@@ -35,7 +35,7 @@ export function nodeButtons() {
     h("p", {}, h("b", {}, nodes.length ? name : "Select a node"), h("span.quiet", {}, details)),
     button("Kill", alive),
     button(all((node) => node.state === "paused") ? "Resume" : "Pause", alive),
-    all((node) => node.cut) ? button("Heal", true) : button("Cut", linked),
+    all((node) => node.cut) ? button("Heal", true) : button("Partition", linked, { do: "cut" }),
     all((node) => node.slow_ms) ? button("Heal", true) : button("Slow", linked, { delay_ms: SLOW_MS }),
     button("Start", all((node) => node.state === "stopped")));
 }

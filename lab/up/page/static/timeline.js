@@ -89,7 +89,7 @@ function faultFlags(faults, x) {
   const freeUntil = FLAG_ROWS.map(() => Infinity);
   const distinct = faults.filter((fault, index) => fault.kind !== faults[index - 1]?.kind || x(fault.time) - x(faults[index - 1].time) > 8);
   const flags = distinct.reverse().map((fault) => {
-    const at = x(fault.time), width = fault.kind.length * 6.5 + 14;
+    const at = x(fault.time), width = wordFor(fault).length * 6.5 + 14;
     const row = at < width ? -1 : freeUntil.findIndex((limit) => at < limit);
     if (row >= 0) freeUntil[row] = at - width;
     const y = FLAG_ROWS[row] ?? CHART.top;
@@ -97,7 +97,7 @@ function faultFlags(faults, x) {
       h("title", {}, fault.text),
       h("line", { y1: y, y2: CHART.floor }),
       h("path", { d: `M0 ${y - 4}l4 4l-4 4l-4 -4z` }),
-      row >= 0 && h("text", { x: -8, y: y + 4, "text-anchor": "end" }, fault.kind));
+      row >= 0 && h("text", { x: -8, y: y + 4, "text-anchor": "end" }, wordFor(fault)));
   });
   return h("g.faults", {}, flags.reverse()); // a word lies over the lines of earlier faults
 }
@@ -126,7 +126,7 @@ function eventList(events, now, sourceLink, explain, redraw) {
     return h("li", { key: keyOf(event), class: [event.fault && "fault", now - event.time < NEW_S && "new"] },
       h("time", {}, `${clockTime(event.time)}.${Math.floor((event.time % 1) * 10)}`),
       h("span.text", { title: `logged by ${event.node}` },
-        h("b", {}, h(event.fault ? "i.fault" : "i.event"), explain(event.kind)), event.text, more),
+        h("b", {}, h(event.fault ? "i.fault" : "i.event"), explain(wordFor(event))), event.text, more),
       h(link.href ? "a.source" : "span.source", link, event.source?.split("/").at(-1)));
   };
   const groups = groupsOf(events).flatMap((group) => (group.length > ALIKE_LISTED ? [group] : group.map((event) => [event])));
@@ -148,4 +148,9 @@ function eventList(events, now, sourceLink, explain, redraw) {
 
 function keyOf(event) {
   return `${event.time} ${event.node} ${event.text}`;
+}
+
+/** Return the word for the kind of an event.  In JSON, a network partition has the released name "cut". */
+function wordFor(event) {
+  return event.kind === "cut" ? "isolated" : event.kind;
 }

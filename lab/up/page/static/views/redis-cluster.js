@@ -5,7 +5,7 @@ import { nodesOf } from "../lab.js";
 import { drawNode } from "../nodes.js";
 import { at, box, caption, label, several } from "../shapes.js";
 
-export const title = "Slots";
+export const title = "Redis Cluster";
 export const idea = "Each key belongs to one of 16,384 slots, and each slot to one master.";
 export const offer = "Redis Cluster spreads the keys over three masters, each of which has a replica.";
 
