@@ -300,7 +300,7 @@ def mini_lb(_mini_start: Start, mini_settings: ByServer) -> Callable[..., LoadBa
 def mini_kafka_cluster(
     request: pytest.FixtureRequest, _mini_start: Start, mini_settings: ByServer, _mini_servers: dict[str, Any]
 ) -> Any:
-    """Three new Kafka brokers, with leader_of(), kill(), pause(), partition(), slow() and heal().  A parameter is their number."""
+    """Three new Kafka brokers, with leader_of(), kill(), partition() and the other faults.  A parameter is their number."""
     _mini_servers["kafka_cluster"].size = getattr(request, "param", None)
     return _mini_start("kafka_cluster", mini_settings)
 
@@ -309,7 +309,7 @@ def mini_kafka_cluster(
 def mini_kv_cluster(
     request: pytest.FixtureRequest, _mini_start: Start, mini_settings: ByServer, _mini_servers: dict[str, Any]
 ) -> Any:
-    """Five new kv nodes, with leader_of(), kill(), pause(), partition(), slow() and heal().  A parameter is their number."""
+    """Five new kv nodes, with leader_of(), kill(), partition() and the other faults.  A parameter is their number."""
     _mini_servers["kv_cluster"].size = getattr(request, "param", None)
     return _mini_start("kv_cluster", mini_settings)
 
@@ -318,7 +318,7 @@ def mini_kv_cluster(
 def mini_rabbit_cluster(
     request: pytest.FixtureRequest, _mini_start: Start, mini_settings: ByServer, _mini_servers: dict[str, Any]
 ) -> Any:
-    """Three new rabbit nodes, with leader_of(), kill(), pause(), partition(), slow() and heal().  A parameter is their number."""
+    """Three new rabbit nodes, with leader_of(), kill(), partition() and the other faults.  A parameter is their number."""
     _mini_servers["rabbit_cluster"].size = getattr(request, "param", None)
     return _mini_start("rabbit_cluster", mini_settings)
 

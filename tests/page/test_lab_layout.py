@@ -8,7 +8,7 @@ SERVERS = ()  # those of a bare `mini up`
 def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a_phone(page):
     press(page, "Start mini start redis-ha")
     press(page, "Start mini start redis-cluster")
-    visit(page, "Slots")
+    visit(page, "Redis Cluster")
     expect(page.locator("[data-owner]")).to_have_count(3)
     visit(page, "Quorum queues")
     expect(page.locator("main")).to_contain_text("three RabbitMQ nodes")
@@ -19,6 +19,8 @@ def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a
 
     tabs = page.get_by_role("navigation").get_by_role("link")
     expect(tabs).to_have_count(10)
+    page.set_viewport_size({"width": 1366, "height": 768})
+    assert tabs.first.bounding_box()["y"] == tabs.last.bounding_box()["y"]
     smallest_letters_px = """() => Math.min(...[...document.querySelectorAll(".picture text")].map(
         (text) => parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a))"""
     for width in (1280, 390):

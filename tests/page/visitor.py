@@ -64,7 +64,7 @@ def expect(locator):
 
 
 def visit(page, title):
-    page.get_by_role("navigation").get_by_role("link", name=title, exact=True).click()
+    page.get_by_role("navigation").get_by_role("link", name=re.compile(f"{title}$")).click()
     expect(page.locator("h1")).to_have_text(title)
 
 

@@ -29,10 +29,10 @@ from ratelimit import (
 )
 from ratelimit.routes import TooManyRequests
 from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.redis import RedisStore
 from tests.contracts.clients.simulated import scope_of
 from tests.contracts.clients.topologies import OneRedis
 from tests.contracts.subject import play
-from ratelimit.stores.redis import RedisStore
 from tests.ratelimit.test_asgi import NOW, client_of
 
 
@@ -301,7 +301,7 @@ async def test_an_endpoint_that_gets_no_request_says_so():
 def test_a_route_waits_for_its_own_timeout_and_the_others_for_theirs():
     async def scenario(servers):
         await servers.set_up()
-        store = ratelimit.RedisStore(servers.url)
+        store = RedisStore(servers.url)
         login = RouteLimit("2/hour", name="both", store=store, timeout_ms=3000)
         search = RouteLimit("2/hour", name="both", store=store)
         for limit in (login, search):
@@ -321,7 +321,7 @@ def test_a_route_waits_for_its_own_timeout_and_the_others_for_theirs():
 
 def test_a_timeout_that_cannot_apply_is_refused():
     url = "redis://127.0.0.1:1"
-    for store in (GuardedStore(ratelimit.RedisStore(url)), ratelimit.SyncRedisStore.from_url(url)):
+    for store in (GuardedStore(RedisStore(url)), ratelimit.SyncRedisStore.from_url(url)):
         with pytest.raises(ValueError, match="has its own timeout"):
             RouteLimit("1/hour", store=store, timeout_ms=3000)
     with pytest.raises(ValueError, match="1 or more"):

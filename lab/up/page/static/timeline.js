@@ -152,5 +152,5 @@ function keyOf(event) {
 
 /** Return the word for the kind of an event.  In JSON, a network partition has the released name "cut". */
 function wordFor(event) {
-  return event.kind === "cut" ? "isolated" : event.kind;
+  return event.kind === "cut" ? "partitioned" : event.kind;
 }
