@@ -128,7 +128,7 @@ MEETS_THE_MACHINE = {
     "miniredis/persistence/fork_snapshotter.py",  # fork
     "miniredis/sentinel/main.py",  # the resolver, and a file that cannot be replaced
     "ratelimit/clock.py",  # the library's clock, where nobody hands one in
-    "ratelimit/stores/sync_redis.py",  # a thread waits for a connection of redis-py's pool
+    "ratelimit/stores/call_queue.py",  # a thread waits for a connection of redis-py's pool
     "ratelimit/limiter.py",  # a library's way to wait, when nothing else is handed in
     "ratelimit/stores/shards.py",  # locks: its callers may be threads
     "ratelimit/config/watched_file.py",  # the file of rules

@@ -197,7 +197,7 @@ class SyncRedisStore:
     def _queue_of_node(self, key: str) -> CallQueue:
         """Return the queue of the node that holds `key`.  With one queue for all, a silent node would hold up the others."""
         try:
-            node = cast("redis.RedisCluster", self.client).get_node_from_key(self.prefix + tagged(key))
+            node = cast("redis.RedisCluster", self.client).get_node_from_key(self.prefix + tagged(key))  # type: ignore[no-untyped-call]
         except self._errors.SlotNotCoveredError:
             node = None  # the command will make redis-py ask for the slots again
         except self._failures as error:
