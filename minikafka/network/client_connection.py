@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from minikafka.network.connection_limit import Places
@@ -28,7 +28,7 @@ from minikafka.network.request_memory import RequestMemory
 from minikafka.network.request_order import rule_of, waits_for
 from minikafka.security.login import unsupported_version
 from minikafka.settings.typed_settings import KafkaSettings
-from minikafka.wire.apis import API_VERSIONS, Api
+from minikafka.wire.apis import API_VERSIONS, APIS, Api
 from minikafka.wire.compile import decoder
 from minikafka.wire.frame import RequestHeader, request_header, response_frame, response_parts
 from minikafka.wire.types import WireError
@@ -206,7 +206,19 @@ class Client(PacedConnection):
         if header.api_key == API_VERSIONS:  # a newer client: it asks again in one of these versions
             self.replies.reserve().fill(unsupported_version(header))
             return
-        logger.info("Closing the connection of %s: API %d version %d is not served", self.host, *header[:2])
+        # The client sees only a closed connection, and tries again.  So the first time is a warning.
+        remedy = remedy_for(header.api_version, self.served.get(header.api_key))
+        refusal = (header.api_key, remedy)
+        logger.log(
+            logging.INFO if refusal in self.listener.warned_of else logging.WARNING,
+            "Closing the connection of %s (client id %.100r): %s version %d is not served.  %s",
+            self.host,
+            header.client_id,
+            APIS[header.api_key].name,
+            header.api_version,
+            remedy,
+        )
+        self.listener.warned_of.add(refusal)
         self.abort("unsupported API or version")
 
     def lost(self, why: Exception | str | None) -> None:
@@ -274,6 +286,18 @@ class Served:
         return found
 
 
+def remedy_for(version: int, served: Served | None) -> str:
+    """Return what the user of a client can do about a request that is not served."""
+    if served is None:
+        return "This listener does not have that request: check the client's port, and minikafka's list of differences."
+    versions = served.api.served
+    if version < versions.first:
+        advice = "Upgrade the client, or raise the Kafka version in its settings (sarama's Config.Version)."
+    else:
+        advice = "Let the client ask for the versions, or lower the Kafka version in its settings."
+    return f"minikafka follows Kafka 4, and serves {versions}.  {advice}"
+
+
 @dataclass
 class ListenerName:
     """One named listener.
@@ -288,6 +312,7 @@ class ListenerName:
     served: dict[int, Served]
     held: bool
     counted: bool = True
+    warned_of: set[tuple[int, str]] = field(default_factory=set)  # the API key and remedy of requests not served
 
 
 class SharedLimits:

@@ -53,6 +53,30 @@ def test_what_is_no_request_ends_its_connection_without_a_word_and_nobody_elses(
     in_world(story)
 
 
+@pytest.mark.parametrize(
+    ("sent", "words"),
+    [
+        (
+            header(32, 0),
+            "DescribeConfigs version 0 is not served.  minikafka follows Kafka 4, and serves 1-4.  Upgrade",
+        ),
+        (header(3, 99), "Metadata version 99 is not served.  minikafka follows Kafka 4, and serves 0-13.  Let the"),
+        (header(56, 3), "AlterPartition version 3 is not served.  This listener does not have that request"),
+    ],
+    ids=["too old", "too new", "of another listener"],
+)
+def test_a_request_that_is_not_served_gets_one_warning_with_its_name_and_a_remedy(sent, words, caplog):
+    async def story(nodes: Nodes) -> None:
+        for _ in range(3):
+            client = await nodes.connect()
+            client.writer.write(frame(sent, b"\0"))
+            assert await client.is_closed()
+
+    in_world(story)
+    [warning] = [each.message for each in caplog.records if each.levelname == "WARNING" and "served" in each.message]
+    assert f"(client id 'x'): {words}" in warning
+
+
 @pytest.mark.parametrize("version", [0, 4])
 def test_a_controller_tells_a_client_that_it_has_no_api_of_brokers(version):
     async def story(nodes: Nodes):
