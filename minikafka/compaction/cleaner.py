@@ -29,6 +29,7 @@ from minikafka.compaction.swap import cleaned_files, make_durable, swap
 from minikafka.controller.features import has_transactions
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import FOREVER
+from minikafka.log.timestamp_check import check_step
 from minikafka.records.batch import BadBatch
 from minikafka.records.compression import CompressionError
 from minikafka.replication.partition import Partition
@@ -97,12 +98,22 @@ class Cleaner:
         try:
             log.remove_doomed(now_ms)
             log.roll_if_due(now_ms)
-            if (job := plan(log, now_ms, map_bytes_max, partition.all_in_sync)) is not None:
+            job = plan(log, now_ms, map_bytes_max, partition.all_in_sync)
+            if job is not None and log.settings.min_compaction_lag_ms:
+                await self._check_timestamps(log, now_ms)
+                job = plan(log, now_ms, map_bytes_max, partition.all_in_sync) if self._may_clean(log) else None
+            if job is not None:
                 await self._clean(partition, job, bytes_per_second)
         except (OSError, KafkaError, BadBatch, CompressionError) as error:
             logger.warning("%s was not compacted: %s", log.name, error)
             if log.offline is not None:
                 self.broker.folders.logs.went_offline(log)
+
+    async def _check_timestamps(self, log: PartitionLog, now_ms: int) -> None:
+        """Check the segments that seem older than `min.compaction.lag.ms`, in slices.  Raises OSError."""
+        turns = Turns()
+        while self._may_clean(log) and check_step(log.segments, now_ms - log.settings.min_compaction_lag_ms):
+            await turns.give()
 
     async def _confirm_all_in_sync(self, partition: Partition) -> bool:
         """Return whether the newest metadata shows all replicas in sync.  A follower's own metadata may be old."""

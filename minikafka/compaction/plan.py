@@ -78,8 +78,7 @@ def cleanable(log: PartitionLog, now_ms: int) -> list[Source]:
     """Return the oldest segments, up to the first one that may not be cleaned yet."""
     sources, stable_offset, lag_ms = [], log.last_stable_offset, log.settings.min_compaction_lag_ms
     for segment, following in pairwise(log.segments):
-        newest_ms = segment.max_timestamp if segment.max_timestamp >= 0 else segment.changed_ms
-        if following.base_offset > stable_offset or (lag_ms and newest_ms > now_ms - lag_ms):
+        if following.base_offset > stable_offset or (lag_ms and segment.newest_ms > now_ms - lag_ms):
             break
         sources.append(Source(segment.base_offset, following.base_offset, segment.size))
     return sources

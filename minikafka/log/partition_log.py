@@ -40,6 +40,7 @@ from minikafka.log.retention import deletable
 from minikafka.log.segment import NoRoom, Segment
 from minikafka.log.segmented_log import NOTHING, PLACES_MAX, SegmentedLog, Slice
 from minikafka.log.settings import FOREVER, LogSettings
+from minikafka.log.timestamp_check import check_step
 from minikafka.log.transaction_index import AbortedTransaction
 from minikafka.log.validation import Origin
 from minikafka.records.batch import CONTROL, STAMP, BadBatch, Batch, Buffer, checksum_holds, walk
@@ -230,6 +231,8 @@ class PartitionLog(SegmentedLog):
         for position, batch in run:
             self._appended(segment, position + shift, batch.size, batch.base_offset, batch, records[position:])
             count += batch.record_count
+            if batch.max_timestamp < batch.base_timestamp and segment.unchecked_from is None:
+                segment.unchecked_from = position + shift
         return count
 
     def _appended(
@@ -448,6 +451,18 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
         return True
 
+    def check_expired_step(self, now_ms: int, count_max: int = FOREVER) -> bool:
+        """Do one step of checking that the oldest `count_max` segments are as old as they seem.  Raises KafkaError.
+
+        Returns False if nothing was left to check.
+        """
+        if not self.settings.delete or self.settings.retention_ms < 0:
+            return False
+        try:
+            return check_step(self.segments[:count_max], now_ms - self.settings.retention_ms)
+        except OSError as error:
+            raise self._failed(error) from error
+
     def delete_old_segments(self, now_ms: int, count_max: int = FOREVER, needs_room: bool = False) -> int:
         """Delete segments by `retention.ms`, `retention.bytes` and the log start offset, and return how many.
 
@@ -457,6 +472,8 @@ class PartitionLog(SegmentedLog):
         Their files are renamed, and removed by a call `file.delete.delay.ms` later.  Raises KafkaError.
         """
         self._check_online()
+        while self.check_expired_step(now_ms, count_max):
+            pass  # a caller that must not block has done these steps already
         try:
             self.remove_doomed(now_ms, count_max)
             if needs_room and self.active.size and self.log_start_offset == self.log_end_offset:

@@ -205,7 +205,7 @@ class ProducerState:
         attributes = batch.attributes
         delta = batch.last_offset_delta
         last_offset = base_offset + delta
-        producer.last_timestamp = batch.max_timestamp
+        producer.last_timestamp = batch.base_timestamp if batch.understates_max_timestamp else batch.max_timestamp
         if attributes & CONTROL:
             return self._end(batch.producer_id, producer, last_offset, marker) if marker else None
         if batch.base_sequence >= 0:

@@ -139,6 +139,9 @@ class Remover:
                 now_ms = self.logs.clock.now_ms()
                 try:
                     log.roll_if_due(now_ms)
+                    if log.check_expired_step(now_ms, SEGMENTS_IN_A_STEP):
+                        await turns.give()
+                        continue
                     deleted = log.delete_old_segments(now_ms, SEGMENTS_IN_A_STEP, needs_room)
                     removed = log.remove_doomed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
                     busy = SEGMENTS_IN_A_STEP in (deleted, removed)

@@ -108,6 +108,8 @@ class Segment:
         self.max_timestamp = -1  # ms, of all batches
         self.max_timestamp_offset = base_offset  # the last offset of the first batch that has it
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
+        self.unchecked_from: int | None = 0  # from this position on, headers may be wrong: see timestamp_check.py
+        self.decoded_timestamp = -1  # ms, the largest that this check has found in the records
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
         self._sent_until = 0  # sendfile has read no further than this position
@@ -115,6 +117,12 @@ class Segment:
     @property
     def disk(self) -> Disk:
         return self.files.disk
+
+    @property
+    def newest_ms(self) -> int:
+        """The time from which the segment ages: that of its newest known record, or else that of its last change."""
+        by_headers = self.max_timestamp if self.max_timestamp >= 0 else self.changed_ms
+        return max(by_headers, self.decoded_timestamp)
 
     # -- life cycle ---------------------------------------------------------------------------------------------
 
@@ -130,6 +138,7 @@ class Segment:
         self.index.start_afresh()
         self.time_index.start_afresh()
         self.active = True
+        self.unchecked_from = None
 
     def load(self) -> None:
         """Load a full segment.  Raises OSError, and BadIndex for a bad or missing index; call `recover` then."""
@@ -368,6 +377,8 @@ class Segment:
             file.truncate(size)
             file.fsync_now()
         self.size = size
+        self.unchecked_from = 0
+        self.decoded_timestamp = -1
 
     def copy_to(self, path: str, start: int, end: int) -> None:
         """Write the bytes from `start` to `end` into a new file, and sync it.  Raises OSError."""

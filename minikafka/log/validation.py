@@ -19,8 +19,9 @@ timestamp.  This broker checks less:
     more uncompressed records          their count must fit into the size of the batch
     compressed records                 the bytes must begin as the codec requires
 
-Records are decoded only if the topic needs keys, if `message.timestamp.before.max.ms` is finite, or if the header has a
-timestamp too far in the future.
+Records are decoded only if the topic needs keys, if `message.timestamp.before.max.ms` is finite, or if the header's
+largest timestamp is implausible: too far in the future, or below that of the first record (sarama 1.45.0 leaves it at -1).
+Whenever the records are read, that timestamp is corrected.
 
 Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyzeAndValidateRecords, `LogValidator.java`.
 Each response was compared with a running Kafka 4.1.1.  Next: partition_log.py.
@@ -149,21 +150,25 @@ def check_header(records: Buffer, partition: str, settings: LogSettings, origin:
 def check_contents(
     records: Buffer, batch: Batch, partition: str, settings: LogSettings, now_ms: int
 ) -> tuple[Buffer, Batch]:
-    """Check a client's records as far as that is cheap.  Decode them only if a rule of the topic requires it.
+    """Check a client's records as far as that is cheap.  Decode them only for a rule or an implausible header.
 
     Return the bytes and the header, with the largest timestamp corrected if it was found wrong.  Raises KafkaError.
     """
+    newest = batch.max_timestamp
     if batch.attributes & CODEC_MASK:
         check_packed(records, batch, partition)
     elif batch.record_count <= FEW:
         newest = newest_of_few(records, batch, partition)
-        if newest != batch.max_timestamp:
-            records = bytearray(records)
-            batch = stamp_newest(records, batch, newest)
     elif batch.record_count * RECORD_MIN > len(records) - HEADER_SIZE:
         raise ill_structured(partition)
-    if looks_at_records(settings) or batch.max_timestamp > now_ms + settings.timestamp_after_max_ms:
-        check_records(records, batch, partition, settings, now_ms)
+    elif newest < batch.base_timestamp:  # stepping over the records is cheaper than decoding them
+        newest = newest_by_steps(records, batch, partition)
+    is_plausible = batch.base_timestamp <= newest <= now_ms + settings.timestamp_after_max_ms
+    if looks_at_records(settings) or not is_plausible:
+        newest = check_records(records, batch, partition, settings, now_ms)
+    if newest != batch.max_timestamp:
+        records = bytearray(records)
+        batch = stamp_newest(records, batch, newest)
     return records, batch
 
 
@@ -360,12 +365,18 @@ def looks_at_records(settings: LogSettings) -> bool:
     return settings.compact or settings.timestamp_before_max_ms != FOREVER
 
 
-def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSettings, now_ms: int) -> None:
-    """Check each record's timestamp, and its key if the topic is compacted.  Raises RecordsRefused, KafkaError."""
+def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSettings, now_ms: int) -> int:
+    """Check each record's timestamp, and its key if the topic is compacted.  Return the largest timestamp.
+
+    Raises RecordsRefused, KafkaError.
+    """
     oldest, newest = now_ms - settings.timestamp_before_max_ms, now_ms + settings.timestamp_after_max_ms
     no_key, bad_time = [], []
+    largest = NO_TIMESTAMP
     try:
         for index, record in enumerate(read_records(records)):
+            if record.timestamp_ms > largest:
+                largest = record.timestamp_ms
             if settings.compact and record.key is None:
                 no_key.append(
                     (index, f"Compacted topic cannot accept message without key in topic partition {partition}")
@@ -392,6 +403,7 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
             f"and only showing the first three errors at most: [{shown}]",
             no_key,
         )
+    return largest
 
 
 def refuse_zstd(records: Buffer, version: int) -> None:

@@ -103,6 +103,14 @@ class Batch(NamedTuple):
     def is_control(self) -> bool:
         return bool(self.attributes & CONTROL)
 
+    @property
+    def understates_max_timestamp(self) -> bool:
+        """Whether `max_timestamp` is below the first record's timestamp.  sarama 1.45.0 leaves it at -1.
+
+        With either of the two attributes, `base_timestamp` is not the time of a record.
+        """
+        return self.max_timestamp < self.base_timestamp and not self.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
+
 
 def read_header(data: Buffer, position: int = 0) -> Batch:
     """Return the header at `position`.  Raises BadBatch if it is cut off or is not a header of format 2."""
@@ -150,6 +158,11 @@ def read_records(data: Buffer, position: int = 0) -> Iterator[Record]:
             yield record._replace(timestamp_ms=batch.max_timestamp) if batch.is_log_append_time else record
     except (BadRecord, CompressionError) as error:
         raise BadBatch(f"in the batch at offset {batch.base_offset}: {error}") from None
+
+
+def newest_of_records(data: Buffer) -> int:
+    """Decode the batch in `data`, and return the largest timestamp of its records.  Raises BadBatch."""
+    return max((record.timestamp_ms for record in read_records(data)), default=-1)
 
 
 def build_batch(
