@@ -182,7 +182,7 @@ class VirtualHost:
         self.broker.counts.queues_declared += 1
         if passive:
             queue = self.queue(session, name)
-            queue.touch()
+            queue.redeclare()
             return queue
         # Determine the final name and arguments.
         name = without_line_ends(name)
@@ -198,7 +198,7 @@ class VirtualHost:
         existing = self.queues.get(name)
         if existing is not None:
             check_same_queue(existing, owner, durable and not exclusive, auto_delete, arguments, self.name)
-            existing.touch()
+            existing.redeclare()
             return existing
 
         # Store the declaration if it is durable, and only then create the queue.

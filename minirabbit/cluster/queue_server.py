@@ -246,5 +246,5 @@ class QueueServer:
     def count(self, origin: Origin, number: int) -> tuple[int, int]:
         """Return the numbers of ready messages and of consumers.  This counts as a use of the queue."""
         queue = self._queue(number)
-        queue.touch()
-        return queue.ready, len(queue.subscribers.consumers)
+        queue.redeclare()
+        return queue.ready, queue.consumer_count

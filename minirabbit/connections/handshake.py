@@ -47,6 +47,12 @@ NEW, STARTING, TUNING, OPENING, RUNNING = "new", "starting", "tuning", "opening"
 
 HEADERS = {PROTOCOL_HEADER, b"AMQP\x01\x01\x00\x09", b"AMQP\x01\x01\x09\x01"}
 """The protocol headers that begin a connection: that of 0-9-1 and two older spellings of it."""
+AMQP_1_HEADERS = {b"AMQP\x00\x01\x00\x00", b"AMQP\x02\x01\x00\x00", b"AMQP\x03\x01\x00\x00"}
+"""The protocol headers of AMQP 1.0: plain, before TLS, and before SASL."""
+NO_AMQP_1 = (
+    "The client speaks AMQP 1.0, and minirabbit only AMQP 0-9-1.  Use a client for 0-9-1, such as pika or amqp091-go.  "
+    "On https://www.rabbitmq.com/tutorials, choose the tutorials for AMQP 0-9-1."
+)
 
 CAPABILITIES = (
     "publisher_confirms",
@@ -179,10 +185,11 @@ STEPS: dict[tuple[str, type[Method]], Step] = {
 class Handshake:
     """The progress of a connection's handshake.  `state` is NEW, STARTING, TUNING, OPENING or RUNNING."""
 
-    __slots__ = ("_header", "state")
+    __slots__ = ("_header", "is_amqp_1", "state")
 
     def __init__(self) -> None:
         self.state = NEW
+        self.is_amqp_1 = False
         self._header = b""
 
     def read_protocol_header(self, data: bytes) -> tuple[bool | None, bytes]:
@@ -196,6 +203,7 @@ class Handshake:
         header, rest = self._header[: len(PROTOCOL_HEADER)], self._header[len(PROTOCOL_HEADER) :]
         self._header = b""
         self.state = STARTING
+        self.is_amqp_1 = header in AMQP_1_HEADERS
         return header in HEADERS, rest
 
     def take(self, session: Session, payload: bytes) -> Method | None:

@@ -27,7 +27,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from minirabbit.connections.fair_share import METHOD_WORK, REQUEUE_WORK, SHARE, Postponed, Share, Waiting
-from minirabbit.connections.handshake import NEW, RUNNING, SILENCE_MS, Handshake, start
+from minirabbit.connections.handshake import NEW, NO_AMQP_1, RUNNING, SILENCE_MS, Handshake, start
 from minirabbit.connections.subscription import wake
 from minirabbit.definitions.access import check_right
 from minirabbit.errors import (
@@ -201,6 +201,9 @@ class Session:
                 return
             if not is_right:
                 self.send(PROTOCOL_HEADER)  # tell the client which protocol we speak
+                if self.handshake.is_amqp_1 and not self.broker.has_told_of_amqp_1:
+                    self.broker.has_told_of_amqp_1 = True
+                    logger.warning("%s: %s", self.name, NO_AMQP_1)
                 self._end()
                 return
             mechanisms = " ".join(self.broker.settings.auth_mechanisms.values())

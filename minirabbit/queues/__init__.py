@@ -9,6 +9,7 @@ In reading order:
     rules.py          limits, from the declaration and from policies;  limits.py: dropping what exceeds them
     dead_letters.py   the history of a dead letter, and the end of cycles
     quorum_queue.py   a queue with a delivery limit;  weighted_lines.py: its two priorities in RabbitMQ 4.2
+    leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
     timers.py         what has to be done at a certain moment;  purging.py: how the log learns of a purge
     host.py           what a queue asks of the server around it;  queue_types.py: which class a declaration makes

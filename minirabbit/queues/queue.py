@@ -332,6 +332,11 @@ class Queue(DeclaredQueue):
         return list(self.subscribers.consumers)
 
     @property
+    def consumer_count(self) -> int:
+        """The number of consumers that Queue.DeclareOk reports."""
+        return len(self.subscribers.consumers)
+
+    @property
     def active(self) -> Consumer | None:
         """The consumer that gets all messages, if `x-single-active-consumer` is set."""
         return self.subscribers.active
@@ -357,6 +362,10 @@ class Queue(DeclaredQueue):
     def touch(self) -> None:
         """Record that the queue was used: `x-expires` counts from now."""
         self.used_at = self.host.now_ms
+
+    def redeclare(self) -> None:
+        """Record that a client has declared the queue again, which counts as a use."""
+        self.touch()
 
     def expire(self) -> None:
         """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import NotImplemented_
@@ -29,6 +30,7 @@ from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.dead_letters import DELIVERY_LIMIT
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HELD, HeldLetters
+from minirabbit.queues.leniency import GET_REFUSED, Leniency
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import Line
 from minirabbit.queues.rules import DROP_HEAD, REJECT
@@ -66,13 +68,20 @@ class QuorumQueue(Queue):
         # Every message is written, whatever its delivery mode, and a confirm waits for that.  A classic queue that gets the
         # same message after this one keeps it over a restart too, which does no harm.
         message.persistent = True
-        return Queue.publish(self, message, properties)  # faster than `super()`
+        if self.rules.overflow == DROP_HEAD:
+            return Queue.publish(self, message, properties)  # faster than `super()`
+        self._leniency.before_publish()
+        accepted = super().publish(message, properties)
+        self._leniency.after_publish(accepted)
+        return accepted
 
     def add_consumer(self, consumer: Consumer) -> None:
         """Start deliveries to a consumer.  Raises AccessRefused, and NotImplemented_ if its channel has a common limit."""
         if consumer.budget is not None and consumer.budget.limit:
             raise NotImplemented_(f"queue '{self.name}' in vhost '{self.host.name}' does not support global qos")
         consumer.prefetch = consumer.prefetch or QUORUM_PREFETCH
+        self._leniency.check_expiry()
+        self._leniency.idle_since_ms = None
         super().add_consumer(consumer)
         if self.host.version.active_consumer_yields and self.active and consumer.priority > self.active.priority:
             self.subscribers.make_active_yield()
@@ -82,6 +91,11 @@ class QuorumQueue(Queue):
         """Stop deliveries to a consumer.  The version of RabbitMQ says which one follows a single active consumer."""
         self.subscribers.by_priority = self.host.version.active_consumer_yields
         super().remove_consumer(consumer)
+
+    @property
+    def consumer_count(self) -> int:
+        """The number of consumers that Queue.DeclareOk reports.  Those that wait behind a single active one are left out."""
+        return super().consumer_count if self.active is None else 1
 
     def _choose_line(self, priority: int) -> int:
         """Return HIGH or 0 for a new message.  It keeps that, even if the broker follows another version later."""
@@ -110,6 +124,7 @@ class QuorumQueue(Queue):
 
     def _dead_letter(self, message: Message, reason: str) -> None:
         """Dead-letter a message through the host, or hold it here if the strategy is at-least-once."""
+        self._leniency.check_expiry()
         if not self.rules.at_least_once:
             super()._dead_letter(message, reason)
             return
@@ -156,6 +171,29 @@ class QuorumQueue(Queue):
         if deliveries:
             entry.message = counted(message, deliveries)
         return entry
+
+    # -- as in a classic queue, but with a warning where RabbitMQ is stricter -------------------------------------------
+
+    @cached_property
+    def _leniency(self) -> Leniency:
+        return Leniency(self)
+
+    def get(self, no_ack: bool) -> Entry | None:
+        """Take the first message for Basic.Get, or None if no message is ready."""
+        self._leniency.check_expiry()
+        if self.subscribers.single_active:
+            self._leniency.warn(GET_REFUSED)
+        return super().get(no_ack)
+
+    def touch(self) -> None:
+        """Record a use that RabbitMQ counts too."""
+        self._leniency.idle_since_ms = None
+        super().touch()
+
+    def redeclare(self) -> None:
+        """Record a declaration, which renews `x-expires` only here."""
+        self._leniency.before_redeclaration()
+        super().touch()
 
 
 def counted(message: Message, deliveries: int) -> Message:

@@ -85,6 +85,16 @@ def test_a_wrong_protocol_header_is_answered_with_ours(header):
     assert (client.session.take_output(), client.session.ended) == ([PROTOCOL_HEADER], True)
 
 
+@pytest.mark.parametrize(
+    ("header", "warnings"), [(b"AMQP\x00\x01\x00\x00", 1), (b"AMQP\x03\x01\x00\x00", 1), (b"GET / HT", 0)]
+)
+def test_the_log_points_a_client_of_amqp_1_to_the_other_tutorials_once(header, warnings, caplog):
+    broker = make_broker()
+    for _ in range(2):
+        Client(broker, open_channel=False).write(header)
+    assert caplog.text.count("choose the tutorials for AMQP 0-9-1") == warnings
+
+
 def test_a_refused_login_is_explained_to_a_client_that_understands_it():
     client, answer = knock(start_ok(b"\0guest\0wrong"))
     text = (

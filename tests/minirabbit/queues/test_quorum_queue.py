@@ -6,8 +6,9 @@ from minirabbit.errors import NotImplemented_
 from minirabbit.message import Message, address_of
 from minirabbit.queues.consumers import Budget, end_subscriptions
 from minirabbit.queues.queue import Queue
+from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
-from tests.minirabbit.queues.queue_fixtures import Client, Host
+from tests.minirabbit.queues.queue_fixtures import Client, Host, drain
 
 
 @pytest.fixture
@@ -124,3 +125,15 @@ def test_the_next_single_active_consumer_is_the_one_that_came_first(host):
         queue.add_consumer(client)
     queue.remove_consumer(clients[0])
     assert queue.active is clients[1]
+
+
+def test_normal_messages_outside_memory_keep_every_third_turn():
+    host = Host()
+    host.version = VERSIONS["4.2"]
+    queue = host.queue(durable=True, queue_type="quorum")
+    publish(queue, *"abc")
+    while queue.page_out():
+        pass
+    assert queue.waiting.count_far() == 3
+    publish(queue, *"123456", priority=9)
+    assert "".join(drain(queue)) == "12a34b56c"
