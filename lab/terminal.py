@@ -1,4 +1,4 @@
-"""Tables, progress and live views for the terminal.  All of them fit 80 columns, and are plain text in a pipe.
+"""Tables, progress and live views for the terminal.  They fit 80 columns if their words do, and are plain text in a pipe.
 
 `rich` draws them.  It is imported only when something is drawn, so that commands start quickly.
 """
@@ -46,6 +46,7 @@ def console(stderr: bool = False) -> "Console":
 def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     """Return a table as text.  A cell that is too wide continues on the next line, and None is shown as a dash.
 
+    A word is never broken, because it may be a name that the user wants to copy or search for.
     rich measures and wraps the cells.  Its own `Table` is not used, because it takes seconds for thousands of rows.
     """
     from rich.cells import cell_len
@@ -54,11 +55,15 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     screen = console()
     cells = [["-" if cell is None else printable(str(cell)) for cell in row] for row in (head, *rows)]
     columns = list(zip(*cells, strict=True))
-    widths = [min(screen.width, max(map(cell_len, column))) for column in columns]
     words = [max(map(cell_len, " ".join(column).split()), default=0) for column in columns]
-    # Narrow the columns until they fit.  Words are broken only when no column can be wrapped between words any more.
+    widths = [min(screen.width, max(map(cell_len, column))) for column in columns]
+    widths = [max(width, word) for width, word in zip(widths, words, strict=True)]
+    # Narrow the columns until they fit, or until each is as narrow as its longest word.
     for _ in range(sum(widths) + len(GAP) * (len(widths) - 1) - screen.width):
-        widths[max(range(len(widths)), key=lambda i: (max(0, widths[i] - words[i]), widths[i]))] -= 1
+        loosest = max(range(len(widths)), key=lambda i: (widths[i] - words[i], widths[i]))
+        if widths[loosest] <= max(words[loosest], 1):
+            break
+        widths[loosest] -= 1
 
     def lines_of(cell: str, width: int) -> list[str]:
         fits = cell_len(cell) <= width

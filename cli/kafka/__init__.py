@@ -7,7 +7,8 @@ import sys
 
 import click
 
-from cli.words import PASS_ALL, Word, Words, import_server
+from cli.kafka.script_arguments import ScriptWords
+from cli.words import PASS_ALL, Word, import_server
 
 EPILOG = """
 \b
@@ -42,7 +43,7 @@ WORDS = {
 }
 
 
-@click.command(cls=Words, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=ScriptWords, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
 def kafka() -> None:
     """minikafka, an Apache Kafka 4.1: brokers, controllers, and tools."""
 

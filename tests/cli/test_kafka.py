@@ -314,3 +314,15 @@ def test_elect_says_what_it_has_done_and_fails_if_an_election_does(mini):
     assert json.loads(mini("elect led --json")[1]) == {"elected": [], "failed": []}
     assert mini("elect nope")[0] == 1 and mini("elect --partition 0")[0] == 2
     mini("topics delete led")
+
+
+@pytest.mark.slow
+def test_the_arguments_of_kafkas_quickstart_work(mini):
+    assert mini("topics --create --topic quickstart-events")[:2] == (0, "Created topic quickstart-events.\n")
+    assert mini("topics --topic=quickstart-events --describe")[1].startswith("Topic: quickstart-events\t")
+    assert mini("produce --topic quickstart-events --key-separator --topic", "key--topicvalue\n")[0] == 0
+    assert mini("consume --topic quickstart-events --from-beginning --group quick --max-messages 1")[1] == "value\n"
+    assert "quickstart-events" in mini("groups --describe --group quick")[1]
+    assert mini("configs --describe --topic quickstart-events") == mini("configs describe --topic quickstart-events")
+    assert mini("groups --delete --group quick")[0] == 0
+    assert mini("topics --delete --topic quickstart-events")[1] == "Deleted topic quickstart-events.\n"
