@@ -124,7 +124,7 @@ test-page: $(VENV)/.page  ## the dashboard and the other web pages, in a headles
 # Not a part of `make test-all`: dozens of JVMs, one after the other.  The JDK compiles the program of ours among them.
 FETCHED := tests/java/kafkajs/node_modules tests/java/amqplib/node_modules tests/java/amqp-client/jars \
            tests/java/redis/node_modules tests/java/lettuce/jars
-test-java: setup real-kafka $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java, Node.js and Go against our brokers
+test-java: setup real-kafka real-rabbit-4 $(FETCHED)  ## Kafka's and RabbitMQ's clients for Java, Node.js and Go against our brokers
 	@command -v javac >/dev/null || { echo "a JDK is needed: apt-get install openjdk-17-jdk-headless" >&2; exit 1; }
 	$(BIN)/pytest -q --tier java
 

@@ -3,6 +3,7 @@
     <!-- file: NAME -->       the block is written to that file
     <!-- edit: NAME -->       a `diff` block is applied to that file; a line that begins with `@@` separates two places
     <!-- run: guide -->       a console block, read as in test_tours.py; `mini`, `python` and `pytest` are on the PATH
+    <!-- run: beside kafka -->  the same, beside the real `kafka` or `rabbit`: see java/test_migration_guide.py
     <!-- not run: REASON -->
 
 A block without a mark must be output.  Each command has a shell of its own, and some commands are special:
@@ -19,11 +20,12 @@ import re
 import socket
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
+from lab.processes.redis import redis_server
 from lab.up import control
 from tests.learn.test_hands import Learner
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
@@ -43,6 +45,7 @@ class GuideReader(Learner):
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("PYTEST_")}
         self.environment["PATH"] = f"{folder}/programs:{Path(sys.executable).parent}:{os.environ['PATH']}"
         self.files, self.servers = {}, {}
+        self.peers = ExitStack()
         self.refusing = socket.socket()
         self.refusing.bind(("127.0.0.1", 0))
 
@@ -67,6 +70,10 @@ class GuideReader(Learner):
     def serve(self, command, shown):
         """Start a server on port 0, and learn from its output which port it got."""
         port = int(re.search(r"--port (\d+)", command)[1])
+        if command.startswith("redis-server "):  # it cannot listen on port 0
+            directives = command.replace(f"--port {port}", "").split()[1:]
+            self.ports[port] = self.peers.enter_context(redis_server(*directives)).port
+            return
         self.stop(port)
         line, log = command.replace(f"--port {port}", "--port 0"), self.folder / f"programs/{port}.log"
         with log.open("w") as file:
@@ -92,6 +99,7 @@ class GuideReader(Learner):
             server.wait()
 
     def close(self):
+        self.peers.close()
         for port in list(self.servers):
             self.stop(port)
         if control.is_held(self.folder / "data"):
@@ -120,23 +128,31 @@ def test_each_block_of_a_guide_has_a_mark_or_is_output(guide):
         fence["body"].splitlines()[0]
         for fence in FENCE.finditer(guide.read_text())
         if fence["language"] not in ("", "text") or SHELL_LINE.search(fence["body"])
-        if not re.fullmatch(r"(file|edit|from): \S+|run|prints|run: guide|not run: .{10,}", fence["mark"] or "")
+        if not re.fullmatch(
+            r"(file|edit|from): \S+|run|prints|run: (guide|beside kafka|beside rabbit)|not run: .{10,}",
+            fence["mark"] or "",
+        )
     ]
     assert unmarked == []
+
+
+def follow(guide, reader, mark="guide"):
+    """Write the files of a guide, and type the console blocks that have this mark."""
+    assert f"<!-- run: {mark} -->" in guide.read_text()
+    for fence in FENCE.finditer(guide.read_text()):
+        match (fence["mark"] or "").split(": "):
+            case "file", name:
+                reader.write(name, fence["body"])
+            case "edit", name:
+                reader.write(name, edited(reader.files[name], fence["body"]))
+            case "run", found if found == mark:
+                for step in steps_of(fence["body"]):
+                    reader.type(*step)
+    assert not reader.needs_lab, "a guide stops its lab with `mini down`"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", FOLLOWED, ids=name_of)
 def test_a_guide_goes_as_shown(guide, tmp_path):
-    assert "<!-- run: guide -->" in guide.read_text()
     with closing(GuideReader(tmp_path)) as reader:
-        for fence in FENCE.finditer(guide.read_text()):
-            match (fence["mark"] or "").split(": "):
-                case "file", name:
-                    reader.write(name, fence["body"])
-                case "edit", name:
-                    reader.write(name, edited(reader.files[name], fence["body"]))
-                case "run", "guide":
-                    for step in steps_of(fence["body"]):
-                        reader.type(*step)
-        assert not reader.needs_lab, "a guide stops its lab with `mini down`"
+        follow(guide, reader)

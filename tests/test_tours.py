@@ -28,7 +28,7 @@ PACKAGES = ("miniredis", "minikafka", "minirabbit", "kvstore", "lb", "ratelimit"
 TOURS = [ROOT / "README.md", *(ROOT / package / "README.md" for package in PACKAGES)]
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
 LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*")
-ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1):?(\d*)|(?:-p|--port|--node|--address) (\d+)")
+ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
 LAB_NAMED = re.compile(r"^Using \S+ of the lab in .*\n", re.M)
 DEADLINE_S = 60
 
