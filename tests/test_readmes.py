@@ -198,7 +198,8 @@ def test_every_mark_is_known():
     marks = {fence["mark"] for page in PAGES for fence in FENCE.finditer(page.read_text())}
     marks = {mark for mark in marks if not re.match("(not run|from|file|edit|quote|bug|exercise): ", str(mark))}
     steps = {"step: back up", "step: restore", "step: copy"}
-    assert marks <= {None, "run", "prints", "run: up", "run: own lab", "run: guide", *steps}
+    beside_real_servers = {"run: beside kafka", "run: beside rabbit"}
+    assert marks <= {None, "run", "prints", "run: up", "run: own lab", "run: guide", *beside_real_servers, *steps}
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if name_of(page).startswith(("README", "docs/"))], ids=name_of)
