@@ -24,9 +24,11 @@ PROJECT = {
     """,
     "tests/test_prose": "def test_prose(): pass",
     "tests/page/test_lb": "def test_page(): pass",
+    "tests/testing/chaos/test_verdicts": "def test_rule(): pass",
+    "tests/testing/chaos/test_workers": "def test_worker(): pass",
     "tests/java/test_tools": "def test_java(): pass",
 }
-QUICK = {"test_plain", "test_smoke", "test_both[ours]"}
+QUICK = {"test_plain", "test_smoke", "test_both[ours]", "test_rule"}
 
 
 def run(pytester, *options):
@@ -40,17 +42,18 @@ def run(pytester, *options):
 @pytest.mark.parametrize(
     ("options", "chosen"),
     [
-        ("", QUICK | {"test_prose", "test_both[real]"}),
+        ("", QUICK | {"test_prose", "test_both[real]", "test_worker"}),
         ("--tier quick", QUICK),
         ("--tier check", {"test_prose"}),
-        ("--tier slow", {"test_both[real]", "test_page"}),
+        ("--tier slow", {"test_both[real]", "test_page", "test_worker"}),
         ("--tier java", {"test_java"}),
         ("--tier quick --tier slow --only lb", {"test_page"}),
         ("-m java", {"test_java"}),
     ],
 )
 def test_a_mark_or_a_folder_gives_a_test_its_tier(pytester, monkeypatch, options, chosen):
-    monkeypatch.delitem(sys.modules, "tests.test_prose", raising=False)  # the real file may be in this run
+    for name in ("tests.test_prose", "tests.testing.chaos.test_verdicts"):
+        monkeypatch.delitem(sys.modules, name, raising=False)  # the real file may be in this run
     pytester.makepyfile(**PROJECT)
     assert {report.head_line for report in run(pytester, *options.split())} == chosen
 

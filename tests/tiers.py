@@ -33,6 +33,12 @@ MARK_OF_FOLDER = {
     "tests/macos/": "slow",
     "tests/testing/": "slow",
 }
+WITHOUT_FOLDER_MARK = (
+    "tests/testing/chaos/test_backlog.py",
+    "tests/testing/chaos/test_protocols.py",
+    "tests/testing/chaos/test_verdicts.py",
+)
+"""The files that are quick although their folder is slow."""
 TIER_OF_MARK = {"java": "java", "page": "slow", "slow": "slow"}
 CONVENTIONS = (
     "tests/learn/test_pages.py",
@@ -115,6 +121,8 @@ def is_about(subject, test_id):
 
 def marks_by_folder(path):
     """Return the marks that all tests at `path` have.  The path begins at the top of the project."""
+    if path.startswith(WITHOUT_FOLDER_MARK) or any(file.startswith(path) for file in WITHOUT_FOLDER_MARK):
+        return set()
     return {mark for folder, mark in MARK_OF_FOLDER.items() if path.startswith(folder)}
 
 

@@ -1,9 +1,11 @@
 """The rules of `explore()`, without any process: which requests are steps, which trials follow, and how jobs are judged."""
 
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
+from mini_infra.testing.chaos.exploring.explorer import Explorer
 from mini_infra.testing.chaos.exploring.learning import Idle, Records, learn
 from mini_infra.testing.chaos.exploring.table import Exploration
 from mini_infra.testing.chaos.exploring.trials import (
@@ -118,6 +120,31 @@ def test_the_verdict(effects, state, exactly_once, at_least_once, at_most_once):
     facts = Counter({7: effects}), state.pop("sent")
     findings = [judge(Run(TRIAL, [7], **state), guarantee, *facts).finding.value for guarantee in Guarantee]
     assert findings == [exactly_once, at_least_once, at_most_once]
+
+
+@pytest.mark.parametrize(
+    ("effects", "state", "finding"),
+    [
+        (1, {}, "ok"),
+        (0, {}, "accepted"),
+        (0, {"left": HELD}, "accepted"),
+        (2, {}, "DUPLICATED"),
+        (1, {"is_stuck": True}, "STUCK"),
+        (1, {"is_hit": False}, "not hit"),
+    ],
+)
+def test_accept_excuses_only_a_job_that_is_lost_or_waits(effects, state, finding):
+    jobs = SimpleNamespace(effects=Counter({7: effects}), sent={7})
+    explorer = Explorer(SimpleNamespace(hosts=None, jobs=jobs), Guarantee.EXACTLY_ONCE, 1)
+    explorer._accepted = {TRIAL}
+    assert explorer._judge(Run(TRIAL, [7], **{"is_hit": True, **state})).finding.value == finding
+
+
+@pytest.mark.parametrize("finding", Finding)
+def test_what_each_verdict_means_for_the_test(finding):
+    result = Exploration({TRIAL: Verdict(finding)})
+    assert result.has_failed == (finding.value in ("LOST", "DUPLICATED", "STUCK"))
+    assert result.is_inconclusive == (finding.value in ("undecided", "not hit"))
 
 
 def test_waiting_work_is_followed_from_key_to_key_and_belongs_to_no_trial_that_left_none():
