@@ -70,6 +70,9 @@ Example:
 )
 @with_postgres
 @click.option("--http", multiple=True, metavar="VARIABLE=URL", help="An HTTP service on the loopback; may be repeated.")
+@click.option("--tcp", multiple=True, metavar="VARIABLE=URL", help="Any other server on the loopback; may be repeated.")
+@click.option("--second-worker", is_flag=True, help="Also try a slow and a frozen worker beside a second one.")
+@click.option("--strict", is_flag=True, help="Do not pass if a connection of a worker has no relay.")
 @click.option("--accept", multiple=True, metavar="TRIAL", help="A trial that may lose its job; may be repeated.")
 @click.option("--trial", "only", multiple=True, metavar="TRIAL", help="Run only this trial; may be repeated.")
 @click.option("--wait", "wait_s", default=WAIT_S, show_default=True, help="The seconds to wait for missing jobs.")
@@ -83,6 +86,7 @@ def explore(
     done: str,
     postgres: str | None,
     http: list[str],
+    tcp: Sequence[str] = (),
     **options: Any,
 ) -> None:
     """Try one fault at a time at each step of your own worker, and say which job each one loses or duplicates.
@@ -92,11 +96,9 @@ def explore(
 
     The exit code is 1 if a trial fails, and 3 if one has no verdict.
     """
-    if wrong := [each for each in http if not each.partition("=")[0].isidentifier()]:
-        raise click.UsageError(
-            f"--http takes a variable and a URL, as in API=http://127.0.0.1:8000, but not {wrong[0]}"
-        )
-    services = dict(each.partition("=")[::2] for each in http) | ({"DATABASE_URL": postgres} if postgres else {})
+    services = _services("http", http) | _services("tcp", tcp)
+    if postgres:
+        services["DATABASE_URL"] = postgres
     classes, typed = _classes(servers, services), _without_trials(context)
     chaos = Chaos(command_for=lambda trial: f"{mini()} chaos explore {shlex.join([*typed, '--trial', trial])}")
     with ExitStack() as stack, closing(chaos):
@@ -122,12 +124,27 @@ def explore(
     sys.exit(exit_code)
 
 
+def _services(scheme: str, values: Sequence[str]) -> dict[str, str]:
+    """Return the URLs of `--http` or `--tcp` by their variables."""
+    services = {}
+    for value in values:
+        variable, _, url = value.partition("=")
+        if not variable.isidentifier():
+            raise click.UsageError(
+                f"--{scheme} takes a variable and a URL, as in API={scheme}://127.0.0.1:8000, but not {value}"
+            )
+        services[variable] = url
+    return services
+
+
 def _without_trials(context: click.Context) -> list[str]:
     """Return the arguments of a command again, but not `--trial` and the defaults."""
     words = list(context.params["servers"])
     for option in context.command.params:
         value = context.params[str(option.name)]
-        if option.name not in ("servers", "only") and value not in (None, option.default):
+        if isinstance(value, bool):
+            words += option.opts if value else []
+        elif option.name not in ("servers", "only") and value not in (None, option.default):
             words += [word for each in (value if option.multiple else [value]) for word in (option.opts[0], str(each))]
     return words
 

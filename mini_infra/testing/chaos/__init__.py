@@ -8,6 +8,7 @@
                              worker.py       one command and all its processes
                              relay.py        knows to which worker a connection belongs
                              protocols/      find the steps and the moments in a connection's frames
+                             bypasses.py     finds the connections that pass no relay
                              sessions.py     ends the session of a dead Kafka consumer
     in both                  steps.py, moments.py and state.py have the types that pass between them
 

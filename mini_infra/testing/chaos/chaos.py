@@ -20,6 +20,7 @@ from mini_infra.testing.chaos.exploring.jobs import Jobs
 from mini_infra.testing.chaos.exploring.trials import Guarantee
 from mini_infra.testing.chaos.faults import KINDS, Faults
 from mini_infra.testing.chaos.hosts import Hosts, Relayed, Verb
+from mini_infra.testing.chaos.steps import TCP
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.conditions import only_asserts
 from mini_infra.testing.link import checked_delay
@@ -27,7 +28,7 @@ from mini_infra.testing.remote import Remote
 from mini_infra.testing.server import Server, ServerError
 
 PROTOCOL_OF_PACKAGE = {"minikafka": "kafka", "minirabbit": "amqp", "miniredis": "redis", "miniredis.sentinel": "redis"}
-USUAL_PORTS = {"postgres": 5432, "http": 80}
+USUAL_PORTS = {"postgres": 5432, "http": 80}  # of the services whose protocol has a parser
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
 LONGEST_S, TIMEOUT_S, EVENTUALLY_S, WAIT_S = 2.0, 20.0, 30.0, 100.0
 POLL_S = 0.1
@@ -76,7 +77,7 @@ class Chaos:
     # -- servers and workers ------------------------------------------------------------------------------------------
 
     def via(self, server: Server | Cluster[Any] | str) -> str:
-        """Make a server fixture, a PostgreSQL or an HTTP service a part of the test.  Return the URL for the workers."""
+        """Make a server fixture, or any TCP server on the loopback, a part of the test.  Return the URL for the workers."""
         if not isinstance(server, Server | Cluster):
             return self._via_service(str(server))
         for node in (nodes := self.adopt(server)):
@@ -114,15 +115,18 @@ class Chaos:
 
     def _via_service(self, url: str) -> str:
         parts = urlsplit(url)
-        protocol = "postgres" if parts.scheme.startswith("postgres") else parts.scheme
-        if protocol not in USUAL_PORTS or parts.hostname not in LOOPBACK:
+        kind = "postgres" if parts.scheme.startswith("postgres") else parts.scheme.partition("+")[0]
+        target_port = parts.port or USUAL_PORTS.get(kind)
+        if not kind or not target_port or parts.hostname not in LOOPBACK:
             raise ValueError(
-                "a server is one of mini's, such as mini_redis, or a URL on the loopback, "
-                "such as postgresql://127.0.0.1:5432/shop or http://127.0.0.1:8000"
+                "a server is one of mini's, such as mini_redis, or a URL with a port on the loopback, "
+                "such as postgresql://127.0.0.1:5432/shop, http://127.0.0.1:8000 or tcp://127.0.0.1:3306"
             )
-        if (key := (protocol, parts.port or USUAL_PORTS[protocol])) not in self._service_ports:
-            name = self._add_server(protocol, Relayed(protocol, []))
-            self._service_ports[key] = self._supervisor.add_service(name, protocol, parts.hostname, key[1])
+        protocol = kind if kind in USUAL_PORTS else TCP
+        key = (protocol, target_port)
+        if key not in self._service_ports:
+            name = self._add_server(kind, Relayed(protocol, []))
+            self._service_ports[key] = self._supervisor.add_service(name, protocol, parts.hostname, target_port)
         port = self._service_ports[key]
         login, at, _ = parts.netloc.rpartition("@")
         return parts._replace(netloc=f"{login}{at}127.0.0.1:{port}").geturl()
@@ -183,15 +187,19 @@ class Chaos:
         accept: Collection[str] = (),
         only: Collection[str] = (),
         wait_s: float = WAIT_S,
+        second_worker: bool = False,
+        strict: bool = False,
     ) -> str:
         """Try one fault at a time at each step of each worker, and return the table of the verdicts.
 
-        send        sends the job with this number
-        done        lists the number of a job once for each time that it has had its effect
-        guarantee   "exactly once", "at least once" or "at most once"
-        accept      the names of trials that may lose their job
-        only        the names of the trials to run; the default is all
-        wait_s      how long to wait at the end for jobs that a broker still has
+        send            sends the job with this number
+        done            lists the number of a job once for each time that it has had its effect
+        guarantee       "exactly once", "at least once" or "at most once"
+        accept          the names of trials that may lose their job
+        only            the names of the trials to run; the default is all
+        wait_s          how long to wait at the end for jobs that a broker still has
+        second_worker   also try a slow and a frozen worker beside a second one, which is started if the test has none
+        strict          do not pass if a connection has no relay, or if `done` cannot show forbidden duplicates
 
         Raises AssertionError if a trial fails twice, and Inconclusive if one has no verdict.
         """
@@ -206,7 +214,8 @@ class Chaos:
         checked_seconds("wait_s", wait_s)
         with closing(Jobs(send, done)) as jobs:
             self.has_explored = True
-            result = Explorer(Harness(self._hosts, jobs, self._say), Guarantee(guarantee), wait_s).explore(only, accept)
+            harness = Harness(self._hosts, jobs, self._say)
+            result = Explorer(harness, Guarantee(guarantee), wait_s, second_worker, strict).explore(only, accept)
         text = result.text(self._command_for)
         if result.has_failed:
             raise AssertionError(f'"{guarantee}" does not hold: {text}')

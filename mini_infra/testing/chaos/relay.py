@@ -15,6 +15,7 @@ from lab.processes.relays import Relay, Side
 from mini_infra.testing.chaos.moments import When
 from mini_infra.testing.chaos.protocols import parser_of
 from mini_infra.testing.chaos.protocols.frames import Event, Stream, Unreadable
+from mini_infra.testing.chaos.steps import TCP
 from mini_infra.testing.chaos.worker import Worker
 
 LINGER_S = 1.0
@@ -50,9 +51,13 @@ class WatchedRelay(Relay):
     def _new_sides(self, accepted: socket.socket) -> tuple[Side, Side]:
         with suppress(OSError):  # the client may be gone already
             if self.server and (found := self.observer.on_connection(self, accepted.getpeername()[1])):
-                protocol = parser_of(self.server.protocol)(self.server.shared)
-                near = WatchedSide(self, "forwarded", self.server, *found, protocol.requests)
-                return near, WatchedSide(self, "returned", self.server, *found, protocol.responses)
+                near = WatchedSide(self, "forwarded", self.server, *found)
+                far = WatchedSide(self, "returned", self.server, *found)
+                if self.server.protocol != TCP:
+                    protocol = parser_of(self.server.protocol)(self.server.shared)
+                    near.stream = protocol.requests
+                    far.stream = protocol.responses
+                return near, far
         return super()._new_sides(accepted)
 
 
@@ -63,12 +68,12 @@ class WatchedSide(Side):
     other: "WatchedSide"
 
     def __init__(
-        self, relay: WatchedRelay, counter: str, server: Watched, worker: Worker, owner: psutil.Process, stream: Stream
+        self, relay: WatchedRelay, counter: str, server: Watched, worker: Worker, owner: psutil.Process
     ) -> None:
         super().__init__(relay, counter)
         self.server, self.worker, self.owner = server, worker, owner
         self._process, self._is_from_worker = worker.process, counter == "forwarded"
-        self._stream: Stream | None = stream
+        self.stream: Stream | None = None  # only while the frames can be followed
         self._why_unreadable = ""
         self.is_dropping = self.is_held = False
 
@@ -110,15 +115,16 @@ class WatchedSide(Side):
         if self.worker.process is not self._process:  # the requests of an earlier run must not kill the present one
             return data
         try:
-            for event, start, end in self._stream.receive(data) if self._stream else ():
+            for event, start, end in self.stream.receive(data) if self.stream else ():
                 observer.on_event(self, event)
                 if self.is_dropping:
                     is_before = getattr(event, "when", None) is When.BEFORE
                     return data[: start if is_before else end] if self._is_from_worker else b""
         except Unreadable as reason:
             for side in (self, self.other):
-                side._stream, side._why_unreadable = None, str(reason)
-        if not self._stream:
+                side.stream = None
+                side._why_unreadable = str(reason)
+        if self._why_unreadable:
             observer.on_unreadable(self.server, self._why_unreadable)
         return data
 

@@ -5,12 +5,15 @@ report each request that may be one as a `Sighting`, and exploring/learning.py d
 """
 
 import re
+from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 from zlib import crc32
 
 from mini_infra.testing.chaos.moments import When
 
+TCP = "tcp"
+"""The protocol of a server for which there is no parser.  It has no steps, and gets only an outage."""
 NAME_WIDTH = 44
 VARYING = re.compile(
     r"""[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}   # a UUID
@@ -95,6 +98,8 @@ class Fault(StrEnum):
     CHILD_KILL_AFTER = "child killed after"
     STALL = "stall"
     STOP = "graceful stop"
+    SLOW = "slow worker"
+    FROZEN = "frozen worker"
     OUTAGE = "outage"
     RESTART = "restart while idle"
 
@@ -105,6 +110,36 @@ class Fault(StrEnum):
     @property
     def is_for_child(self) -> bool:
         return self in (Fault.CHILD_KILL_BEFORE, Fault.CHILD_KILL_AFTER)
+
+
+@dataclass
+class Aim:
+    """A fault that waits for its step."""
+
+    step: Step
+    fault: Fault
+    hold_s: float = 0.0  # the longest time for which a stall holds its request
+    first_write: Step | None = None  # in a batch, the write at which the jobs pile up
+    writes_to_come: int = 0  # how often that write must be seen before the fault is due
+
+    @classmethod
+    def at_next_job(cls, step: Step, fault: Fault, first_write: Step) -> "Aim":
+        """Return an aim that spares the job whose `first_write` is held.  The response to that write is still to come."""
+        return cls(step, fault, first_write=first_write, writes_to_come=2 if fault.when is When.AFTER else 1)
+
+    def piles_up(self, seen: Sighting) -> bool:
+        """Return whether a request is the first write of another job of the batch, by any worker."""
+        if not self.first_write or seen.when is When.AFTER:
+            return False
+        return self.first_write.matches(seen._replace(worker=self.first_write.worker))
+
+    def is_due(self, seen: Sighting) -> bool:
+        """Count a sighting, and return whether the fault hits there."""
+        if seen.when is not self.fault.when or (self.fault.is_for_child and not seen.by_child):
+            return False
+        if self.first_write and self.first_write.matches(seen):
+            self.writes_to_come -= 1
+        return self.writes_to_come <= 0 and self.step.matches(seen)
 
 
 def pattern_of(key: str) -> str:

@@ -14,12 +14,13 @@ from contextlib import suppress
 
 import psutil
 
+from mini_infra.testing.chaos import bypasses
 from mini_infra.testing.chaos.moments import Moment, When
 from mini_infra.testing.chaos.protocols import parser_of
 from mini_infra.testing.chaos.protocols.frames import Event, Member
 from mini_infra.testing.chaos.relay import Watched, WatchedRelay, WatchedSide
 from mini_infra.testing.chaos.state import Kills, State
-from mini_infra.testing.chaos.steps import Fault, Passage, Sighting, Step
+from mini_infra.testing.chaos.steps import TCP, Aim, Fault, Passage, Sighting
 from mini_infra.testing.chaos.worker import Worker, is_alive
 from mini_infra.testing.network import Network, on_a_thread
 from mini_infra.testing.remote import answer_requests
@@ -50,7 +51,11 @@ class Supervisor(Network):
         self._kills, self.response_delay_s = Kills(), 0.0
 
         self._sightings: list[Sighting] | None = None  # a list only during `explore()`
-        self._aim: tuple[Step, Fault] | None = None
+        self._aim: Aim | None = None
+        self._hold_timer: asyncio.TimerHandle | None = None  # only while a write is held, or a worker is frozen
+        self._due_at_release: tuple[WatchedSide, Sighting] | None = None
+        self._bypasses: set[tuple[str, str]] = set()
+        self._bypass_watchers: list[asyncio.Task[None]] = []
         self._members: dict[Member, WatchedSide] = {}
         self._kafka_logins: dict[str, dict[str, str]] = {}
         self._leaving: set[asyncio.Task[None]] = set()
@@ -64,18 +69,21 @@ class Supervisor(Network):
 
     def watch(self, name: str, nodes: list[str], protocol: str) -> None:
         """Follow the workers' connections to the nodes of a server."""
-        parser_of(protocol)  # its import must not delay a connection
+        if protocol != TCP:
+            parser_of(protocol)  # its import must not delay a connection
         server = Watched(name, protocol, {})
         for node in nodes:
             self._servers[node] = self._for_clients[node].server = server
 
     def add_service(self, name: str, protocol: str, host: str, port: int) -> int:
         """Put a relay in front of a server that is not ours, and return the relay's port."""
-        self.add_relay(name, 0, port)
-        self.watch(name, [name], protocol)
-        self._for_clients[name].target_host = host
-        self._for_clients[name].listen()
-        return self._for_clients[name].port
+        node = f"service {name}"  # one of our nodes may have the same name
+        self.add_relay(node, 0, port)
+        self.watch(name, [node], protocol)
+        relay = self._for_clients[node]
+        relay.target_host = host
+        relay.listen()
+        return relay.port
 
     def _new_relay(self, node: str, target_port: int) -> WatchedRelay:
         relay = WatchedRelay(self, target_port)
@@ -97,6 +105,16 @@ class Supervisor(Network):
         worker.start()
         self._workers[name] = worker
         self._supervise(worker)
+
+    def start_copy(self, original: str) -> str:
+        """Run a worker's command a second time, and return the name of that copy."""
+        name = f"{original} (copy)"
+        if name not in self._workers:
+            self._workers[name] = self._workers[original].copy(name)
+            self._supervise(self._workers[name])
+        self._workers[name].start()
+        self.tell(f"{name} starts.")
+        return name
 
     def apply(self, name: str, verb: str, *delay_ms: float) -> None:
         """Apply a verb of hosts.py to a worker, and pass on the bytes that a healed partition has held."""
@@ -192,24 +210,75 @@ class Supervisor(Network):
         self._sightings, self._kafka_logins = [], kafka_logins
 
     def end_exploring(self) -> None:
-        self._sightings, self._aim, self._kafka_logins = None, None, {}
-        for side in self._sides():
-            side.release()
+        self.aim(None)
+        self.release()
+        self._sightings = None
+        self._kafka_logins = {}
+
+    def watch_for_bypasses(self) -> None:
+        """Look for connections that pass no relay, until `take_bypasses`.  No worker may be frozen meanwhile."""
+        ports = {relay.port for relay in self._for_clients.values() if relay.server}
+        self._bypasses = set()
+        for worker in self._workers.values():
+            self._bypass_watchers.append(asyncio.create_task(bypasses.watch(worker, ports, self._bypasses)))
+
+    def take_bypasses(self) -> set[tuple[str, str]]:
+        """Stop looking, and return the worker and the address of each connection that was found."""
+        while self._bypass_watchers:
+            self._bypass_watchers.pop().cancel()
+        return self._bypasses
 
     def take_sightings(self) -> list[Sighting]:
         sightings, self._sightings = self._sightings, []
         return sightings or []
 
-    def aim(self, aim: tuple[Step, Fault] | None) -> None:
+    def aim(self, aim: Aim | None) -> None:
         """Inject a fault once, when its step comes next.  None withdraws it."""
         self._aim = aim
+        self._due_at_release = None
+
+    def freeze(self, workers: list[str], limit_s: float) -> None:
+        """Freeze these workers until `release`, or for `limit_s`."""
+        for name in workers:
+            self._workers[name].pause()
+        self._release_after(limit_s)
+
+    def is_holding(self) -> bool:
+        return self._hold_timer is not None
+
+    def release(self) -> None:
+        """Pass on the held writes, and resume the frozen workers.  A fault whose step has come meanwhile hits now."""
+        if self._hold_timer:
+            self._hold_timer.cancel()
+            self._hold_timer = None
+        target, seen = self._due_at_release or (None, None)
+        for side in self._sides():
+            meets_fault_first = side is target and seen and seen.when is When.BEFORE
+            if not meets_fault_first:
+                side.release()
+        if target and seen:
+            self._hit(target, seen)
+        for worker in self._workers.values():
+            if worker.is_paused:
+                worker.resume()
+
+    def _release_after(self, limit_s: float) -> None:
+        """Limit a hold, because the test's process cannot end it while its `done` waits for the held worker."""
+        if self._hold_timer:
+            self._hold_timer.cancel()
+        self._hold_timer = asyncio.get_running_loop().call_later(limit_s, self.release)
 
     def set_outage(self, server: str, is_down: bool) -> None:
         """Reset the workers' connections, and refuse all new ones.  The test's own clients keep those that they have."""
         for relay in self._relays_of(server):
             relay.refuse() if is_down else relay.listen()
+        if is_down:
+            self.reset_connections(server)
+
+    def reset_connections(self, server: str) -> None:
+        """Reset each connection of a worker to a server."""
         for side in self._sides():
-            if is_down and side.server.name == server:
+            if side.server.name == server:
                 side.reset()
 
     def _on_passage(self, side: WatchedSide, passage: Passage) -> None:
@@ -219,15 +288,23 @@ class Supervisor(Network):
         if self._sightings is None:
             return
         seen = Sighting(side.worker.name, side.server.name, side.is_of_child, *passage)
-        if self._aim:
-            step, fault = self._aim
-            if seen.when is fault.when and step.matches(seen) and (seen.by_child or not fault.is_for_child):
-                self._aim, seen = None, seen._replace(is_hit=True)
-                self._inject(fault, side)
+        if self._aim and self.is_holding():  # a worker with parallel handlers goes on to the next jobs of a batch
+            if self._aim.piles_up(seen):
+                side.hold()
+            if self._aim.is_due(seen) and not self._due_at_release:
+                self._due_at_release = (side, seen)
+        elif self._aim and self._aim.is_due(seen):
+            self._hit(side, seen)
+            return
         self._sightings.append(seen)
 
-    def _inject(self, fault: Fault, side: WatchedSide) -> None:
-        match fault:
+    def _hit(self, side: WatchedSide, seen: Sighting) -> None:
+        """Inject the aimed fault on a connection."""
+        aim = self._aim
+        assert aim and self._sightings is not None
+        self.aim(None)
+        self._sightings.append(seen._replace(is_hit=True))
+        match aim.fault:
             case Fault.KILL_BEFORE | Fault.KILL_AFTER:
                 self.crash(side.worker.name)
             case Fault.RESET_BEFORE | Fault.RESPONSE_LOST:
@@ -238,8 +315,9 @@ class Supervisor(Network):
                 for each in self._sides():
                     if each.owner == side.owner:
                         each.drop()
-            case Fault.STALL:  # the test's process kills the worker later
+            case Fault.STALL:  # the test's process decides how it ends
                 side.hold()
+                self._release_after(aim.hold_s)
             case Fault.STOP:
                 side.hold()
                 side.worker.stop()

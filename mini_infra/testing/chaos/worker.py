@@ -27,6 +27,10 @@ class Worker:
         self.delay_s = 0.0
         self._stopped_program = ""
 
+    def copy(self, name: str) -> "Worker":
+        """Return a worker with the same command, which is not yet started."""
+        return Worker(name, self._command, self._env, self._cwd)
+
     def start(self) -> None:
         """Start the command, unless it runs.  Raises OSError."""
         if self.process:
@@ -68,7 +72,7 @@ class Worker:
     def abandoned(self) -> list[str]:
         """Return a sentence for each program that has outlived the first process after a `stop`.  A container ends so too."""
         names = []
-        for process in filter(is_alive, self._processes()):
+        for process in filter(is_alive, self.processes()):
             with suppress(psutil.Error):
                 names.append(process.name())
         ending = f"got no SIGTERM from the test, and was killed when {self._stopped_program} ended."
@@ -105,7 +109,7 @@ class Worker:
             return False
 
         # Each question makes Linux list all its connections, so the likely ones come first: IPv4, and young processes.
-        processes = self._processes()
+        processes = self.processes()
         for kind, process in product(("tcp4", "tcp6"), reversed(processes)):
             if has_it(process, kind):
                 with suppress(psutil.Error):  # a fork may have inherited it
@@ -124,7 +128,7 @@ class Worker:
     def last_lines(self) -> list[str]:
         return self.lines_from(max(0, self.output_size() - TAIL_BYTES))[-TAIL_LINES:]
 
-    def _processes(self) -> list[psutil.Process]:
+    def processes(self) -> list[psutil.Process]:
         """Return all processes but the lifeline, which must stay awake to end a frozen worker."""
         if not self.process:
             return []
@@ -139,7 +143,7 @@ class Worker:
         return found
 
     def _signal_each(self, number: int) -> None:
-        for process in self._processes():
+        for process in self.processes():
             with suppress(psutil.Error):
                 process.send_signal(number)
 

@@ -5,8 +5,11 @@
                    table.py        the report
     the processes  explorer.py     a whole exploration
                    fault_free.py   its runs without faults
+                   controls.py     checks the test's `done`
                    injection.py    one trial
-                   harness.py      what those two share
+                   batches.py      a trial with several jobs in flight
+                   takeover.py     a trial with a second worker
+                   harness.py      what all these share
                    jobs.py         calls the test's `send` and `done`
                    backlog.py      asks a broker how much work waits in it
 

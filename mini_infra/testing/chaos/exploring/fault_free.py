@@ -1,7 +1,9 @@
 """The two runs without faults, from which learning.py finds the steps.  A restart lies between them."""
 
 import time
+from statistics import median_low
 
+from mini_infra.testing.chaos.exploring import controls
 from mini_infra.testing.chaos.exploring.harness import TIMING, Halted, Harness, until
 from mini_infra.testing.chaos.exploring.learning import Idle, Records, learn
 from mini_infra.testing.chaos.exploring.trials import Run, Trial
@@ -16,7 +18,7 @@ def run_without_faults(harness: Harness) -> tuple[Run, list[str]]:
     """Teach `harness` the steps.  Return the restart, which is judged like a trial, and the writes of one run only."""
     workers, run = harness.hosts.workers, Run(Trial(Fault.RESTART, ""), is_hit=True)
     harness.say("Learning the steps of a job ...")
-    _warm_up(harness, [])  # a job that comes before the worker has subscribed may be lost rightly
+    _wait_for_first_jobs(harness)
     first = harness.watch(lambda: _send_for_learning(harness, run))
     after_jobs = harness.watch(lambda: time.sleep(TIMING.idle_s))
     until(lambda: not harness.lag(), TIMING.idle_s * 2)  # the marker of a transaction stays as lag
@@ -35,9 +37,20 @@ def run_without_faults(harness: Harness) -> tuple[Run, list[str]]:
     second = harness.since(start)
     _watch_for_timers(harness, second)
     harness.steps, strays = learn(first, second, harness.idle)
+    controls.check_that_done_keeps_jobs(harness)
     harness.records = Records(backlog, harness.backlog())
     harness.baseline = harness.backlog()
     return run, strays
+
+
+def _wait_for_first_jobs(harness: Harness) -> None:
+    """Wait until the workers do jobs, and `done` has passed its first control."""
+    began = time.monotonic()
+    probes: list[int] = []  # they are not judged: a job that comes before the worker has subscribed may be lost rightly
+    _warm_up(harness, probes)
+    harness.job_s = time.monotonic() - began  # an upper bound, until a job has been measured alone
+    harness.finish_the_queued(probes)
+    controls.check_that_done_needs_a_worker(harness)
 
 
 def _watch_for_timers(harness: Harness, run: list[Sighting]) -> None:
@@ -56,27 +69,24 @@ def _warm_up(harness: Harness, jobs: list[int]) -> None:
         return any(exits >= FAILED_STARTS_MAX for exits in harness.supervisor.state().unconnected.values())
 
     if not harness.probe(jobs, [], give_up=cannot_start):
-        raise Halted(_why_no_job_is_done(harness))
+        controls.check_that_done_keeps_jobs(harness)
+        raise Halted(controls.why_no_job_is_done(harness))
 
 
 def _send_for_learning(harness: Harness, run: Run) -> None:
-    """Send jobs one after the other.  Workers that share a queue need more of them, until each has had its own."""
-    start, workers = harness.mark(), harness.hosts.workers
-    for count in range(1, JOBS_OF_A_RUN * len(workers) * ROUNDS_MAX + 1):
-        run.jobs.append(job := harness.jobs.send())
-        until(lambda: harness.has_ended(job), TIMING.recovery_s)
-        if not harness.jobs.effects[job]:
-            raise Halted(_why_no_job_is_done(harness))
-        busy = {seen.worker for seen in harness.since(start) if harness.idle.is_work(seen)}
-        if count >= JOBS_OF_A_RUN * len(workers) and busy >= set(workers):
-            return
-
-
-def _why_no_job_is_done(harness: Harness) -> str:
-    lines = [f"Job {harness.jobs.last} was not done, although there was no fault."]
-    lines += [f"send({job}) has raised {error!r}" for job, error in list(harness.jobs.errors.items())[-1:]]
-    for worker in harness.hosts.workers:
-        if worker in harness.supervisor.state().unconnected:
-            lines.append(f"{worker} has never connected.  It must use the URLs of via(), outside a container.")
-        lines += [f"{worker} | {line}" for line in harness.supervisor.last_lines(worker)]
-    return "\n".join(lines)
+    """Send jobs one after the other, and time them.  Workers that share a queue need more, until each has had its own."""
+    start = harness.mark()
+    workers = harness.hosts.workers
+    durations = []
+    harness.supervisor.watch_for_bypasses()
+    try:
+        for count in range(1, JOBS_OF_A_RUN * len(workers) * ROUNDS_MAX + 1):
+            began = time.monotonic()
+            run.jobs.append(controls.do_one_job(harness))
+            durations.append(time.monotonic() - began)
+            busy = {seen.worker for seen in harness.since(start) if harness.idle.is_work(seen)}
+            if count >= JOBS_OF_A_RUN * len(workers) and busy >= set(workers):
+                break
+    finally:
+        harness.bypasses |= harness.supervisor.take_bypasses()
+    harness.job_s = median_low(durations)

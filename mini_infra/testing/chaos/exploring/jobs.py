@@ -3,7 +3,7 @@
 import inspect
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Set
 from queue import SimpleQueue
 from typing import Any
 
@@ -18,6 +18,8 @@ class Jobs:
         self.sent: set[int] = set()  # the jobs whose `send` has returned
         self.errors: dict[int, BaseException] = {}  # and those whose `send` has raised
         self.effects: Counter[int] = Counter()
+        self.finished: set[int] = set()  # the sent jobs that `done` has ever listed
+        self.hides_duplicates = False
         self.refresh()
         self.last = max(self.effects, default=0)  # an earlier test may have used the first numbers
         self.is_sending = False
@@ -36,11 +38,22 @@ class Jobs:
 
     def refresh(self) -> None:
         """Ask `done` how often each job has had its effect."""
-        ids = list(self._done())
+        listed = self._done()
+        self.hides_duplicates = isinstance(listed, Mapping | Set)
+        ids = list(listed)
         try:
             self.effects = Counter(map(int, ids))
         except (TypeError, ValueError):
             raise ValueError(f"done() must list the numbers that send() has got, but it has {ids[:3]}") from None
+        self.finished.update(job for job in self.effects if job in self.sent)
+
+    def try_to_refresh(self) -> bool:
+        """Refresh, and return whether `done` has answered.  It may need a worker that is held up."""
+        try:
+            self.refresh()
+        except Exception:
+            return False
+        return True
 
     def _send_each(self) -> None:
         for job in iter(self._queue.get, None):

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -18,6 +18,7 @@ class Exploration:
     stories: dict[Trial, list[str]] = field(default_factory=dict)
     gaps: list[str] = field(default_factory=list)  # what else makes it inconclusive
     notes: list[str] = field(default_factory=list)
+    not_covered: list[str] = field(default_factory=list)  # what the headline must not be taken to claim
     seconds: float = 0.0
 
     @property
@@ -31,7 +32,10 @@ class Exploration:
     def summary(self) -> str:
         counts = Counter(each.finding for each in self.verdicts.values())
         found = ", ".join(f"{counts[each]} {each.value}" for each in Finding if counts[each])
-        return f"{found or 'no trial'} in {self.seconds:.0f} s"
+        summary = f"{found or 'no trial'} in {self.seconds:.0f} s"
+        if self.not_covered:
+            summary += f"; not covered: {', '.join(self.not_covered)}"
+        return summary
 
     def text(self, command_for: Callable[[str], str]) -> str:
         """Return the whole report.  `command_for` returns the command that runs only the trial with some name."""
@@ -41,12 +45,13 @@ class Exploration:
                 if verdict.finding in findings:
                     story = self.stories.get(trial, []) if findings is FAILING else []
                     lines = [verdict.why, *story, f"Repeat it: {command_for(trial.name)}"]
-                    paragraphs.append([f"{cell(verdict)}: {trial.name}", *(f"  {line}" for line in lines)])
+                    heading = f"{cell(verdict._replace(caveats=()))}: {trial.name}"
+                    paragraphs.append([_with_remarks(heading, verdict.caveats), *(f"  {line}" for line in lines)])
         return CONTROL.sub("", "\n\n".join("\n".join(lines) for lines in [[self.summary()], *paragraphs] if lines))
 
     def _tables(self) -> Iterator[list[str]]:
         """Yield a table of the steps of each worker, and then the other trials."""
-        at_steps = [trial for trial in self.verdicts if trial.fault in AT_EACH_STEP]
+        at_steps = [trial for trial in self.verdicts if trial.fault in AT_EACH_STEP and not trial.batch_at]
         for worker, trials in groupby(at_steps, key=lambda trial: trial.host):
             cells = {(trial.step_name, trial.fault): cell(self.verdicts[trial]) for trial in trials}
             faults = [fault for fault in AT_EACH_STEP if any(fault is other for _, other in cells)]
@@ -54,24 +59,32 @@ class Exploration:
             rows = [[step, *(cells.get((step, fault), "-") for fault in faults)] for step in steps]
             yield _aligned([[worker, *faults], *rows])
         yield _aligned(
-            [
-                [trial.name + f" at {trial.step_name}" * bool(trial.step), cell(verdict)]
-                for trial, verdict in self.verdicts.items()
-                if trial.fault not in AT_EACH_STEP
-            ]
+            [[_label(trial), cell(self.verdicts[trial])] for trial in self.verdicts if trial not in at_steps]
         )
 
 
+def _label(trial: Trial) -> str:
+    """Return the name of a trial, and its step if the name lacks it."""
+    if trial.step and not trial.batch_at:
+        return f"{trial.name} at {trial.step_name}"
+    return trial.name
+
+
 def cell(verdict: Verdict) -> str:
-    job = f" job {verdict.job}" * (verdict.job is not None)
+    """Return a verdict as the table shows it."""
+    job = "" if verdict.job is None else f" job {verdict.job}"
     match verdict.finding:
         case Finding.NOT_TRIED:
-            return f"not tried: {verdict.why}"
+            return _with_remarks(f"not tried: {verdict.why}", verdict.caveats)
         case Finding.ACCEPTED:
-            return f"{verdict.remark}{job} (accepted)"
+            return _with_remarks(f"{verdict.remark}{job}", ["accepted", *verdict.caveats])
         case Finding.OK if verdict.remark:
-            return f"ok ({verdict.remark})"
-    return f"{verdict.finding.value}{job}"
+            return _with_remarks("ok", [verdict.remark, *verdict.caveats])
+    return _with_remarks(f"{verdict.finding.value}{job}", verdict.caveats)
+
+
+def _with_remarks(text: str, remarks: Sequence[str]) -> str:
+    return f"{text} ({'; '.join(remarks)})" if remarks else text
 
 
 def _aligned(rows: list[list[str]]) -> list[str]:
