@@ -35,6 +35,7 @@ MARK_OF_FOLDER = {
 }
 WITHOUT_FOLDER_MARK = (
     "tests/testing/chaos/test_backlog.py",
+    "tests/testing/chaos/test_explorer.py",
     "tests/testing/chaos/test_protocols.py",
     "tests/testing/chaos/test_verdicts.py",
 )

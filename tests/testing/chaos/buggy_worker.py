@@ -40,13 +40,17 @@ def charge(job):
 
 def work():
     """The list `busy` has the job in hand.  The job is finished, and leaves that list, in one transaction."""
-    if "pops" in BUGS:
+    if prefetched:
+        job = prefetched.pop()
+    elif "pops" in BUGS:
         job = (ask("BLPOP", SOURCE, 0.1) or [None])[-1]
     else:
         job = "forgets" not in BUGS and ask("LINDEX", f"{SOURCE}:busy", 0)
         job = job or ask("BLMOVE", SOURCE, f"{SOURCE}:busy", "LEFT", "RIGHT", 0.1)
     if job:
         print("job", job)
+        if "prefetches" in BUGS:
+            prefetched.extend(ask("LPOP", SOURCE, 9))
         if "API_URL" in os.environ:
             charge(job)
         ask("MULTI"), ask("RPUSH", TARGET, job), ask("LREM", f"{SOURCE}:busy", 1, job), ask("EXEC")
@@ -58,6 +62,7 @@ def work():
 if "forks" in BUGS and os.fork():
     sys.exit(os.wait()[1] > 0)
 stopping = []
+prefetched = []
 signal.signal(signal.SIGTERM, lambda *_: stopping.append(True))
 redis = connect("REDIS_URL")
 while not stopping:

@@ -2,8 +2,10 @@
 
 import re
 import shlex
+import socket
 import sys
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -29,6 +31,7 @@ def timing(monkeypatch):
     """Shorten the waits for timers, because the workers of this file have none.  The deadlines stay long."""
     for name, seconds in {"idle_s": 0.5, "stall_s": 0.2, "outage_s": 0.5, "recovery_s": TIMING.recovery_s}.items():
         monkeypatch.setattr(TIMING, name, seconds)
+    monkeypatch.setattr(TIMING, "batch_s", 30)
     return TIMING
 
 
@@ -54,11 +57,13 @@ def api():
     class Provider(BaseHTTPRequestHandler):
         def do_POST(self):
             server.charges.append(self.path.rpartition("/")[2])
+            time.sleep(server.delay_s)
             self.send_response_only(200)
             self.end_headers()
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Provider) as server:
         server.charges, server.url = [], f"http://127.0.0.1:{server.server_port}"
+        server.delay_s = 0
         threading.Thread(target=server.serve_forever).start()
         yield server
         server.shutdown()
@@ -67,8 +72,55 @@ def api():
 def test_a_correct_worker_passes_every_trial(start, explore):
     start("forks")
     table = explore()
-    assert re.match(r'"exactly once" holds: 15 ok, 1 not tried', table), table
+    assert re.match(r'"exactly once" holds: 19 ok, 3 not tried in \d+ s; not covered: takeovers\n', table), table
     assert re.search(r"BLMOVE jobs( +ok){6}\n", table) and "child killed after" in table
+
+
+def test_a_loss_in_a_batch_keeps_its_number_and_only_one_is_repeated(start, explore, mini_chaos, timing, monkeypatch):
+    monkeypatch.setattr(timing, "probe_s", 1)
+    start("prefetches")
+    said = []
+    mini_chaos._say = said.append
+    with pytest.raises(AssertionError, match=r"(?s)2 LOST.*batch +LOST job \d+ \(not repeated\)") as failure:
+        explore("reset * in a batch", "kill * in a batch")
+    [repeat] = [line for line in said if line.startswith("Repeating")]
+    assert repeat.removeprefix("Repeating alone, after ") in str(failure.value)
+
+
+def test_a_copy_takes_over_from_a_frozen_worker_at_the_write_with_the_effect(start, explore, api, mini_chaos):
+    start(API_URL=mini_chaos.via(api.url))
+    table = explore("frozen worker", second_worker=True, guarantee="at least once")
+    assert f"frozen worker at {FINISH}   ok (twice)" in table, table
+    assert list(mini_chaos._supervisor.state().running) == ["worker"]
+
+
+def test_a_done_that_lists_too_much_or_drops_a_job_is_no_pass(start, explore, redis_client):
+    start()
+    sent = []
+    with pytest.raises(Inconclusive, match=r"`done` lists job \d+, which was sent while all workers were frozen"):
+        explore("graceful stop", send=sent.append, done=sent.copy)
+    with pytest.raises(Inconclusive, match=r"`done` has listed job \d+, and lists it no longer"):
+        explore("graceful stop", done=lambda: redis_client.lrange("done", -2, -1))
+
+
+def test_a_strict_test_needs_a_relay_for_each_connection(start, explore, api):
+    api.delay_s = 0.5
+    start(API_URL=api.url)
+    with pytest.raises(
+        Inconclusive, match=rf"\n\nworker connects to 127.0.0.1:{api.server_port} without a relay.*\nNot"
+    ):
+        explore("restart while idle", strict=True)
+
+
+def test_any_tcp_server_gets_an_outage_and_no_outage_refuses_send(start, explore, api, mini_redis, mini_chaos):
+    def send(job):
+        with socket.create_connection((mini_redis.host, mini_redis.port)) as connection:
+            connection.sendall(b"RPUSH jobs %d\r\n" % job)
+            assert connection.recv(99)
+
+    start(API_URL=mini_chaos.via(api.url.replace("http", "mysql+pymysql")))
+    table = explore("outage of *", send=send, strict=True)
+    assert "the steps at mysql\n\noutage of mysql   ok\noutage of redis   ok\n" in table, table
 
 
 def test_the_example_loses_a_job_at_its_mark(mini_redis, redis_client, mini_chaos):
@@ -204,7 +256,7 @@ def test_a_stall_shows_an_early_offset_and_no_session_is_waited_for(
 def test_the_command_prints_how_to_repeat_a_failed_trial():
     client = "redis-cli -u $REDIS_URL"
     words = ["--worker", shlex.join([*WORKER, "pops"]), "--send", f"{client} RPUSH jobs $JOB_ID"]
-    words += ["--done", f"{client} LRANGE done 0 -1"]
+    words += ["--done", f"{client} LRANGE done 0 -1", "--strict"]
     failed = CliRunner().invoke(command, ["explore", "redis", *words, "--trial", "kill after *"])
     assert failed.exit_code == 1 and "1 ok, 1 LOST" in failed.output, failed.output
     again = shlex.split(failed.stdout.partition("Repeat it: mini chaos ")[2])

@@ -1,26 +1,27 @@
 """The rules of `explore()`, without any process: which requests are steps, which trials follow, and how jobs are judged."""
 
 from collections import Counter
-from types import SimpleNamespace
 
 import pytest
 
-from mini_infra.testing.chaos.exploring.explorer import Explorer
 from mini_infra.testing.chaos.exploring.learning import Idle, Records, learn
-from mini_infra.testing.chaos.exploring.table import Exploration
+from mini_infra.testing.chaos.exploring.table import Exploration, cell
 from mini_infra.testing.chaos.exploring.trials import (
     Finding,
     Guarantee,
     Run,
     Trial,
     Verdict,
+    accepted_by,
+    chosen_by,
     follow,
+    has_peer,
     judge,
     matching,
     plan,
 )
 from mini_infra.testing.chaos.moments import When
-from mini_infra.testing.chaos.steps import Fault, Outcome, Request, Role, Sighting, Step
+from mini_infra.testing.chaos.steps import Aim, Fault, Outcome, Request, Role, Sighting, Step
 
 
 def seen(verb, key, outcome=Outcome.CHANGED, role=Role.WRITE):
@@ -72,10 +73,11 @@ def test_a_key_that_grows_without_faults_holds_no_waiting_work():
 DELIVER = Step("worker", "rabbit", "deliver jobs", frozenset(), hands_job=True, has_request=False)
 ACK = Step("worker", "rabbit", "ack jobs", frozenset())
 INSERT = Step("worker", "postgres", "INSERT INTO t", frozenset(), by_child=True)
+TRIALS = plan([DELIVER, INSERT, ACK], ["worker"], ["rabbit"])
 
 
 def test_each_step_gets_the_faults_that_apply_to_it():
-    trials = plan([DELIVER, INSERT, ACK], ["worker"], ["rabbit"])
+    trials = chosen_by("*", TRIALS)
     faults = {step: [each.fault.value for each in trials if each.step == step] for step in (DELIVER, INSERT, ACK)}
     usual = ["kill before", "kill after", "reset before", "response lost"]
     assert faults == {
@@ -84,6 +86,53 @@ def test_each_step_gets_the_faults_that_apply_to_it():
         ACK: usual,
     }
     assert [each.name for each in trials if not each.step] == ["restart while idle", "outage of rabbit"]
+
+
+def test_a_name_chooses_a_batch_only_if_it_fits_no_trial_with_one_job():
+    assert [each.name for each in chosen_by("kill after ack*", TRIALS)] == ["worker: kill after ack jobs"]
+    assert [(each.fault.value, each.step, each.batch_at) for each in chosen_by("* in a batch", TRIALS)] == [
+        ("stall", INSERT, INSERT),
+        ("graceful stop", INSERT, INSERT),
+        ("reset before", INSERT, INSERT),
+        ("kill after", INSERT, INSERT),
+        ("kill after", ACK, INSERT),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "faults"),
+    [
+        ("graceful stop", {"graceful stop"}),
+        ("kill before INSERT INTO t", {"stall", "kill after"}),
+        ("response lost ack jobs", {"reset before"}),
+        ("stall in a batch", {"stall"}),
+        ("outage of rabbit", set()),
+    ],
+)
+def test_accept_covers_the_same_kind_of_fault_in_a_batch(name, faults):
+    assert {each.fault.value for each in accepted_by(name, TRIALS) if each.batch_at} == faults
+
+
+@pytest.mark.parametrize(
+    ("fault", "step", "due_at"), [(Fault.STOP, 0, 3), (Fault.KILL_AFTER, 0, 4), (Fault.KILL_AFTER, 1, 6)]
+)
+def test_a_fault_in_a_batch_spares_the_held_job(fault, step, due_at):
+    responses = [seen("RPUSH", "done"), seen("LREM", "busy")]
+    steps = learn(responses, responses, Idle([], [])).steps
+    job = [response._replace(when=when) for response in responses for when in When]
+    aim = Aim.at_next_job(steps[step], fault, steps[0])
+    assert [aim.is_due(each) for each in job[1:] + job].index(True) == due_at
+
+
+def test_a_second_worker_is_tried_only_if_the_test_asks():
+    assert ["second_worker=True" in each.why_not for each in chosen_by("* worker", TRIALS)] == [True, True]
+    asked = plan([DELIVER, INSERT, ACK], ["worker"], [], {"worker": ACK})
+    assert [(each.step, each.why_not) for each in chosen_by("* worker", asked)] == [(ACK, ""), (ACK, "")]
+
+
+@pytest.mark.parametrize(("shared", "expected"), [([DELIVER, INSERT], True), ([DELIVER], False), ([INSERT], False)])
+def test_a_peer_has_the_same_queue_and_the_same_write(shared, expected):
+    assert has_peer(INSERT, [DELIVER, INSERT, *(each._replace(worker="other") for each in shared)]) is expected
 
 
 def test_without_a_service_the_stall_is_not_tried_and_says_why():
@@ -110,6 +159,9 @@ HELD = backlog(busy=1)
         (1, {"is_stuck": True}, "STUCK", "STUCK", "STUCK"),
         (1, {"is_hit": False}, "not hit", "not hit", "not hit"),
         (0, {"sent": ()}, "ok", "ok", "ok"),
+        (0, {"sent": (), "delivered": {7}}, "undecided", "undecided", "ok"),
+        (1, {"sent": (), "delivered": {7}}, "ok", "ok", "ok"),
+        (1, {"is_hit": False, "why_not": "no batch"}, "not tried", "not tried", "not tried"),
         (2, {"sent": ()}, "DUPLICATED", "ok", "DUPLICATED"),
         (0, {"left": HELD}, "undecided", "undecided", "ok"),
         (1, {"left": HELD}, "undecided", "ok", "undecided"),
@@ -134,10 +186,13 @@ def test_the_verdict(effects, state, exactly_once, at_least_once, at_most_once):
     ],
 )
 def test_accept_excuses_only_a_job_that_is_lost_or_waits(effects, state, finding):
-    jobs = SimpleNamespace(effects=Counter({7: effects}), sent={7})
-    explorer = Explorer(SimpleNamespace(hosts=None, jobs=jobs), Guarantee.EXACTLY_ONCE, 1)
-    explorer._accepted = {TRIAL}
-    assert explorer._judge(Run(TRIAL, [7], **{"is_hit": True, **state})).finding.value == finding
+    run = Run(TRIAL, [7], **{"is_hit": True, **state})
+    assert judge(run, Guarantee.EXACTLY_ONCE, Counter({7: effects}), [7], is_accepted=True).finding.value == finding
+
+
+def test_a_job_whose_send_has_failed_is_shown():
+    verdict = judge(Run(TRIAL, [7, 8], is_hit=True), Guarantee.EXACTLY_ONCE, Counter([8]), [8])
+    assert cell(verdict) == "ok (send failed for job 7)"
 
 
 @pytest.mark.parametrize("finding", Finding)
@@ -159,7 +214,7 @@ def test_waiting_work_is_followed_from_key_to_key_and_belongs_to_no_trial_that_l
 
 
 def test_a_report_has_the_table_and_how_to_repeat_each_failure():
-    trials = plan([DELIVER, ACK], ["worker"], [])
+    trials = chosen_by("*", plan([DELIVER, ACK], ["worker"], []))
     verdicts = dict.fromkeys(trials, Verdict(Finding.OK))
     verdicts[TRIAL] = Verdict(Finding.LOST, 7, "It is gone.")
     verdicts[trials[0]] = Verdict(Finding.ACCEPTED, 5, remark="lost")

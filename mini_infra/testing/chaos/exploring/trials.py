@@ -139,14 +139,16 @@ def has_peer(write: Step, steps: Sequence[Step]) -> bool:
 def in_running_order(trials: Iterable[Trial], brokers: Container[str]) -> list[Trial]:
     """Return the trials so that a job which a kill has left behind does not return into the outage of a service.
 
+    Nor should it return into a batch, and be killed again: some frameworks then give it up.
     The outage of a broker comes last.  It then meets a new process, and the leases of the killed ones run out meanwhile.
     """
     order = [Fault.RESTART, Fault.OUTAGE, *WITH_SECOND_WORKER, Fault.STOP, *RESETS, Fault.STALL]
 
-    def place(trial: Trial) -> tuple[bool, bool, int]:
+    def place(trial: Trial) -> tuple[bool, int, bool]:
         is_last = trial.fault is Fault.OUTAGE and trial.host in brokers
-        rank = order.index(trial.fault) if trial.fault in order else len(order)
-        return is_last, bool(trial.batch_at), rank
+        if trial.fault in order:
+            return is_last, order.index(trial.fault), bool(trial.batch_at)
+        return is_last, len(order), not trial.batch_at
 
     return sorted(trials, key=place)
 
