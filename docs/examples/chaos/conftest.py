@@ -8,7 +8,6 @@ import sys
 import tempfile
 from subprocess import PIPE, Popen
 
-import psycopg
 import pytest
 
 RUN_POSTGRES = """
@@ -44,6 +43,8 @@ def postgres_url():
 @pytest.fixture
 def ledger(postgres_url):
     """A function that returns the payments in a new table.  Rows without an idempotency key never conflict."""
+    import psycopg  # the examples on Redis run without it
+
     with psycopg.connect(postgres_url, autocommit=True) as database:
         database.execute("DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (payment int, idempotency_key int UNIQUE)")
         yield lambda: [payment for (payment,) in database.execute("SELECT payment FROM ledger")]

@@ -15,6 +15,7 @@ def test_each_payment_counts_once(variant, mini_redis, redis_client, mini_chaos)
     mini_chaos.explore(
         send=lambda number: redis_client.rpush("payments", number),
         done=lambda: redis_client.lrange("paid", 0, -1),
+        strict=True,
     )
 
 

@@ -115,14 +115,16 @@ class Hosts:
             if verb is Verb.STOP:
                 self.wait_for_exit(name)
 
-    def wait_for_exit(self, worker: str) -> None:
-        """Wait until a worker has ended after its SIGTERM.  Kill it if that takes too long, as Docker does."""
+    def wait_for_exit(self, worker: str) -> bool:
+        """Wait until a worker has ended after its SIGTERM.  If that takes too long, kill it as Docker does, and return False."""
         deadline = time.monotonic() + GRACE_S
         while self.is_running(worker):
             if time.monotonic() > deadline:
                 self.supervisor.tell(f"{worker} is killed, because it still runs {GRACE_S:g} s after SIGTERM.")
                 self.supervisor.apply(worker, Verb.KILL.value)
+                return False
             time.sleep(POLL_S)
+        return True
 
     def _apply_to_node(self, verb: Verb, name: str, *delay_ms: float) -> None:
         node, cluster = self.nodes[name], self.clusters.get(name)

@@ -100,6 +100,7 @@ class Fault(StrEnum):
     STOP = "graceful stop"
     SLOW = "slow worker"
     FROZEN = "frozen worker"
+    SLOW_CLAIM = "slow claim"
     OUTAGE = "outage"
     RESTART = "restart while idle"
 

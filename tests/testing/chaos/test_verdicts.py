@@ -128,6 +128,14 @@ def test_a_second_worker_is_tried_only_if_the_test_asks():
     assert ["second_worker=True" in each.why_not for each in chosen_by("* worker", TRIALS)] == [True, True]
     asked = plan([DELIVER, INSERT, ACK], ["worker"], [], {"worker": ACK})
     assert [(each.step, each.why_not) for each in chosen_by("* worker", asked)] == [(ACK, ""), (ACK, "")]
+    assert [each.step for each in chosen_by("slow claim", asked)] == [INSERT]
+
+
+@pytest.mark.parametrize("ended_in_kill", [False, True])
+def test_an_accepted_kill_covers_a_stop_in_a_batch_only_if_that_ends_in_a_kill(ended_in_kill):
+    [stop] = matching("graceful stop in a batch", TRIALS)
+    accepted = accepted_by("kill after deliver jobs", TRIALS)
+    assert Run(stop, ended_in_kill=ended_in_kill).is_among(accepted) is ended_in_kill
 
 
 @pytest.mark.parametrize(("shared", "expected"), [([DELIVER, INSERT], True), ([DELIVER], False), ([INSERT], False)])

@@ -29,7 +29,9 @@ def run_without_faults(harness: Harness) -> tuple[Run, list[str]]:
     until(lambda: not harness.supervisor.state().starting, TIMING.idle_s * 2)  # some connect for a job only
     harness.idle = Idle(harness.watch(lambda: time.sleep(TIMING.idle_s)), after_jobs)
     _warm_up(harness, run.jobs)
-    start, first = harness.mark(), first + after_jobs  # an acknowledgement may come late
+    until(harness.is_quiet, TIMING.probe_s)  # or that job's last write would be taken for the next one's first
+    start = harness.mark()
+    first += after_jobs  # an acknowledgement may come late
     _send_for_learning(harness, run)
     until(lambda: not learn(first, harness.since(start), harness.idle).strays, TIMING.idle_s)
     harness.steps = learn(first, harness.since(start), harness.idle).steps

@@ -163,13 +163,14 @@ class Harness:
         def has_passed_all() -> bool:
             return is_over() or names <= {(step.server, step.name) for step in self.steps_since(start)}
 
-        def is_quiet() -> bool:
-            return is_over() or not any(map(self.idle.is_work, self.watch(lambda: time.sleep(TIMING.quiet_s))))
-
         until(has_passed_all, TIMING.idle_s)
         until(lambda: is_over() or not self.lag() - self.baseline, TIMING.idle_s * 2)
         if self.steps:
-            until(is_quiet, TIMING.probe_s)
+            until(lambda: is_over() or self.is_quiet(), TIMING.probe_s)
+
+    def is_quiet(self) -> bool:
+        """Watch the workers for a moment, and return whether they have done no work."""
+        return not any(map(self.idle.is_work, self.watch(lambda: time.sleep(TIMING.quiet_s))))
 
     def restart(self, workers: Collection[str]) -> None:
         for worker in workers:

@@ -69,7 +69,7 @@ def _inject(harness: Harness, run: Run) -> bool:
         harness.supervisor.crash(host)
         harness.supervisor.release()
     elif is_hit and fault is Fault.STOP:
-        harness.hosts.wait_for_exit(host)
+        run.ended_in_kill = not harness.hosts.wait_for_exit(host)
         harness.supervisor.apply(host, Verb.START.value)
     return is_hit
 

@@ -1,6 +1,6 @@
 """The trials in which a second worker may take over a job, while the first one lives on.
 
-The write with the job's effect is held, and arrives late.  A *slow* worker can still renew its lock or its session
+A write of the job is held, and arrives late.  A *slow* worker can still renew its lock or its session
 meanwhile.  A *frozen* one cannot, as in a long pause of the garbage collector.
 """
 

@@ -18,11 +18,10 @@ AT_EACH_STEP = (
     Fault.CHILD_KILL_BEFORE,
     Fault.CHILD_KILL_AFTER,
 )
-WITH_SECOND_WORKER = (Fault.SLOW, Fault.FROZEN)
+WITH_SECOND_WORKER = (Fault.SLOW, Fault.FROZEN, Fault.SLOW_CLAIM)
 KILLS = (Fault.KILL_BEFORE, Fault.KILL_AFTER, Fault.STALL)
 RESETS = (Fault.RESET_BEFORE, Fault.RESPONSE_LOST)
 RESTARTING = (*KILLS, Fault.STOP, Fault.RESTART)
-NOT_ASKED = "pass second_worker=True, or --second-worker"
 
 
 class Guarantee(StrEnum):
@@ -113,17 +112,23 @@ def _trials_in_a_batch(stop: Trial, steps: list[Step]) -> list[Trial]:
 def _trials_with_a_second_worker(
     stop: Trial, steps: list[Step], effects: Mapping[str, Step | None] | None
 ) -> list[Trial]:
-    """If no write is known to have the effect, the write of the graceful stop is held."""
+    """These hold the write with the effect.  The first write is held too, since it may claim a job that is no longer free."""
+
+    def not_tried(why_not: str) -> list[Trial]:
+        return [Trial(fault, stop.host, why_not=why_not) for fault in (Fault.SLOW, Fault.FROZEN)]
+
     if not stop.step:
-        why_not = stop.why_not
-    elif not any(step.hands_job for step in steps):
-        why_not = "no broker hands it its jobs"
-    elif effects is None:
-        why_not = NOT_ASKED
-    else:
-        step = effects[stop.host] or stop.step
-        return [Trial(fault, stop.host, step, step.name) for fault in WITH_SECOND_WORKER]
-    return [Trial(fault, stop.host, why_not=why_not) for fault in WITH_SECOND_WORKER]
+        return not_tried(stop.why_not)
+    if not any(step.hands_job for step in steps):
+        return not_tried("no broker hands it its jobs")
+    if effects is None:
+        return not_tried("pass second_worker=True, or --second-worker")
+    effect = effects[stop.host] or stop.step
+    first = next(step for step in steps if not step.hands_job)
+    places = {Fault.SLOW: effect, Fault.FROZEN: effect}
+    if first != effect:
+        places[Fault.SLOW_CLAIM] = first
+    return [Trial(fault, stop.host, step, step.name) for fault, step in places.items()]
 
 
 def has_peer(write: Step, steps: Sequence[Step]) -> bool:
@@ -213,12 +218,20 @@ class Run:
     jobs: list[int] = field(default_factory=list)
     is_hit: bool = False
     is_stuck: bool = False
+    ended_in_kill: bool = False  # a graceful stop has taken too long
     why_not: str = ""  # why the trial has turned out not to apply
     caveats: list[str] = field(default_factory=list)
     delivered: set[int] = field(default_factory=set)  # the jobs that a worker is known to have got
     left: Backlog = field(default_factory=Counter)  # the waiting work that may be the trial's
     may_have_left: bool = False  # it has had such work, or no other trial runs
     story: list[str] = field(default_factory=list)  # the supervisor's sentences, and the workers' output
+
+    def is_among(self, accepted: Container[Trial]) -> bool:
+        """Return whether the test accepts a loss here.  In a batch, a stop that has ended in a kill counts as that too."""
+        if self.trial in accepted:
+            return True
+        as_kill = self.trial._replace(fault=Fault.KILL_AFTER)
+        return bool(self.trial.batch_at) and self.ended_in_kill and as_kill in accepted
 
 
 def follow(runs: Iterable[Run], before: Backlog, after: Backlog, in_trial: bool) -> None:
