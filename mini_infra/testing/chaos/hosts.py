@@ -116,7 +116,7 @@ class Hosts:
                 self.wait_for_exit(name)
 
     def wait_for_exit(self, worker: str) -> bool:
-        """Wait until a worker has ended after its SIGTERM.  If that takes too long, kill it as Docker does, and return False."""
+        """Wait for a worker's end after SIGTERM.  If that takes too long, kill it as Docker does, and return False."""
         deadline = time.monotonic() + GRACE_S
         while self.is_running(worker):
             if time.monotonic() > deadline:

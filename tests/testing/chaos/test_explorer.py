@@ -83,6 +83,12 @@ def test_one_probe_waits_behind_long_jobs(model):
     assert probes == [10]
 
 
+def test_a_done_that_needs_the_worker_is_not_waited_for_once_a_stop_has_hit(model):
+    model.done = Mock(side_effect=ConnectionError)
+    model.harness.finish([model.send()], is_over=lambda: model.done.called)
+    assert model.done.call_count == 1
+
+
 def test_losses_cost_one_whole_wait_and_one_repeat(model):
     assert cells(explore(model)) == ["LOST job 1", "LOST job 2 (not repeated)", "LOST job 3 (not repeated)"]
     assert 100 < model.now < 120

@@ -88,7 +88,7 @@ class Harness:
         for _ in range(TRIES * len(self.hosts.workers)):
             sent_at = self.mark()
             run.jobs.append(self.jobs.send())
-            until(lambda: is_hit() or self.has_ended(self.jobs.last), self.recovery_s)
+            until(lambda: is_hit() or self.has_ended(self.jobs.last, is_hit), self.recovery_s)
             self.settle(sent_at, is_hit)
             self.note_delivery(run, sent_at)
             if is_hit() or not self.has_ended(self.jobs.last):
@@ -144,7 +144,7 @@ class Harness:
         missing = set(jobs)
 
         def has_moved_on() -> bool:
-            self.refresh()
+            self.refresh(is_over)
             return not missing.isdisjoint(self.jobs.effects)
 
         while missing and not is_over():
@@ -199,15 +199,15 @@ class Harness:
         responses = {seen for seen in self.since(mark) if seen.when is When.AFTER}
         return [step for step in self.steps if any(map(step.matches, responses))]
 
-    def has_ended(self, job: int) -> bool:
+    def has_ended(self, job: int, give_up: Callable[[], bool] = bool) -> bool:
         """Return whether a job is done, or its `send` has raised."""
-        self.refresh()
+        self.refresh(give_up)
         return bool(self.jobs.effects[job]) or job in self.jobs.errors
 
-    def refresh(self) -> None:
-        """`done` may fail for a while, because it may ask a worker or use a relay."""
+    def refresh(self, give_up: Callable[[], bool] = bool) -> None:
+        """Ask `done` until it answers, or `give_up` is true.  It may need a worker or a relay that a fault has hit."""
         deadline = time.monotonic() + TIMING.recovery_s
-        while True:
+        while not give_up():
             try:
                 return self.jobs.refresh()
             except Exception as error:

@@ -44,6 +44,9 @@ def hit_beside_a_second_worker(harness: Harness, run: Run, step: Step) -> bool:
         harness.supervisor.freeze([step.worker], limit_s)
     job = run.jobs[-1]
     harness.jobs.try_to_refresh()
+    if not harness.supervisor.is_holding():
+        run.why_not = "`done` waits for the held worker"
+        return True
     effects = harness.jobs.effects[job]
     with _second_worker(harness, step):
         if not _wait_for_effect(harness, job, effects + 1, wait_s + harness.job_s):
