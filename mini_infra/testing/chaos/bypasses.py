@@ -1,6 +1,6 @@
 """Finds the TCP connections of a worker that bypass the relays.  No fault reaches them, so the report must name them.
 
-Some workers connect anew for each job, for a few milliseconds.  To list a process's connections takes about as long, but
+Some workers open a connection for each job, for a few milliseconds.  To list a process's connections takes about as long, but
 to count its open files is quick.  So the count is polled, and when it changes, the process is frozen for one listing.
 """
 

@@ -212,6 +212,8 @@ class Chaos:
             raise RuntimeError(f"explore() needs hosts without faults, but {broken[0]} has one")
         only, accept = self._trials or _names("only", only or None), _names("accept", accept or None)
         checked_seconds("wait_s", wait_s)
+
+        # A failure outweighs a gap: it is confirmed, whatever else is unknown.
         with closing(Jobs(send, done)) as jobs:
             self.has_explored = True
             harness = Harness(self._hosts, jobs, self._say)

@@ -112,7 +112,7 @@ def _trials_in_a_batch(stop: Trial, steps: list[Step]) -> list[Trial]:
 def _trials_with_a_second_worker(
     stop: Trial, steps: list[Step], effects: Mapping[str, Step | None] | None
 ) -> list[Trial]:
-    """These hold the write with the effect.  The first write is held too, since it may claim a job that is no longer free."""
+    """Return trials at the write with the effect, and at the first write, which may claim a job that is no longer free."""
 
     def not_tried(why_not: str) -> list[Trial]:
         return [Trial(fault, stop.host, why_not=why_not) for fault in (Fault.SLOW, Fault.FROZEN)]
