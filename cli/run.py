@@ -40,6 +40,19 @@ def parsed_ports(_: click.Context, __: click.Parameter, words: tuple[str, ...]) 
 @click.option(
     "--profile", "profiles", multiple=True, metavar="NAME", help="Also start this profile of the compose file."
 )
+@click.option(
+    "--as",
+    "as_service",
+    metavar="SERVICE",
+    help="Give COMMAND the variables of this service of the compose file, with their addresses rewritten.",
+)
+@click.option(
+    "--env-file",
+    "env_files",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False),
+    help="Fill in the compose file from this file, and not from .env.  May be repeated.",
+)
 @click.option("--without", multiple=True, metavar="NAME", help="Leave this service or server out.  May be repeated.")
 @click.option(
     "--port",
@@ -60,6 +73,7 @@ def run(ctx: click.Context, /, dry_run: bool, **wanted: Any) -> None:
 
     \b
       mini run -- npm test
+      mini run --as web -- pytest
       mini run redis kafka -- go test ./...
     """
     if dry_run:

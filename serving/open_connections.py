@@ -12,6 +12,7 @@ import logging
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from serving import connection_log
 from serving.connection import Limits, Link
 from serving.garbage import count_ended
 
@@ -55,6 +56,8 @@ class OpenConnections:
             self.refused += 1
             return False
         self.accepted += 1
+        if self.accepted <= connection_log.CONNECTIONS_MAX:
+            connection_log.note(connection.transport)
         self._open[connection] = None
         if self.idle_seconds and self._idle_timer is None:
             self._schedule_idle_check()

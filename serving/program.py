@@ -37,6 +37,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, Generic, Protocol, runtime_checkable
 
+from serving import connection_log
 from serving.absent_peers import NeededPeers, until_absent
 from serving.background import Background
 from serving.config import Given, SettingError, Settings, SettingsType, Table
@@ -196,6 +197,8 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
         settings = load(program, given, os.environ if environment is None else environment)
         syslog = program.syslog(settings)
         start_logging(program.log_level(settings), settings.log_format, program.log_file(settings), syslog)
+        if connection_log.VARIABLE in os.environ:
+            connection_log.start(os.environ[connection_log.VARIABLE])
     except (SettingError, OSError) as error:
         print(f"{program.name}: {error}", file=sys.stderr)
         return FAILED

@@ -26,7 +26,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from lab.processes import kafka_nodes
+from lab.processes import kafka_nodes, own_connections
 from lab.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 from lab.processes.links import Dial
 from lab.processes.peer import ATTEMPTS, PeerMissing, how_to_get
@@ -136,7 +136,7 @@ def tool(
 def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
     """Return whether ApiVersions is answered without an error on that port."""
     try:
-        with socket.create_connection((host, port), timeout=patience_s) as connection:
+        with own_connections.connect(host, port, patience_s) as connection:
             connection.sendall(struct.pack(">ihhih", 10, 18, 0, 7, -1))
             answer = connection.recv(10, socket.MSG_WAITALL)
             return len(answer) == 10 and struct.unpack_from(">ih", answer, 4) == (7, 0)
@@ -147,7 +147,7 @@ def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -
 def brokers_alive(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> int:
     """Return how many unfenced brokers the Metadata on that port lists, or 0 if nothing answers."""
     try:
-        with socket.create_connection((host, port), timeout=patience_s) as connection:
+        with own_connections.connect(host, port, patience_s) as connection:
             connection.sendall(struct.pack(">ihhihi", 14, 3, 1, 7, -1, 0))
             head = connection.recv(12, socket.MSG_WAITALL)
             return int(struct.unpack_from(">i", head, 8)[0]) if len(head) == 12 else 0

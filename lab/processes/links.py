@@ -27,6 +27,7 @@ class Links:
         self._ports: dict[str, Mapping[str, int]] = {}
         self._running: set[str] = set()
         self._relays: dict[tuple[str, str, str], Relay] = {}
+        self._forwards: dict[Relay, str] = {}  # the further ports for clients, each with its node
         self._side_numbers = count(1)
 
     def place(self, node: str, ports: Mapping[str, int]) -> None:
@@ -46,6 +47,15 @@ class Links:
             self._relays[link].bind()
             self._adjust(*link)
         return self._relays[link].port
+
+    def forward(self, port: int, node: str, port_name: str) -> None:
+        """Lead clients from a further port to the named port of a node.  No network fault touches it.  Raises OSError."""
+        relay = Relay(self._ports[node][port_name])
+        relay.port = port
+        relay.is_between_nodes = False
+        relay.bind()
+        self._forwards[relay] = node
+        self._adjust_all()
 
     def set_running(self, node: str, running: bool) -> None:
         """Note that a node has started or ended.  The relays to a dead node refuse connections, as its own port does."""
@@ -73,10 +83,17 @@ class Links:
         """Close all relays."""
         while self._relays:
             self._relays.popitem()[1].close()
+        while self._forwards:
+            self._forwards.popitem()[0].close()
 
     def _adjust_all(self) -> None:
         for link in self._relays:
             self._adjust(*link)
+        for relay, node in self._forwards.items():
+            if node in self._running:
+                relay.listen()
+            else:
+                relay.refuse()
 
     def _adjust(self, source: str, target: str, port_name: str) -> None:
         """Bring one relay in line with the state of its two nodes."""

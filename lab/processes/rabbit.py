@@ -33,6 +33,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from secrets import token_hex
 
+from lab.processes import own_connections
 from lab.processes.child import Child, ChildError, free_port, our_program
 from lab.processes.peer import ATTEMPTS, Peer, PeerMissing, how_to_get, running
 
@@ -104,7 +105,7 @@ def accepts(port: int) -> bool:
 def rabbit_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
     """Return whether the AMQP protocol header is answered with Connection.Start on that port."""
     try:
-        with socket.create_connection((host, port), timeout=patience_s) as connection:
+        with own_connections.connect(host, port, patience_s) as connection:
             connection.sendall(b"AMQP\0\0\x09\x01")
             return connection.recv(11, socket.MSG_WAITALL)[7:] == b"\0\x0a\0\x0a"
     except OSError:

@@ -13,13 +13,13 @@ and acts as the server if it is called through a link of that name.
 import atexit
 import os
 import shutil
-import socket
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from lab.processes import own_connections
 from lab.processes.child import our_program
 from lab.processes.peer import Peer, PeerMissing, how_to_get, running
 
@@ -27,7 +27,7 @@ from lab.processes.peer import Peer, PeerMissing, how_to_get, running
 def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -> bool:
     """Return whether a Redis on that port is ready for commands.  One that is still loading is not."""
     try:
-        with socket.create_connection((host, port), timeout=patience_s) as connection:
+        with own_connections.connect(host, port, patience_s) as connection:
             connection.sendall(b"*1\r\n$4\r\nPING\r\n")
             return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
     except OSError:

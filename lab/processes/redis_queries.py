@@ -4,9 +4,10 @@ Source: the manual pages of INFO, CLUSTER NODES and CLUSTER INFO.
 """
 
 import re
-import socket
 from collections.abc import Sequence
 from typing import Any
+
+from lab.processes import own_connections
 
 Node = dict[str, Any]
 
@@ -28,7 +29,7 @@ def ask(address: str, command: Sequence[object], patience_s: float, password: st
     host, _, port = address.rpartition(":")
     try:
         with (
-            socket.create_connection((host.strip("[]"), int(port)), patience_s) as link,
+            own_connections.connect(host.strip("[]"), int(port), patience_s) as link,
             link.makefile("rb") as replies,
         ):
             link.sendall((_encoded(["AUTH", password]) if password else b"") + _encoded(command))

@@ -22,6 +22,7 @@ from collections import deque
 from contextlib import suppress
 from typing import cast
 
+from lab.processes import own_connections
 from lab.processes.child import free_port
 from serving.system import CAN_RESERVE_PORTS
 
@@ -36,6 +37,7 @@ class Relay:
     def __init__(self, target_port: int, target_host: str = "127.0.0.1", delay_s: float = 0.0) -> None:
         self.target_port, self.target_host, self.delay_s = target_port, target_host, delay_s
         self.port = 0  # the kernel chooses it, unless it is set before the start
+        self.is_between_nodes = True  # or else clients connect to it
         self.forwarded = self.returned = 0
         self.flowing = asyncio.Event()
         self.flowing.set()
@@ -139,7 +141,9 @@ class Relay:
                 await loop.connect_accepted_socket(lambda: near, accepted)
                 if not self._is_cut:
                     await self.flowing.wait()
-                    await loop.create_connection(lambda: far, self.target_host, self.target_port)
+                    transport, _ = await loop.create_connection(lambda: far, self.target_host, self.target_port)
+                    if self.is_between_nodes and (address := transport.get_extra_info("sockname")):
+                        own_connections.opened.append((self.target_port, address[1]))
                     near.joining = None
         finally:
             if near.joining:

@@ -16,7 +16,7 @@ from lab.processes.forker import Forker
 from lab.processes.links import Links
 from lab.up.events import event_in
 from lab.up.named import READY_FILE
-from lab.up.ports import taken_by_others
+from lab.up.ports import is_listened_on, lock_ports, taken_by_others
 from lab.up.servers import Server
 
 STOP_DEADLINE_S = 10.0
@@ -72,7 +72,7 @@ class Member:
     def row(self) -> dict[str, Any]:
         """Return what `mini ps` shows of this process."""
         role, login = self.server.role_of(self.name), self.server.login
-        scheme = SCHEMES.get(role, "http")
+        scheme = "rediss" if self.server.has_only_tls else SCHEMES.get(role, "http")
         return {
             "name": self.name,
             "server": self.server.name,
@@ -83,6 +83,7 @@ class Member:
             "pid": self.child.pid if self.child.running else None,
             "connect": self.server.connect.format(port=self.port, **self.further),
             "group": self.server.group,
+            "cluster": self.server.cluster,
             "role": role,
             "url": login.url(scheme, self.address) if scheme else self.address,
             "login": login._asdict(),
@@ -122,6 +123,7 @@ class Lab:
     busy: asyncio.Lock = field(default_factory=asyncio.Lock)  # one change at a time
     kept_ports: ExitStack = field(default_factory=ExitStack)  # the sockets that lock and reserve ports
     locked_ports: set[int] = field(default_factory=set)
+    forwarded_ports: dict[int, int] = field(default_factory=dict)  # the port to which each leads
 
     def members_of(self, server: str) -> list[Member]:
         """Return the processes of a server."""
@@ -130,6 +132,20 @@ class Lab:
     def cluster_of(self, member: Member) -> list[Member]:
         """Return the processes that share the links of a member: the nodes of its server, or its peers."""
         return [each for each in self.members.values() if each.links is member.links]
+
+    def serve_also_on(self, port: int, member: Member, port_name: str) -> bool:
+        """Lead the clients of `port` to the named port of a member.  Return False if `port` is taken."""
+        target = member.ports()[port_name]
+        if target in (port, self.forwarded_ports.get(port)):
+            return True
+        if is_listened_on(port) or not lock_ports([port], self.kept_ports):
+            return False
+        try:
+            member.links.forward(port, member.name, port_name)
+        except OSError:
+            return False
+        self.forwarded_ports[port] = target
+        return True
 
     def serves(self, member: Member) -> bool:
         """Return whether a member is ready for clients.  A named server may speak TLS, so its ready file tells that."""
@@ -167,6 +183,7 @@ class Lab:
                     "name": name,
                     "server": server.name,
                     "group": server.group,
+                    "cluster": server.cluster,
                     "role": server.role_of(name),
                     **WAITING,
                     **UNHARMED,

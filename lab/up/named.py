@@ -74,6 +74,10 @@ class Named:
         """Return whether this is a node of Redis Cluster."""
         return self.kind == "redis" and self.values().get("cluster-enabled", "").lower() == "yes"
 
+    def has_only_tls(self) -> bool:
+        """Return whether this is a Redis whose `tls-port` refers to its own `port`, so that it has no other."""
+        return self.values().get("tls-port") == f"{{{self.name}.port}}"
+
     def votes(self) -> bool:
         return self.kind == "kafka" and _has_role(self.values(), "controller")
 
@@ -121,6 +125,8 @@ Overrides = list[tuple[str, Sequence[str]]]
 def _redis_overrides(placed: Placed) -> Overrides:
     settings = {"port": str(placed.ports["port"]), "bind": f"{HOST} -::1", "dir": str(placed.folder)}
     settings |= {"daemonize": "no", "supervised": "no", "logfile": "", "pidfile": "", "unixsocket": ""}
+    if placed.server.values().get("tls-port") == settings["port"]:
+        settings["port"] = "0"
     if placed.server.has_bus():
         values = placed.server.values()
         settings |= {"cluster-port": str(placed.ports["bus"]), "cluster-config-file": redis_cluster.NODES_FILE}

@@ -320,10 +320,14 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
         "config": one_or_more(text),
         "lines": one_or_more(text),
         "settings": _flat,
+        "more_ports": _table,
     }
-    keys |= {"port": PORT} | {f"{purpose}_port": PORT for purpose in purposes}
+    port_keys = ["port", *(f"{purpose}_port" for purpose in purposes)]
+    keys |= dict.fromkeys(port_keys, PORT)
     keys |= {"cluster": anything} if kind == "redis" else {}
     found = reading.section((name,), table, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
+    lists_of_ports = dict.fromkeys(port_keys, one_or_more(number(1, 65535)))
+    more_ports = reading.section((name, "more_ports"), found.get("more_ports", {}), lists_of_ports)
 
     # Read its own settings, since they decide its role and whether it has a cluster bus.
     settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
@@ -344,6 +348,8 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
         group=kind,
         role=node.role(),
         is_voter=node.votes(),
+        has_only_tls=node.has_only_tls(),
+        more_ports=tuple((key.removesuffix("_port"), port) for key, ports in more_ports.items() for port in ports),
         port=found.get("port", 0),
         further=tuple((purpose, found.get(f"{purpose}_port", 0)) for purpose in purposes),
         exact_ports=True,

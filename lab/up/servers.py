@@ -59,6 +59,13 @@ class Server:
     group: str = ""  # a name that stands for it and its like, such as "kafka"
     role: str = ""  # see `role_of`
     is_voter: bool = True
+    has_only_tls: bool = False
+    more_ports: tuple[tuple[str, int], ...] = ()  # ports that lead to one of its own, each after the name of that one
+
+    @property
+    def cluster(self) -> str:
+        """A name that this server shares with its peers, and with no other server."""
+        return self.peers[0] if self.peers else self.name
 
     @property
     def kind(self) -> str:

@@ -149,6 +149,11 @@ class Start:
             (folder / ".gitignore").write_text("*\n")
             ports = {name: self.lab.members[name].ports() for name in server.peers}
             member.child.command = server.command(folder, ports, partial(member.links.dial, server.name))
+            for purpose, port in server.more_ports:
+                if not self.lab.serve_also_on(port, member, purpose):
+                    self.say(
+                        f"{server.name}: WARNING: its additional port {port} is taken, so it runs without that one"
+                    )
 
     def _ports_of(self, server: Server, wanted: int) -> tuple[int, dict[str, int]]:
         """Return the port of a server's first node, and its further ports.  Warn if one of mini.toml is not had."""

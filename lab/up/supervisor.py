@@ -51,6 +51,9 @@ class Supervisor:
     page                           whether the dashboard is served; its port in `ports` has the name "page"
     """
 
+    repeats_answers = True
+    """Whether the answer to a command such as `mini kill` is printed here too.  That command has another terminal."""
+
     def __init__(
         self,
         data: Path,
@@ -199,7 +202,7 @@ class Supervisor:
         elif action != "ps":
             try:
                 text = "\n".join(await carry_out(self._start, action, name.split(), details))
-                if text:
+                if text and self.repeats_answers:
                     self.say(text)
             except (ChildError, Refused, ProjectError, OSError) as error:
                 text, ok = str(error), False

@@ -17,10 +17,12 @@ def variables_of(rows: Iterable[Mapping[str, Any]]) -> dict[str, str]:
             by_role.setdefault(row["role"], []).append(row)
 
     def addresses(role: str) -> str:
-        return ",".join(row["address"] for row in by_role.get(role, ()))
+        """Return a bootstrap list.  It has only the first cluster, because a client takes any of its nodes."""
+        nodes = by_role.get(role, [])
+        return ",".join(row["address"] for row in nodes if row.get("cluster") == nodes[0].get("cluster"))
 
     found = {"KAFKA_BOOTSTRAP_SERVERS": addresses("kafka"), "KAFKA_BROKERS": addresses("kafka")}
-    found["REDIS_SENTINELS"] = addresses("sentinel")
+    found["REDIS_SENTINELS"] = ",".join(row["address"] for row in by_role.get("sentinel", ()))
     found["REDIS_CLUSTER_NODES"] = addresses("shard")
     for row in by_role.get("shard", ())[:1]:
         found |= {"REDIS_CLUSTER_URL": row["url"], "REDIS_CLUSTER_PASSWORD": row["login"]["password"]}

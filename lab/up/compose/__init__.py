@@ -1,90 +1,122 @@
 """Reads a project's compose files, and returns the mini.toml that starts the same brokers.  See docs/compose.md.
 
-    yaml_file.py, variables.py, files.py     the files, as Compose reads them
-    images.py, commands.py, mounts.py        what each container would start, and which files it would see
-    redis.py, kafka.py, rabbit.py            its settings, for our server; service.py has what these three share
-    redis_cluster.py                         which of them form a Redis Cluster
-    translating.py                           all services together
+    locating.py, yaml_file.py, variables.py, files.py   the files, as Compose reads them
+    selecting.py                                        which services a run is about
+    images.py, commands.py, mounts.py                   what each container would start, and which files it would see
+    redis.py, kafka.py, rabbit.py                       its settings, for our server; service.py has what these three share
+    redis_cluster.py                                    which of them form a Redis Cluster
+    translating.py                                      all brokers together
+    application.py, addresses.py                        the variables of a service that uses them
 
-No command of a file is run, and nothing is written.
+No command of a file is run, and nothing is written into the project.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from lab.up.compose.variables import ComposeError, dot_env
+import tomli_w
 
-__all__ = ["ComposeError", "Translation", "read_compose"]
+from lab.up.compose import selecting
+from lab.up.compose.application import Application
+from lab.up.compose.files import ERRORS, read_services, unset_variables
+from lab.up.compose.locating import locate
+from lab.up.compose.selecting import Services
+from lab.up.compose.service import Network
+from lab.up.compose.translating import Translator
+from lab.up.compose.variables import ComposeError
 
-FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-OVERRIDE_NAMES = (
-    "compose.override.yml",
-    "compose.override.yaml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-)
-"""Compose takes the first file of each list that exists."""
+__all__ = ["Application", "ComposeError", "Translation", "read_compose"]
 
 
 class Translation(NamedTuple):
     """The mini.toml for a compose file."""
 
     file: Path  # the first compose file
-    document: dict[str, Any]  # what tomllib would return
+    document: dict[str, Any]  # what tomllib would return; it has all servers that can start
     notes: list[str]  # what the user must know, a line each
     toml: str
+    names: Sequence[str] = ()  # the servers to start, if not all
+    application: Application | None = None
+    clients: Sequence[str] = ()  # the services that have the address of one of our servers in a variable
 
 
 def read_compose(
-    folder: Path, files: Sequence[Path] = (), profiles: Sequence[str] = (), without: Sequence[str] = ()
+    folder: Path,
+    files: Sequence[Path] = (),
+    profiles: Sequence[str] = (),
+    without: Sequence[str] = (),
+    *,
+    names: Sequence[str] = (),
+    as_service: str | None = None,
+    env_files: Sequence[str] = (),
+    scratch: Path | None = None,
 ) -> Translation | None:
     """Translate `files`, or else the compose files of `folder`.  Return None if there are none.  Raises ComposeError.
 
-    without   names or patterns of the services to leave out
+    The other arguments are those of `mini run`.  `scratch` is a folder for files whose text stands in the compose file.
     """
-    folder = folder.absolute()
-    if not (paths := [folder / each for each in files] or _usual_files(folder)):
+    paths, variables = locate(folder.absolute(), files, env_files, os.environ)
+    if not paths:
         return None
-    import tomli_w  # only now: most runs have no compose file
-
-    from lab.up.compose.files import read_services
-    from lab.up.compose.translating import Translator
-
-    variables = dot_env(paths[0].parent, os.environ)
     services = read_services(paths, variables)
-    chosen = _chosen(services, profiles or variables.get("COMPOSE_PROFILES", "").replace(",", " ").split(), without)
-    translator = Translator(services, variables)
-    if not (document := translator.document(chosen)):
-        raise ComposeError("\n".join([*translator.notes, f"{paths[0]}: has no Redis, Kafka or RabbitMQ to start"]))
-    return Translation(paths[0], document, translator.notes, tomli_w.dumps(document))
+
+    # Select.  A service that is asked for enables its profiles.
+    needed = selecting.needed_for(names, services)
+    if as_service:
+        needed |= _needed_by(as_service, services)
+    profiles = list(profiles or variables.get("COMPOSE_PROFILES", "").replace(",", " ").split())
+    for name in services.keys() & {*names, as_service}:
+        profiles += services[name].get("profiles", ())
+    enabled = selecting.enabled_by(profiles, services) - selecting.matching(without, services)
+
+    # Translate all, since `mini start` may ask for any.  Judge only those that are needed.
+    translator = Translator(services, scratch)
+    document = translator.document([name for name in services if name in enabled and name != as_service], needed)
+    if not names and not needed & translator.brokers():
+        needed = enabled
+    translator.judge(needed)
+    servers = [name for name in names if name not in services]
+    servers += [table for name in services if name in needed for table in translator.tables.get(name, ())]
+    if not document or not servers:
+        raise ComposeError("\n".join([*translator.notes, *_why_nothing_starts(paths[0], names, services, enabled)]))
+
+    application = None
+    notes = translator.notes
+    if as_service:
+        application = Application(as_service, translator.network)
+        remarks = [*unset_variables(services[as_service]), *application.notes]
+        notes += [f"{as_service}: {remark}" for remark in dict.fromkeys(remarks)]
+    clients = [] if as_service else list(_clients(translator))
+    return Translation(paths[0], document, notes, tomli_w.dumps(document), servers, application, clients)
 
 
-def _usual_files(folder: Path) -> list[Path]:
-    """Return the files that COMPOSE_FILE names, or else the nearest compose file from `folder` upwards and its override."""
-    with suppress(ComposeError):  # a project without a compose file may have a .env of another dialect
-        if named := dot_env(folder, os.environ).get("COMPOSE_FILE"):
-            return [folder / each for each in named.split(os.pathsep)]
-    for place in (folder, *folder.parents):
-        main, overrides = (
-            [place / each for each in names if (place / each).is_file()] for names in (FILE_NAMES, OVERRIDE_NAMES)
-        )
-        if main:
-            return main[:1] + overrides[:1]
-    return []
+def _needed_by(name: str, services: Services) -> set[str]:
+    """Return the services on which the service of `--as` depends, and those that its variables name."""
+    if name not in services:
+        raise ComposeError(f"--as {name}: no such service; there are {', '.join(services)}")
+    for error in services[name][ERRORS]:
+        if error.startswith(("environment:", "env_file:", "extends:")):
+            raise ComposeError(f"{name}: {error}")
+    named = Application(name, Network(services, {})).uses
+    return named | selecting.with_dependencies([name], services)
 
 
-def _chosen(services: Mapping[str, Any], profiles: Sequence[str], without: Sequence[str]) -> list[str]:
-    """Return the services that Compose would start with these profiles, except those that the user leaves out."""
-    for pattern in without:
-        if not any(fnmatchcase(name, pattern) for name in services):
-            raise ComposeError(f"--without {pattern}: no such service; there are {', '.join(services)}")
-    return [
-        name
-        for name, service in services.items()
-        if not service.get("profiles") or "*" in profiles or set(service["profiles"]) & set(profiles)
-        if not any(fnmatchcase(name, pattern) for pattern in without)
-    ]
+def _clients(translator: Translator) -> Iterator[str]:
+    """Yield the services whose variables name one of our servers.  Those that the project builds come first."""
+    services = translator.descriptions
+    for name in sorted(translator.for_docker, key=lambda name: "build" not in services[name]):
+        with suppress(ComposeError):
+            if Application(name, translator.network).uses & translator.tables.keys():
+                yield name
+
+
+def _why_nothing_starts(file: Path, names: Sequence[str], services: Services, enabled: set[str]) -> Iterator[str]:
+    """Yield the lines of the error for a run without any server."""
+    scope = f" for {', '.join(names)}" if names else ""
+    yield f"{file}: has no Redis, Kafka or RabbitMQ to start{scope}"
+    for name, service in services.items():
+        if name not in enabled and service.get("profiles") and selecting.kind_of(service):
+            yield f"{name} is in a profile: name the service, or add --profile {service['profiles'][0]}"

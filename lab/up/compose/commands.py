@@ -12,23 +12,46 @@ SERVERS = re.compile(
     r"(redis|valkey)-(server|sentinel)|rabbitmq-server|kafka-server-start(\.sh)?"
     r"|/etc/(confluent|kafka)/docker/run|start-kafka\.sh|(/opt/bitnami/scripts/[\w-]+)?/run\.sh"
 )
-CLIENTS = re.compile(r"(redis|valkey)-cli|rabbitmq(ctl|admin)|kafka-(topics|configs|console|acls)|\bcub ")
+CLIENTS = re.compile(
+    r"(redis|valkey)-cli|rabbitmq(ctl|admin)|\bcub "
+    r"|kafka-(topics|configs|console|acls|consumer|producer|mirror)|connect-(standalone|distributed|mirror)"
+)
+IDLE = re.compile(r"(/\S*/)?(tail -[fF] \S+|sleep \w+|cat|true|(ba)?sh)|.*-c while (true|:); do sleep \w+;? done")
+"""The commands that only keep a container alive, so that its tools can be used."""
+FILE_CONTENT = re.compile(r"""\$\((?:cat +|< *)("?)([\w./${}-]+)\1\)""")
+"""`$(cat FILE)`, with which a command reads a secret."""
 ENTRY_SCRIPTS = ("docker-entrypoint.sh", "entrypoint.sh", "exec")
 
 WORD = re.compile(r"""(?:'[^']*'|"(?:[^"`\\$]|\$(?!\())*"|[^\s'"`\\;&|<>()#])+""")
 """A word of the shell that runs nothing and redirects nothing."""
 
 
-def words_of(command: Sequence[str], environment: Mapping[str, str]) -> list[str]:
+def words_of(command: Sequence[str], environment: Mapping[str, str], mounts: Mounts) -> list[str]:
     """Return the program and its arguments.  A `sh -c` is taken away if its script is one plain command."""
     words = list(command)
     while words and basename(words[0]) in ENTRY_SCRIPTS:
         del words[0]
     if len(words) == 3 and basename(words[0]) in ("sh", "bash", "ash") and re.fullmatch(r"-\w*c\w*", words[1]):
-        script = words[2].replace("\\\n", "").strip()
+        variables = dict(environment)
+        script = _with_files_as_variables(words[2].replace("\\\n", "").strip(), variables, mounts)
         if not WORD.sub("", script).strip(" \t"):
-            return words_of([each for word in WORD.findall(script) for each in _expanded(word, environment)], {})
+            return words_of([each for word in WORD.findall(script) for each in _expanded(word, variables)], {}, mounts)
     return words
+
+
+def _with_files_as_variables(script: str, variables: dict[str, str], mounts: Mounts) -> str:
+    """Return `script` with a new one of `variables` in place of each `$(cat FILE)`.  A shell expands the two alike."""
+
+    def replace(found: re.Match[str]) -> str:
+        path = interpolate(found[2], variables)
+        is_in_single_quotes = script.count("'", 0, found.start()) % 2
+        if is_in_single_quotes or not mounts.exists(path):
+            return found[0]
+        name = f"MINI_FILE_{found.start()}"
+        variables[name] = mounts.text(path).rstrip("\n")
+        return f"${{{name}}}"
+
+    return FILE_CONTENT.sub(replace, script)
 
 
 def _expanded(word: str, environment: Mapping[str, str]) -> list[str]:
@@ -48,12 +71,13 @@ def arguments_of(words: Sequence[str]) -> list[str] | None:
 def script_of(words: Sequence[str], mounts: Mounts) -> str:
     """Return a command, followed by the mounted files that it names, without comments."""
     script = " ".join(words)
-    for path in re.findall(r"[\w.-]*/[\w./-]+", script):
+    for path in re.findall(r"[\w.-]*/[\w./-]+|[\w.-]+\.sh\b", script):
         with suppress(ComposeError):  # it is no mounted file
             script += f"\n{mounts.text(path)}"
     return re.sub(r"(?m)^\s*#.*", "", script)
 
 
 def is_client(words: Sequence[str]) -> bool:
-    """Return whether `words` only run a client, as a service does that creates topics."""
-    return bool(CLIENTS.search(" ".join(words))) and not SERVERS.search(" ".join(words))
+    """Return whether `words` only run a client, as a service does that creates topics, or run nothing."""
+    script = " ".join(words)
+    return bool(CLIENTS.search(script) or IDLE.fullmatch(script)) and not SERVERS.search(script)

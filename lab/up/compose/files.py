@@ -8,28 +8,85 @@ Source: the Compose specification, "Merge and override"; compose-go, `cli/option
 """
 
 import os
+import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from copy import deepcopy
 from functools import cache
 from pathlib import Path
 from posixpath import join, normpath
-from typing import Any
+from typing import Any, NamedTuple
 
-from lab.up.compose.variables import ComposeError, dot_env, interpolate
-from lab.up.compose.yaml_file import Place, YamlFile
+from lab.up.compose.variables import (
+    ComposeError,
+    dot_env,
+    interpolate,
+    read_env_file,
+    read_raw_env_file,
+    with_env_files,
+)
+from lab.up.compose.yaml_file import Document, Place, YamlFile
 
 Description = dict[str, Any]
-ERRORS, UNSET = "x-mini-errors", "x-mini-unset"
-"""The keys of a description that hold its mistakes, and the variables that had no value."""
+ERRORS = "x-mini-errors"
+UNSET = "x-mini-unset"
+OUTER = "x-mini-outer"
+"""The keys of a description that hold its mistakes, the variables that had no value, and those outside its container."""
+
+
+class EnvFile(NamedTuple):
+    """One entry of `env_file`."""
+
+    path: Path
+    is_required: bool
+    is_raw: bool
 
 
 def read_services(files: Iterable[Path], variables: Mapping[str, str]) -> dict[str, Description]:
     """Return the services of `files` by name.  Paths are relative to the first file.  Raises ComposeError."""
+    paths = list(files)
+    reader = _Reader(variables, set())
     try:
-        return dict(_Reader(variables, set()).project(list(files))["services"])
+        reader.name_project(paths)
+        return dict(reader.project(paths, paths[0].parent)["services"])
     except RecursionError:
         raise ComposeError("`extends`, `include` or a variable's default is nested too deeply") from None
+
+
+def environment_of(service: Description, on_missing_file: Callable[[str], None] | None = None) -> dict[str, str]:
+    """Return the variables in the container of a service.  Raises ComposeError.
+
+    A missing `env_file` is an error, unless `on_missing_file` takes a note about it.
+    """
+    outer = service[OUTER]
+    written = service.get("environment", {})
+    own = {name: outer.get(name) if value is None else value for name, value in written.items()}
+    known = {name: value for name, value in own.items() if value is not None} | outer
+    found: dict[str, str] = {}
+    for path, is_required, is_raw in service.get("env_file", ()):
+        if not path.exists() and not is_required:
+            continue
+        if not path.exists() and on_missing_file:
+            on_missing_file(f"its env_file {path} does not exist, so those variables are missing")
+        elif is_raw:
+            found |= read_raw_env_file(path, known)
+        else:
+            found = read_env_file(path, known, found)
+    found = {name: value for name, value in (found | own).items() if value is not None}
+    if any(not name or "=" in name or "\0" in name + value for name, value in found.items()):
+        raise ComposeError("a variable has no valid name, or has a NUL character")
+    return found
+
+
+def command_of(service: Description) -> list[str]:
+    """Return the entry point of a service, followed by its command."""
+    return [*service.get("entrypoint", ()), *service.get("command", ())]
+
+
+def unset_variables(service: Description) -> list[str]:
+    """Return a note for each variable that a service refers to, and that has no value."""
+    return [f"the variable {name} is not set" for name in dict.fromkeys(service[UNSET])]
 
 
 def merged(base: Description, override: Description, replaced: Iterable[Place] = ()) -> Description:
@@ -50,34 +107,59 @@ def merged(base: Description, override: Description, replaced: Iterable[Place] =
 
 
 class _Reader:
-    def __init__(self, variables: Mapping[str, str], included: set[Path]) -> None:
-        self.variables, self.included, self.parse = variables, included, cache(YamlFile)
+    """Reads the files that share their variables.  Each `include` has a reader of its own."""
 
-    def project(self, files: list[Path]) -> Description:
+    def __init__(self, variables: Mapping[str, str], included: set[Path]) -> None:
+        self.variables = dict(variables)
+        self.included = included
+        self.parse = cache(YamlFile)
+
+    def name_project(self, files: list[Path]) -> None:
+        """Set COMPOSE_PROJECT_NAME, unless it is set, to the last `name` in the files, or else to that of their folder."""
+        name = os.path.basename(os.path.abspath(files[0].parent))
+        for path in files:
+            for content, _ in self.parse(path).documents:
+                with suppress(ComposeError, LookupError, TypeError):
+                    name = self.filled(_text(content["name"])) or name
+        self.variables.setdefault("COMPOSE_PROJECT_NAME", re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"))
+
+    def project(self, files: list[Path], folder: Path) -> Description:
         """Return the `services` of some files, including those of the files that they include."""
         project: Description = {"services": {}, "configs": {}, "secrets": {}}
-        folder = files[0].parent
-        for path in files:
-            file = self.parse(path)
+        documents = [(path, document) for path in files for document in self.parse(path).documents]
+        if not documents:
+            raise ComposeError(f"{files[0]}: is no compose file: it is empty")
+        for path, document in documents:
+            content = document.content
             try:
-                for entry in self.filled(file.content.get("include") or []):
-                    paths = [_path(folder, each) for each in _list(entry["path"] if isinstance(entry, dict) else entry)]
-                    if paths[0] not in self.included:
-                        self.included.add(paths[0])
-                        reader = _Reader(dot_env(paths[0].parent, self.variables), self.included)
-                        project = merged(project, reader.project(paths))
-                layer = {kind: self.sources(file.content.get(kind) or {}, folder) for kind in ("configs", "secrets")}
+                for entry in self.filled(content.get("include") or []):
+                    project = merged(project, self.include(entry, folder))
+                layer = {kind: self.sources(content.get(kind) or {}, folder) for kind in ("configs", "secrets")}
                 layer["services"] = {
-                    name: self.service(file, name, folder) for name in file.content.get("services") or {}
+                    name: self.service(document, name, folder) for name in content.get("services") or {}
                 }
             except (AttributeError, LookupError, TypeError):
                 raise ComposeError(f"{path}: is no compose file: `services` must be a mapping of services") from None
-            project = merged(project, layer, file.replaced)
+            project = merged(project, layer, document.replaced)
         for service in project["services"].values():  # a config or a secret is one more mounted file
             for kind in ("configs", "secrets"):
                 mounts = {target: project[kind].get(name) for target, name in service.pop(kind, {}).items()}
                 service["volumes"] = service.get("volumes", {}) | mounts
         return project
+
+    def include(self, entry: Any, folder: Path) -> Description:
+        """Return the project that one entry of `include` names, or nothing if it was read before."""
+        entry = entry if isinstance(entry, dict) else {"path": entry}
+        files = [_path(folder, each) for each in _list(entry["path"])]
+        if files[0] in self.included:
+            return {}
+        self.included.add(files[0])
+        own_folder = _path(folder, entry.get("project_directory", str(files[0].parent)))
+        if "env_file" in entry:
+            variables = with_env_files([_path(folder, each) for each in _list(entry["env_file"])], self.variables)
+        else:
+            variables = dot_env(own_folder, self.variables)
+        return _Reader(variables, self.included).project(files, own_folder)
 
     def sources(self, entries: Description, folder: Path) -> Description:
         """Return the path or the text of each config or secret.  It is None if only Docker has it."""
@@ -87,26 +169,37 @@ class _Reader:
             found[name] = _path(folder, entry["file"]) if "file" in entry else text
         return found
 
-    def service(self, file: YamlFile, name: str, folder: Path) -> Description:
-        """Return one service of a file, on top of the one that it extends."""
-        own: Description = {ERRORS: [], UNSET: []}
-        for key, value in (file.content["services"][name] or {}).items():
+    def service(self, document: Document, name: str, folder: Path) -> Description:
+        """Return one service of a document, on top of the one that it extends.  No error quotes a value."""
+        own: Description = {ERRORS: [], UNSET: [], OUTER: self.variables}
+        for key, value in (document.content["services"][name] or {}).items():
             try:
-                if value is not None and not key.startswith("x-"):
+                if value is None and key in ("command", "entrypoint"):
+                    own[key] = ()
+                elif value is not None and not key.startswith("x-"):
                     value = self.filled(value, own[UNSET].append)
                     own[key] = FORMS[key](value, folder) if key in FORMS else value
             except ComposeError as error:
                 own[ERRORS].append(f"{key}: {error}")
             except (AttributeError, LookupError, TypeError, ValueError):
-                own[ERRORS].append(f"{key}: cannot read {str(value)[:80]}")
+                own[ERRORS].append(f"{key}: cannot read it, since it has none of the forms that Compose allows")
         if "extends" not in own:
             return own
         other, path = own.pop("extends")
-        base = self.parse(path) if path else file
-        if other not in base.content["services"]:
-            raise ComposeError(f"{name}: extends {other}, which is no service of {base.path}")
-        replaced = [place[2:] for place in file.replaced if place[:2] == ("services", name) and place[2:]]
-        return merged(self.service(base, other, path.parent if path else folder), own, replaced)
+        try:
+            base = self.extended(document, other, path, folder)
+        except ComposeError as error:
+            base = {ERRORS: [f"extends: {error}"]}
+        replaced = [place[2:] for place in document.replaced if place[:2] == ("services", name) and place[2:]]
+        return merged(base, own, replaced)
+
+    def extended(self, document: Document, name: str, path: Path | None, folder: Path) -> Description:
+        """Return the service that `extends` names.  Without a `path`, it is in the same document."""
+        documents = self.parse(path).documents if path else [document]
+        for each in documents:
+            if name in each.content["services"]:
+                return self.service(each, name, path.parent if path else folder)
+        raise ComposeError(f"{name} is no service of {path or 'the file'}")
 
     def filled(self, value: Any, on_unset: Callable[[str], None] = lambda name: None) -> Any:
         """Return `value` with the variables filled into all its texts."""
@@ -136,20 +229,31 @@ def _path(folder: Path, text: str) -> Path:
 
 def _words(value: Any, _: Path) -> tuple[str, ...]:
     """Return a command as a tuple, which a later file replaces and does not extend."""
-    return tuple(map(_text, value) if isinstance(value, list) else shlex.split(_text(value)))
+    if isinstance(value, list):
+        return tuple(map(_text, value))
+    try:
+        return tuple(shlex.split(_text(value)))
+    except ValueError:
+        raise ComposeError(
+            "a quote is not closed, perhaps one in a variable's value; write the words as a list"
+        ) from None
 
 
 def _environment(value: Any, _: Path) -> dict[str, str | None]:
     """Return variables by name.  One without a value takes it from outside."""
     if isinstance(value, dict):
         return {name: each and _text(each) for name, each in value.items()}
+    if any(isinstance(each, dict) for each in _list(value)):
+        raise ComposeError("in a list, write `- NAME=value`, and not `- NAME: value`")
     return {name: text if equals else None for name, equals, text in (each.partition("=") for each in _list(value))}
 
 
-def _env_files(value: Any, folder: Path) -> list[tuple[Path, bool]]:
-    """Return each file, and whether it must exist."""
+def _env_files(value: Any, folder: Path) -> list[EnvFile]:
     entries = [each if isinstance(each, dict) else {"path": each} for each in _list(value)]
-    return [(_path(folder, each["path"]), each.get("required") != "false") for each in entries]
+    return [
+        EnvFile(_path(folder, each["path"]), each.get("required") != "false", each.get("format") == "raw")
+        for each in entries
+    ]
 
 
 def _ports(value: Any, _: Path) -> list[tuple[int, int]]:
@@ -218,6 +322,7 @@ def _extends(value: Any, folder: Path) -> tuple[str, Path | None]:
 FORMS: dict[str, Callable[[Any, Path], Any]] = {
     **dict.fromkeys(("image", "hostname", "container_name", "network_mode", "working_dir"), _text),
     **dict.fromkeys(("profiles", "links"), lambda value, _: list(map(_text, _list(value)))),
+    "depends_on": lambda value, _: list(map(_text, value)),
     "command": _words,
     "entrypoint": _words,
     "environment": _environment,

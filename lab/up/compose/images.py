@@ -5,6 +5,7 @@ Source: the entry scripts of these images, and their documentation.
 
 import re
 from collections.abc import Mapping
+from math import inf
 from typing import NamedTuple
 
 
@@ -34,18 +35,34 @@ IMAGES = (
     Image(r"confluentinc/confluent-local", "kafka", defaults=CONFLUENT_LOCAL),
 )
 
-BROKERS = re.compile(r"redis|valkey|keydb|dragonfly|kafka|redpanda|rabbitmq|lavinmq")
+OTHER_BROKERS = re.compile(
+    r"redis/redis-stack(-server)?|redislabs/(redis(mod|earch|graph|timeseries)?|rejson|rebloom|client-libs-test)"
+    r"|valkey/valkey-bundle|(eqalpha|bitnami)/keydb|dragonflydb/dragonfly|(redpandadata|vectorized)/redpanda|cloudamqp/lavinmq"
+)
+"""The brokers that have features which ours lack.  They stop a run that needs them."""
+BROKER_NAMES = {"redis", "valkey", "kafka", "rabbitmq"}
 BROKER_PORTS = {6379, 26379, 9092, 5672}
-"""Any other image with such a name or port is taken for a broker that we cannot stand in for."""
-TOOLS = re.compile(r"\b(ui|rest|connect|console|proxy)\b|exporter|commander|insight|manager|admin|kafkacat|toxiproxy")
-"""The names of programs that only talk to a broker."""
+"""An unknown image with such a name or port may be a broker.  That is only a guess, so it gets a note."""
+OFFICIAL = re.compile(r".*[.:].*|library|localhost|amd64|arm32v\d|arm64v8|i386|ppc64le|riscv64|s390x")
+"""What may stand before the name of an official image: a registry, or an architecture."""
+MIRROR = re.compile(r"hub|docker|mirror|proxy|cache|containers")
+"""The folder in which a registry keeps its copies of the official images."""
 
 
 def plain_name(image: str) -> str:
     """Return the name of an image without its registry, tag and digest.  A mirror keeps the last parts of the name."""
     *owners, last = image.partition("@")[0].lower().split("/")
-    owner = owners[-1] if owners and not re.search(r"[.:]|^(library|localhost)$", owners[-1]) else ""
-    return f"{owner.replace('bitnamilegacy', 'bitnami')}/{last.partition(':')[0]}".lstrip("/")
+    name = last.partition(":")[0]
+    is_mirrored = len(owners) > 1 and MIRROR.search(owners[-1])
+    if not owners or is_mirrored or OFFICIAL.fullmatch(owners[-1]):
+        return name
+    return f"{owners[-1].replace('bitnamilegacy', 'bitnami')}/{name}"
+
+
+def version_of(image: str) -> tuple[float, float]:
+    """Return the major and the minor version in the tag of an image.  A missing one is the latest, which is `inf`."""
+    tag = re.match(r"[^:@]*:(\d+)(?:\.(\d+))?", image.rpartition("/")[2])
+    return (float(tag[1]), float(tag[2] or inf)) if tag else (inf, inf)
 
 
 def image_named(image: str) -> Image | None:
@@ -53,7 +70,11 @@ def image_named(image: str) -> Image | None:
     return next((row for row in IMAGES if re.fullmatch(row.names, plain_name(image))), None)
 
 
-def is_broker(image: str, ports: set[int]) -> bool:
-    """Return whether an image with these ports seems to be a Redis, a Kafka or a RabbitMQ."""
-    name = plain_name(image).rpartition("/")[2]
-    return bool(image_named(image) or ((BROKERS.search(name) or ports & BROKER_PORTS) and not TOOLS.search(name)))
+def is_broker(image: str) -> bool:
+    """Return whether an image is known to be a Redis, a Kafka or a RabbitMQ."""
+    return bool(image_named(image) or OTHER_BROKERS.fullmatch(plain_name(image)))
+
+
+def may_be_broker(image: str, ports: set[int]) -> bool:
+    """Return whether an unknown image has the name or a port of a broker."""
+    return plain_name(image).rpartition("/")[2] in BROKER_NAMES or bool(ports & BROKER_PORTS)

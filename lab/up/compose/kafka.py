@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from logging.handlers import BufferingHandler
 from typing import Any
 
+from lab.up.compose.images import plain_name, version_of
 from lab.up.compose.service import LOOPBACK, Network, Service
 from lab.up.compose.variables import ComposeError
 from minikafka.main import arguments_of, known, refuse_protection_at_end
@@ -29,6 +30,8 @@ OF_THE_CONTAINER = re.compile(
 )
 PEERS = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 ZOOKEEPER = "zookeeper.connect"
+FIRST_TAG_OF_KAFKA_4 = {"apache": 4, "bitnami": 4, "confluentinc": 8}
+"""By the owner of the image.  wurstmeister/kafka has no such tag."""
 FIRST_GENERATED_ID = 1001
 """ZooKeeper gives a broker without an id one above reserved.broker.max.id."""
 
@@ -42,6 +45,11 @@ def read(service: Service) -> None:
     block = _block(service)
     listeners = _listeners(block.get("listeners", f"PLAINTEXT://:{block.get('port', '9092')}"))
     advertised = _listeners(block.get("advertised.listeners"))
+    if _has_bitnamis_default_listener(service, listeners):
+        service.also_listens[listeners["PLAINTEXT"][1]] = "port"
+        listeners["PLAINTEXT"] = "", 9092
+    if _is_older_than_kafka_4(service.description["image"]):
+        service.notes.append("its image is older than Kafka 4, which mini follows; very old clients are refused")
     if "controller" in block.get("process.roles", "controller") and not block.controllers & listeners.keys():
         listeners[min(block.controllers)] = "", 0 if _zookeeper(service) else 9093
 
@@ -67,6 +75,19 @@ def read(service: Service) -> None:
         if port not in (listeners[name][1], service.published(listeners[name][1])):
             service.ignored.append(f"the advertised address {host}:{port}")
     _set(service, "advertised.listeners", ",".join(address(name, host) for name, (host, _) in told.items()))
+
+
+def _has_bitnamis_default_listener(service: Service, listeners: dict[str, tuple[str, int]]) -> bool:
+    """Return whether a broker listens on 9092 whatever it advertises, as Bitnami's image does if no listener is written."""
+    if plain_name(service.description["image"]) != "bitnami/kafka" or list(listeners) != ["PLAINTEXT"]:
+        return False
+    is_derived = all("ADVERTISED" in each.where for each in service.settings if each.name == "listeners")
+    return is_derived and not service.published(listeners["PLAINTEXT"][1])
+
+
+def _is_older_than_kafka_4(image: str) -> bool:
+    owner = plain_name(image).partition("/")[0]
+    return owner not in FIRST_TAG_OF_KAFKA_4 or version_of(image)[0] < FIRST_TAG_OF_KAFKA_4[owner]
 
 
 def table_of(service: Service, network: Network) -> dict[str, Any]:
@@ -99,7 +120,7 @@ def table_of(service: Service, network: Network) -> dict[str, Any]:
         else:
             settings.append(each)
     service.check(OPTIONS, settings)
-    topics = _topics(service)
+    topics = _topics(service, len(_brokers_beside(service, network)))
     return {"settings": {each.name: each.words[0] for each in settings}} | ({"topics": topics} if topics else {})
 
 
@@ -145,16 +166,28 @@ def _zookeeper(service: Service) -> tuple[set[str], str] | None:
     return {each.strip().partition(":")[0] for each in hosts.split(",")}, path
 
 
+def _ensemble(broker: Service, network: Network) -> set[tuple[str | None, str]]:
+    """Return each service of a broker's ZooKeeper, with the broker's path there.  A host that is no service is None."""
+    names = dict(network.names)
+    for name, description in network.descriptions.items():
+        if plain_name(description.get("image", "")).endswith("zookeeper"):
+            names |= dict.fromkeys(network.this_machine, name)  # by `network_mode: host`, or by its published port
+    hosts, path = _zookeeper(broker) or (set(), "")
+    return {(names.get(host), path) for host in hosts}
+
+
+def _brokers_beside(service: Service, network: Network) -> list[Service]:
+    """Return the brokers that share the ZooKeeper of this one, including it.  Without ZooKeeper, return all brokers."""
+    brokers = [each for each in network.services.values() if each.kind == "kafka"]
+    ensemble = _ensemble(service, network)
+    return [each for each in brokers if not ensemble or _ensemble(each, network) & ensemble]
+
+
 def _in_place_of_zookeeper(service: Service, network: Network) -> dict[str, str]:
     """Return the properties that make one cluster of all brokers that share this broker's ZooKeeper."""
-
-    def ensemble(broker: Service) -> set[tuple[str | None, str]]:
-        hosts, path = _zookeeper(broker) or (set(), "")
-        return {(network.names.get(host), path) for host in hosts}
-
-    if any(name is None for name, _ in ensemble(service)):
+    if any(name is None for name, _ in _ensemble(service, network)):
         raise ComposeError(f"its peer {_block(service).get(ZOOKEEPER)} is no service of the file")
-    brokers = [each for each in network.services.values() if ensemble(each) & ensemble(service)]
+    brokers = _brokers_beside(service, network)
     ids = {}
     for generated, broker in enumerate(brokers, FIRST_GENERATED_ID):
         written = _block(broker).get("broker.id", "-1")
@@ -172,13 +205,18 @@ def _in_place_of_zookeeper(service: Service, network: Network) -> dict[str, str]
     }
 
 
-def _topics(service: Service) -> dict[str, Any]:
+def _topics(service: Service, brokers: int) -> dict[str, Any]:
     """Return the topics of KAFKA_CREATE_TOPICS, in which wurstmeister/kafka takes name:partitions:replicas:policy."""
     topics: dict[str, Any] = {}
     separator = service.environment.get("KAFKA_CREATE_TOPICS_SEPARATOR") or ","
     for entry in filter(None, map(str.strip, service.environment.get("KAFKA_CREATE_TOPICS", "").split(separator))):
         if not (match := re.fullmatch(r"([\w.-]+):(\d+):(\d+)(?::(.+))?", entry)):
             raise ComposeError(f"KAFKA_CREATE_TOPICS: expected name:partitions:replicas, and not {entry!r}")
+        if int(match[3]) > brokers:
+            service.notes.append(
+                f"the topic {match[1]} is not created, because it has more replicas than there are brokers"
+            )
+            continue
         topics[match[1]] = {"partitions": int(match[2]), "replicas": int(match[3])}
         topics[match[1]] |= {"settings": {"cleanup.policy": match[4]}} if match[4] else {}
     return topics

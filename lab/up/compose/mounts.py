@@ -1,5 +1,6 @@
 """The files that a container would see through its volumes, configs and secrets.  They are only read."""
 
+import tempfile
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
@@ -13,11 +14,16 @@ class Mounts:
 
     sources   for each mounted path: a path of this machine, the text itself, or None if only Docker has the content
     folder    where relative paths begin
+    scratch   a folder for the texts that a server needs as files; a dry run has none
     unused    the mounted paths from which nothing was read
     """
 
-    def __init__(self, sources: Mapping[str, Path | str | None], folder: str) -> None:
-        self.sources, self.folder, self.unused = sources, folder, dict.fromkeys(sources)
+    def __init__(self, sources: Mapping[str, Path | str | None], folder: str, scratch: Path | None = None) -> None:
+        self.sources = sources
+        self.folder = folder
+        self.scratch = scratch
+        self.unused = dict.fromkeys(sources)
+        self.notes: list[str] = []
 
     def exists(self, path: str) -> bool:
         source = self._source(path)
@@ -50,11 +56,23 @@ class Mounts:
     def on_this_machine(self, path: str) -> str:
         """Return the path under which our server finds a file.  Raises ComposeError."""
         source = self._source(path, uses=True)
-        if not isinstance(source, Path):
+        if isinstance(source, str):
+            return self._saved(path, source)
+        if source is None:
             raise ComposeError(f"{path} is not mounted from a file of this machine")
         if not source.exists():
             raise ComposeError(f"{path} is mounted from {source}, which does not exist")
         return str(source)
+
+    def _saved(self, path: str, text: str) -> str:
+        """Write a text of the compose file into a new file, and return its path.  Raises OSError."""
+        name = PurePosixPath(path).name
+        if self.scratch is None:
+            self.notes.append(f"to use this output as a mini.toml, save the content of {path} as {name}")
+            return str(Path(name).absolute())
+        file = Path(tempfile.mkdtemp(prefix=".config-", dir=self.scratch), name)
+        file.write_text(text)
+        return str(file)
 
     def _source(self, path: str, uses: bool = False) -> Path | str | None:
         """Return what is at `path`.  The innermost mount counts."""

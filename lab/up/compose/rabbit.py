@@ -4,10 +4,10 @@ Source: https://www.rabbitmq.com/docs/configure; `rabbitmq-env.sh` of Bitnami.
 """
 
 import re
-from math import inf
 from typing import Any, cast
 
 from durable.disk import Disk
+from lab.up.compose.images import version_of
 from lab.up.compose.service import LOOPBACK, YES, Network, Service
 from lab.up.compose.variables import ComposeError
 from minirabbit.definitions.deprecated import GLOBAL_QOS, MASTER_LOCATOR, TRANSIENT_QUEUES
@@ -73,6 +73,8 @@ def read(service: Service) -> None:
                 raise ComposeError(f"{each.where}: {reason}")
         if key := next((key for pattern, key in PORTS.items() if re.fullmatch(pattern, each.name)), None):
             ports[key] = each.words[0].rpartition(":")[2]
+            if ports[key].isdecimal():
+                service.also_listens[int(ports[key])] = key
         elif each.name.startswith("environment."):
             service.ignored += [each.where] * (each.where not in usual)
         elif NOT_SERVED.fullmatch(each.name):
@@ -105,8 +107,7 @@ def table_of(service: Service, network: Network) -> dict[str, Any]:
 def _of_tag(service: Service) -> list[Given]:
     """Return the settings for the version in the image's tag.  A tag without one, such as `management`, is the latest."""
     image = service.description["image"]
-    tag = re.match(r"[^:@]*:(\d+)(?:\.(\d+))?", image.rpartition("/")[2])
-    version = (int(tag[1]), float(tag[2] or inf)) if tag else (inf, inf)
+    version = version_of(image)
     if version < (4, 0):
         return []
     settings = {"rabbitmq_version": "4.2"}

@@ -13,6 +13,7 @@ from typing import Any
 from lab.up.compose.images import plain_name
 from lab.up.compose.service import LOOPBACK, YES, Network, Service
 from lab.up.compose.variables import ComposeError
+from lab.up.logins import last_values
 from miniredis.sentinel.options import OPTIONS as SENTINEL_OPTIONS
 from miniredis.settings.options import OPTIONS
 from serving.config import Given
@@ -80,16 +81,19 @@ def read(service: Service) -> None:
         raise ComposeError("its settings come from standard input: mount them as a file")
     service.settings += [*_file(service, arguments.config_file), *arguments.given]
 
-    last = {each.name: " ".join(each.words) for each in service.settings}
+    last = last_values(service.settings)
     ports = {
         "port": last.get("port", "26379" if service.kind == "sentinel" else "6379"),
         "tls_port": last.get("tls-port", "0"),
     }
     if not all(port.isdecimal() for port in ports.values()):
         raise ComposeError("its port is not a number")
+    has_bus = last.get("cluster-enabled", "").lower() == "yes"
     if not int(ports["port"]):
-        raise ComposeError("it has no port without TLS, and the lab would open one")
-    if last.get("cluster-enabled", "").lower() == "yes":
+        if has_bus or not int(ports["tls_port"]):
+            raise ComposeError("it has no port without TLS, and the lab would open one")
+        ports["port"] = ports.pop("tls_port")
+    if has_bus:
         bus = last.get("cluster-port", "0")
         ports["bus_port"] = bus if bus.isdecimal() and int(bus) else str(int(ports["port"]) + 10_000)
     service.listens = {key: int(port) for key, port in ports.items() if int(port)}
@@ -97,7 +101,9 @@ def read(service: Service) -> None:
 
 def table_of(service: Service, network: Network) -> dict[str, Any]:
     """Return the keys of mini.toml that hold the settings.  Raises ComposeError and SettingError."""
-    settings = [Given("tls-port", [service.reference("tls_port")], "tls-port")] if "tls_port" in service.listens else []
+    tls_port = int(last_values(service.settings).get("tls-port", "0"))
+    reference = service.reference_at(tls_port)
+    settings = [Given("tls-port", [reference], "tls-port")] if reference else []
     for each in service.settings:
         words = list(each.words)
         if len(words) == 1 and each.name in (*PEERS, "sentinel"):

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from lab.processes.redis_cluster import masters_among
 from lab.up.compose import commands
-from lab.up.compose.files import Description
+from lab.up.compose.files import Description, command_of
 from lab.up.compose.mounts import Mounts
 from lab.up.compose.service import LOOPBACK, YES, Network, Service
 from lab.up.compose.variables import ComposeError
@@ -60,13 +60,17 @@ def read(service: Service) -> None:
         raise ComposeError("it has a command of its own, and no command of the file is run")
     shape = _shape_of(service)
     ports = [*shape.nodes, *shape.standalone, *(port - SENTINEL_BELOW for port in shape.watched)]
+    for number, port in enumerate((*shape.nodes, *shape.standalone), 1):
+        service.nodes[port] = f"{service.name}-{number}"
+    for number, port in enumerate(shape.watched, 1):
+        service.nodes[port - SENTINEL_BELOW] = f"{service.name}-sentinel-{number}"
     service.listens = {str(port): port for port in (*ports, *(port + BUS_ABOVE for port in shape.nodes))}
 
 
 def tables_of(service: Service) -> Tables:
     """Return a table for each server in the container.  They are called NAME-1, NAME-2 and so on."""
     shape, tables = _shape_of(service), Tables()
-    names = {port: f"{service.name}-{number}" for number, port in enumerate((*shape.nodes, *shape.standalone), 1)}
+    names = {port: service.nodes[port] for port in (*shape.nodes, *shape.standalone)}
     password = service.environment.get("PASSWORD")
     lines = ["appendonly yes", *([f"requirepass {quote_if_needed(password)}"] if password else [])]
     for port, name in names.items():
@@ -78,10 +82,13 @@ def tables_of(service: Service) -> Tables:
         "nodes": [names[port] for port in shape.nodes],
         "replicas": shape.replicas,
     }
-    for number, port in enumerate(shape.watched, 1):
+    for port in shape.watched:
         watch = f"sentinel monitor sentinel{port} {LOOPBACK} {{{names[port]}.port}} 2"
         table = {"kind": "sentinel", "port": service.published(port - SENTINEL_BELOW), "lines": [watch]}
-        tables[f"{service.name}-sentinel-{number}"] = table
+        tables[service.nodes[port - SENTINEL_BELOW]] = table
+    for key, more in service.more_ports().items():
+        if int(key) in service.nodes:
+            tables[service.nodes[int(key)]]["more_ports"] = {"port": more}
     return tables
 
 
@@ -127,7 +134,7 @@ def _creation_of(name: str, description: Description, network: Network) -> Creat
         if variables.get("CLUSTER_CREATOR", "").lower() in YES:
             replicas = re.fullmatch(r"[0-9]", variables.get("CLUSTER_REPLICAS", "1"))
             return Creation(name, re.findall(r"[^\s,;]+", variables.get("NODES", "")), replicas and int(replicas[0]))
-    words = [*description.get("entrypoint", ()), *description.get("command", ())]
+    words = command_of(description)
     script = commands.script_of(words, Mounts(description.get("volumes", {}), description.get("working_dir", "/data")))
     if found := re.search(r"--cluster\s+create\s([^;&|\n]*)", script.replace("\\\n", " ")):
         replicas = re.search(r"--cluster-replicas\s+(\S+)", script)

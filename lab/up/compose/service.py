@@ -7,27 +7,36 @@ the ports of all are known, each address in the settings becomes a reference of 
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import chain, count
+from pathlib import Path
 from typing import Any
 
 import psutil
 
 from lab.up.compose import commands
-from lab.up.compose.files import FORMS, Description
+from lab.up.compose.files import FORMS, Description, command_of, environment_of
 from lab.up.compose.images import Image
 from lab.up.compose.mounts import Mounts
-from lab.up.compose.variables import ComposeError, read_env_file
+from lab.up.compose.variables import ComposeError
 from serving.config import Given, Table
 
 LOOPBACK = "127.0.0.1"
 ONLY_FOR_DOCKER = {
-    *("restart", "healthcheck", "depends_on", "labels", "logging", "expose", "platform", "pull_policy", "tty", "init"),
+    *("restart", "healthcheck", "labels", "logging", "expose", "platform", "pull_policy", "tty", "init"),
     *("stdin_open", "user", "ulimits", "sysctls", "security_opt", "cap_add", "cap_drop", "privileged", "read_only"),
     *("tmpfs", "stop_signal", "stop_grace_period", "extra_hosts", "attach"),
 }
 """The keys that change nothing that a client sees."""
 PROTECTS = re.compile(r"pass|user|auth|acl|ssl|tls|sasl|scram|jaas|ldap|secur|--override", re.IGNORECASE)
 YES = ("yes", "true", "1")
+
+
+def published_ports(description: Description, port: int) -> list[int]:
+    """Return the ports of this machine that lead to a port of a service's container."""
+    if description.get("network_mode") == "host":
+        return [port]
+    pairs = dict.fromkeys(description.get("ports", ()))
+    return [outside for inside, outside in pairs if inside == port and outside]
 
 
 @dataclass
@@ -43,20 +52,19 @@ class Service:
     mounts: Mounts
     settings: list[Given] = field(default_factory=list)
     listens: dict[str, int] = field(default_factory=dict)  # the container's ports, by their keys in mini.toml
+    also_listens: dict[int, str] = field(
+        default_factory=dict
+    )  # further ports, each with the key of one that is like it
+    nodes: dict[int, str] = field(default_factory=dict)  # if the container has several servers, their names by port
     ignored: list[str] = field(default_factory=list)  # what has no effect here
     notes: list[str] = field(default_factory=list)
 
     @classmethod
-    def of(cls, name: str, image: Image, description: Description, variables: Mapping[str, str]) -> "Service":
-        """Return the service of a description.  `variables` are those outside the container.  Raises ComposeError."""
-        environment = dict(image.defaults)
-        for path, is_required in description.get("env_file", ()):
-            environment |= read_env_file(path, variables) if is_required or path.exists() else {}
-        for variable, value in description.get("environment", {}).items():
-            if value is not None or variable in variables:
-                environment[variable] = variables[variable] if value is None else value
-        words = commands.words_of([*description.get("entrypoint", ()), *description.get("command", ())], environment)
-        mounts = Mounts(description["volumes"], description.get("working_dir", "/data"))
+    def of(cls, name: str, image: Image, description: Description, scratch: Path | None) -> "Service":
+        """Return the service of a description.  Mounts explains `scratch`.  Raises ComposeError."""
+        environment = {**image.defaults, **environment_of(description)}
+        mounts = Mounts(description["volumes"], description.get("working_dir", "/data"), scratch)
+        words = commands.words_of(command_of(description), environment, mounts)
         service = cls(name, image, description, environment, image.kind, words, mounts)
         service.ignored += [key for key in description if key not in {*FORMS, *ONLY_FOR_DOCKER} and key[:2] != "x-"]
         if description.get("network_mode", "host") not in ("host", "bridge"):
@@ -65,13 +73,21 @@ class Service:
 
     def published(self, port: int) -> int:
         """Return the port of this machine for a port of the container, or 0 if the file names none."""
-        if self.description.get("network_mode") == "host":
-            return port
-        return next((outside for inside, outside in self.description.get("ports", ()) if inside == port and outside), 0)
+        return next(iter(published_ports(self.description, port)), 0)
 
     def reference(self, key: str) -> str:
         """Return the text that stands for one of this service's ports in mini.toml."""
         return f"{{{self.name}.{key}}}"
+
+    def reference_at(self, port: int) -> str | None:
+        """Return the reference for a port of the container, or None if nothing listens there."""
+        if self.nodes:
+            return f"{{{self.nodes[port]}.port}}" if port in self.nodes else None
+        key = self._keys_by_port().get(port)
+        return self.reference(key) if key else None
+
+    def _keys_by_port(self) -> dict[int, str]:
+        return self.also_listens | {port: key for key, port in self.listens.items()}
 
     def bitnami_variables(self) -> dict[str, str]:
         """Return the variables that are not empty.  In Bitnami's images, X_PASSWORD_FILE names the file with X_PASSWORD."""
@@ -81,9 +97,10 @@ class Service:
         return found
 
     def is_client(self) -> bool:
-        """Return whether the service only runs a client.  For Redis, that may be in a mounted script."""
-        is_script = self.kind == "redis" and commands.arguments_of(self.words) is None
-        return commands.is_client([commands.script_of(self.words, self.mounts)] if is_script else self.words)
+        """Return whether the service runs no server, but only a client or nothing.  A client may be in a mounted script."""
+        if commands.arguments_of(self.words) is not None:
+            return False
+        return commands.is_client([commands.script_of(self.words, self.mounts)])
 
     def arguments(self) -> list[str]:
         """Return the arguments of the server.  Raises ComposeError if a script starts it in a way that may matter.
@@ -118,16 +135,27 @@ class Service:
         """Return the keys of mini.toml for the ports.  Note the published ports on which nothing will listen."""
         ports = {key: self.published(port) for key, port in self.listens.items()}
         published = dict.fromkeys(outside for _, outside in self.description.get("ports", ()))
-        unused = [port for port in published if port and port not in ports.values()]
+        served = {*ports.values(), *chain(*self.more_ports().values())}
+        unused = [port for port in published if port and port not in served]
         many = [f"{len(unused)} ports from {min(unused)} to {max(unused)}"] if len(unused) > 3 else []
         self.ignored += many or [f"port {port}" for port in unused]
         return ports
+
+    def more_ports(self) -> dict[str, list[int]]:
+        """Return the published ports that lead to a listener besides its first one, by the listener's key."""
+        found: dict[str, list[int]] = {}
+        for inside, key in self._keys_by_port().items():
+            for outside in published_ports(self.description, inside):
+                if outside != self.published(self.listens[key]):
+                    found.setdefault(key, []).append(outside)
+        return found
 
 
 class Network:
     """Finds the service behind an address.  `descriptions` has all services of the file, and `services` has ours."""
 
     def __init__(self, descriptions: Mapping[str, Description], services: Mapping[str, Service]) -> None:
+        self.descriptions = descriptions
         self.services = services
         self.names: dict[str, str] = {}
         for name, each in descriptions.items():
@@ -151,6 +179,6 @@ class Network:
                 return inside.reference(key)
         for service in () if name else self.services.values():
             for key, own in service.listens.items():
-                if own and str(service.published(own) or None) == port:
+                if own and port in map(str, published_ports(service.description, own)):
                     return service.reference(key)
         raise ComposeError(f"its peer {host}:{port} is no port of a service that is started")

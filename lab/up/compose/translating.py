@@ -1,72 +1,81 @@
 """Decides what becomes of each service, and translates ours into the tables of a mini.toml."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from importlib import import_module
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from lab.up.compose.files import ERRORS, UNSET, Description
-from lab.up.compose.images import image_named, is_broker, plain_name
+from lab.up.compose import commands
+from lab.up.compose.files import ERRORS, Description, command_of, unset_variables
+from lab.up.compose.images import image_named, is_broker, may_be_broker, plain_name
 from lab.up.compose.service import Network, Service
 from lab.up.compose.variables import ComposeError, read_text
 from serving.config import SettingError
 
 
 class Translator:
-    """Translates the services of one project.  `variables` are those outside the containers."""
+    """Translates the brokers of one project.  Mounts explains `scratch`."""
 
-    def __init__(self, descriptions: Mapping[str, Description], variables: Mapping[str, str]) -> None:
-        self.descriptions, self.variables = descriptions, variables
+    def __init__(self, descriptions: Mapping[str, Description], scratch: Path | None = None) -> None:
+        self.descriptions = descriptions
         self.notes: list[str] = []
+        self.tables: dict[str, dict[str, Any]] = {}  # by service; a whole Redis Cluster may be one service
+        self.for_docker: list[str] = []
+        self._scratch = scratch
         self._services: dict[str, Service] = {}
-        self._for_docker: list[str] = []
         self._refused: dict[str, str] = {}  # the reason, by service
+        self.network = Network(descriptions, self._services)
 
-    def document(self, chosen: list[str]) -> dict[str, Any]:
-        """Return a table for each of the `chosen` services that is ours.  Raises ComposeError with all reasons."""
+    def document(self, chosen: list[str], preferred: Collection[str] = ()) -> dict[str, Any]:
+        """Return the tables of those `chosen` services that we can start.  `judge` reports the others.
+
+        If two services publish the same port, one that is `preferred` gets it.
+        """
         for name in chosen:
             with self._refusing(name):
                 self._read(name, self.descriptions[name])
-        document, network = dict[str, Any](), Network(self.descriptions, self._services)
-        owners: dict[int, str] = {}
-        for name, service in self._services.items():
-            with self._refusing(name):
-                ports = service.ports()
-                if service.kind == "redis-cluster":
-                    tables = _module_of(service).tables_of(service)
-                    for other in sorted(tables.keys() & self.descriptions.keys()):
-                        raise ComposeError(f"one of its nodes would be called {other}, as a service is")
-                    document |= tables
-                else:
-                    document[name] = {"kind": service.kind, **ports, **_module_of(service).table_of(service, network)}
-                for port in filter(None, ports.values()):
-                    if owners.setdefault(port, name) != name:
-                        raise ComposeError(f"{owners[port]} publishes port {port} too")
-                self._note(service)
+        while not self._translate_all(preferred):
+            self.tables.clear()  # the remaining tables may refer to a service that was refused
 
-        if self._refused:
-            lines = [f"{name}: {reason}" for name, reason in self._refused.items()]
-            options = " ".join(f"--without {name}" for name in self._refused)
-            raise ComposeError("\n".join([*lines, f"To run without {'them' if lines[1:] else 'it'}, add: {options}"]))
+        document = {name: table for service in self._services for name, table in self.tables[service].items()}
+        for service in self._services.values():
+            self._note(service)
         if any("bus_port" in service.listens for service in self._services.values()):
             from lab.up.compose.redis_cluster import join  # only now, as `_module_of` does
 
-            self.notes += join(document, {name: self.descriptions[name] for name in chosen}, network)
-        if self._for_docker:
-            self.notes.append(f"Not started, left to Docker: {', '.join(self._for_docker)}")
+            self.notes += join(document, {name: self.descriptions[name] for name in chosen}, self.network)
+            self.tables = {name: tables for name, tables in self.tables.items() if tables.keys() <= document.keys()}
+        if self.for_docker:
+            self.notes.append(f"Not started, left to Docker: {', '.join(self.for_docker)}")
         return document
+
+    def brokers(self) -> set[str]:
+        """Return the services that are brokers, whether we can start them or not."""
+        return {*self._services, *self._refused}
+
+    def judge(self, needed: Collection[str]) -> None:
+        """Raise ComposeError with all reasons if one of the `needed` services was refused."""
+        lines = [f"{name}: {reason}" for name, reason in self._refused.items()]
+        options = [f"--without {name}" for name in self._refused if name in needed]
+        if options:
+            pronoun = "it" if len(options) == 1 else "them"
+            raise ComposeError("\n".join([*lines, f"To run without {pronoun}, add: {' '.join(options)}"]))
+        if self._refused:
+            self.notes.append(f"Not asked for, and mini could not start them: {', '.join(self._refused)}")
 
     def _read(self, name: str, description: Description) -> None:
         """Read a service if it is ours, or else note what becomes of it."""
-        image = _base_image(description) if "build" in description else description.get("image", "")
-        ports = {inside for inside, _ in description.get("ports", ())}
-        row = None if "build" in description else image_named(image)
-        if errors := [error for error in description[ERRORS] if row or error.startswith("image:")]:
+        is_built = "build" in description
+        image = _base_image(description) if is_built else description.get("image", "")
+        row = None if is_built else image_named(image)
+        errors = [error for error in description[ERRORS] if row or error.startswith(("image:", "extends:"))]
+        if errors:
             raise ComposeError("; ".join(errors))
         if row:
-            service = Service.of(name, row, description, self.variables)
+            service = Service.of(name, row, description, self._scratch)
             if service.is_client():
                 self.notes.append(f"{name}: is not started, because no command of the file is run")
             else:
@@ -74,21 +83,50 @@ class Translator:
                 self._services[name] = service
         elif plain_name(image).endswith("zookeeper"):
             self.notes.append(f"{name}: is dropped, because our Kafka needs no ZooKeeper")
-        elif is_broker(image, ports):
-            what = "an image that is built from a Dockerfile" if "build" in description else f"the image {image}"
+        elif is_broker(image) and not commands.is_client(command_of(description)):
+            what = "an image that is built from a Dockerfile" if is_built else f"the image {image}"
             raise ComposeError(f"mini cannot stand in for {what}")
         else:
-            self._for_docker.append(name)
+            self.for_docker.append(name)
+            if may_be_broker(image, {inside for inside, _ in description.get("ports", ())}):
+                self.notes.append(f"{name}: may be a broker, but mini does not know its image")
+
+    def _translate_all(self, preferred: Collection[str]) -> bool:
+        """Fill `tables`, and return whether that worked for all services.  The others are taken out."""
+        owners: dict[int, str] = {}
+        for name in sorted(self._services, key=lambda name: name not in preferred):
+            service = self._services[name]
+            with self._refusing(name):
+                self.tables[name] = self._tables_of(service)
+                for port in filter(None, service.ports().values()):
+                    if owners.setdefault(port, name) != name:
+                        raise ComposeError(f"{owners[port]} publishes port {port} too")
+        refused = self._services.keys() & self._refused.keys()
+        for name in refused:
+            del self._services[name]
+        return not refused
+
+    def _tables_of(self, service: Service) -> dict[str, Any]:
+        """Return the tables of one service by their names.  Raises ComposeError and SettingError."""
+        module = _module_of(service)
+        if service.kind == "redis-cluster":
+            tables: dict[str, Any] = module.tables_of(service)
+            taken = tables.keys() & self.descriptions.keys()
+            if taken:
+                raise ComposeError(f"one of its nodes would be called {min(taken)}, as a service is")
+            return tables
+        table = {"kind": service.kind, **service.ports(), **module.table_of(service, self.network)}
+        if service.more_ports():
+            table["more_ports"] = service.more_ports()
+        return {service.name: table}
 
     def _note(self, service: Service) -> None:
         """Tell the user what differs from the container."""
-        notes = [*service.notes, *self._unset(service.name)]
-        if ignored := [*service.ignored, *(f"the volume {target}" for target in service.mounts.unused)]:
+        notes = [*service.notes, *service.mounts.notes, *unset_variables(service.description)]
+        ignored = [*service.ignored, *(f"the volume {target}" for target in service.mounts.unused)]
+        if ignored:
             notes.append(f"without effect here: {', '.join(dict.fromkeys(ignored))}")
-        self.notes += [f"{service.name}: {note}" for note in notes]
-
-    def _unset(self, name: str) -> list[str]:
-        return [f"the variable {each} is not set" for each in dict.fromkeys(self.descriptions[name][UNSET])]
+        self.notes += [f"{service.name}: {note}" for note in dict.fromkeys(notes)]
 
     @contextmanager
     def _refusing(self, name: str) -> Iterator[None]:
@@ -96,7 +134,16 @@ class Translator:
         try:
             yield
         except (ComposeError, SettingError, OSError) as error:
-            self._refused[name] = "; ".join([str(error), *self._unset(name)])
+            reason = _without_value(error) if isinstance(error, SettingError) else str(error)
+            self._refused[name] = "; ".join([reason, *unset_variables(self.descriptions[name])])
+
+
+def _without_value(error: SettingError) -> str:
+    """Return the place and the cause of an error.  Its value may be a password, and the message may reach a CI log."""
+    is_a_name = error.where != "arguments" and re.fullmatch(
+        r"[\w.-]+", error.name
+    )  # or else a line that was not parsed
+    return str(SettingError(error.name if is_a_name else "", "", error.where, error.reason))
 
 
 def _module_of(service: Service) -> ModuleType:

@@ -4,7 +4,8 @@ Source: the Compose specification, "Interpolation"; Docker's manual, "Syntax for
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections import ChainMap
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from serving.readers import lines_of
@@ -20,23 +21,23 @@ ASSIGNMENT = re.compile(
 )
 """A name, and a value in single quotes, in double quotes or without any."""
 BETWEEN_ASSIGNMENTS = re.compile(r"(?:\s|#.*)*")
-ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", '"': '"', "$": "$$"}
+ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)")
+ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"', "$": "$$"}
 
 
 class ComposeError(Exception):
     """A compose file cannot be read or honoured.  The text has a line for each reason."""
 
 
-def read_text(path: Path) -> str:
+def read_text(path: Path, errors: str = "strict") -> str:
     """Return the text of a file, with line feeds for all line ends.  Raises ComposeError."""
     try:
         with path.open("rb") as file:
             content = file.read(TEXT_MAX + 1)
         if len(content) > TEXT_MAX:
             raise ComposeError(f"{path}: is larger than {TEXT_MAX} bytes")
-        return "\n".join(
-            lines_of(content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
-        )
+        encoding = "utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
+        return "\n".join(lines_of(content.decode(encoding, errors)))
     except OSError as error:
         raise ComposeError(f"{path}: {error.strerror}") from None
     except ValueError:
@@ -52,7 +53,7 @@ def interpolate(text: str, variables: Mapping[str, str], on_unset: Callable[[str
         if found[1]:
             result += "$"
         elif not name:
-            raise ComposeError(f"cannot read {text[found.start() :][:40]!r}: write ${{NAME}}, or $$ for a dollar sign")
+            raise ComposeError("cannot read what follows a ${: write ${NAME}, or $$ for a dollar sign")
         elif operator == "}":
             if name not in variables:
                 on_unset(name)
@@ -80,27 +81,72 @@ def _closing_brace(text: str, start: int) -> int:
     raise ComposeError("a ${ is not closed")
 
 
-def read_env_file(path: Path, outer: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables of a file.  Its values may refer to `outer` and to earlier lines.  Raises ComposeError."""
-    text, position = read_text(path), 0
-    found: dict[str, str] = {}
-    known = dict(outer)
+def read_env_file(path: Path, outer: Mapping[str, str], earlier: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the `earlier` variables, and those of a file on top.  Raises ComposeError.
+
+    A value may refer to `outer`, or else to an earlier variable.  A name without a value takes it from `outer`.
+    """
+    text = read_text(path, errors="replace")  # a comment may be in any encoding
+    found = dict(earlier or {})
+    known = ChainMap(dict(outer), found)
+    position = 0
     while (gap := BETWEEN_ASSIGNMENTS.match(text, position)) and gap.end() < len(text):
-        if not (line := ASSIGNMENT.match(text, gap.end())):
+        line = ASSIGNMENT.match(text, gap.end())
+        try:
+            if not line:
+                raise ComposeError("expected NAME=value, with all quotes closed")
+            value = _value_of(line, known)
+        except ComposeError as error:
             number = text.count("\n", 0, gap.end()) + 1
-            raise ComposeError(f"{path}, line {number}: expected NAME=value, with all quotes closed")
-        (name, single, double, bare), position = line.groups(), line.end()
-        if single is not None:
-            found[name] = single.replace("\\'", "'")
-        elif double is not None:
-            found[name] = interpolate(re.sub(r"\\(.)", lambda each: ESCAPES.get(each[1], each[0]), double), known)
-        elif bare is not None:
-            found[name] = interpolate(bare.partition(" #")[0].strip(), known)
-        if name in found and name not in outer:
-            known[name] = found[name]
+            raise ComposeError(f"{path}, line {number}: {error}") from None
+        if value is not None:
+            found[line[1]] = value
+        position = line.end()
     return found
+
+
+def _value_of(line: re.Match[str], known: Mapping[str, str]) -> str | None:
+    """Return the value that an ASSIGNMENT gives its variable, if any.  Raises ComposeError."""
+    name, single, double, bare = line.groups()
+    if single is not None:
+        value = single.replace("\\'", "'")
+    elif double is not None:
+        value = interpolate(ESCAPE.sub(_unescaped, double), known)
+    elif bare is not None:
+        value = interpolate(bare.partition(" #")[0].strip(), known)
+    else:
+        return known.get(name)
+    if "\N{REPLACEMENT CHARACTER}" in value:
+        raise ComposeError("is not text in UTF-8: save the file in that encoding")
+    return value
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    is_octal = len(escape[1]) > 1
+    return chr(int(escape[1], 8)) if is_octal else ESCAPES.get(escape[1], escape[0])
+
+
+def read_raw_env_file(path: Path, outer: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of a file with `format: raw`, in which quotes and dollar signs are plain text."""
+    found = {}
+    for line in read_text(path).split("\n"):
+        name, equals, value = line.lstrip().partition("=")
+        if equals and not name.startswith("#"):
+            found[name] = value
+        elif name in outer:
+            found[name] = outer[name]
+    return found
+
+
+def with_env_files(paths: Iterable[Path], outer: Mapping[str, str]) -> dict[str, str]:
+    """Return `outer`, and the further variables of some files.  A later file wins.  Raises ComposeError."""
+    found: dict[str, str] = {}
+    for path in paths:
+        found = read_env_file(path, outer, found)
+    return {**found, **outer}
 
 
 def dot_env(folder: Path, outer: Mapping[str, str]) -> dict[str, str]:
     """Return `outer`, and the further variables of the `.env` in `folder`.  Raises ComposeError."""
-    return {**(read_env_file(folder / ".env", outer) if (folder / ".env").is_file() else {}), **outer}
+    path = folder / ".env"
+    return with_env_files([path] if path.is_file() else [], outer)

@@ -8,4 +8,6 @@
 
 The supervisor ends its servers when the pipe closes, and the kernel closes it even after kill -9.  Both processes clean up
 (folder.py), so it does not matter which one dies.
+
+plan.py chooses the servers, environment.py the variables, and unused.py finds the servers that had no client.
 """

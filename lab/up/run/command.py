@@ -18,7 +18,8 @@ NO_SERVERS, CANNOT_RUN, NOT_FOUND = 125, 126, 127
 """The exit codes that are not the command's own.  `env` and `timeout` use the same."""
 FINISHED = b"finished"
 KEYS = (signal.SIGINT, signal.SIGQUIT)
-PASSED_ON = (*KEYS, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+CANCELLING = (*KEYS, signal.SIGTERM, signal.SIGHUP)
+PASSED_ON = (*CANCELLING, signal.SIGUSR1, signal.SIGUSR2)
 WARNING = re.compile(r'^\S+ \S+ (warning|error|critical) |^\{.*"level": "(warning|error|critical)"')
 WARNINGS_SHOWN = 10  # of each server
 
@@ -31,7 +32,9 @@ def say(text: str) -> None:
 
 def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
     """Run `command` beside its servers, and return the exit code.  `wanted` has the fields of `plan.Wanted`."""
-    folder, supervisor, has_finished = folders.create(wanted["redis_server"]), None, False
+    folder = folders.create(wanted["redis_server"])
+    supervisor = None
+    has_finished = False
     start = f"import sys; sys.path.insert(0, {str(folders.ROOT)!r}); from lab.up.run.servers import main; main()"
     try:
         with subprocess.Popen(
@@ -42,17 +45,16 @@ def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
             start_new_session=True,
         ) as supervisor:
             assert supervisor.stdin and supervisor.stdout
-            variables = supervisor.stdout.readline()
-            code = (
-                _run(command, os.environ | json.loads(variables) | folders.variables(folder))
-                if variables
-                else NO_SERVERS
-            )
-            if code and variables:
+            changes = supervisor.stdout.readline()
+            if not changes:
+                return NO_SERVERS
+            variables = os.environ | json.loads(changes) | folders.variables(folder)
+            code, has_finished = _run(command, {name: value for name, value in variables.items() if value is not None})
+            if code:
                 _show_warnings(folder / "logs")
-            has_finished = True
-            with suppress(BrokenPipeError):
-                supervisor.stdin.write(FINISHED)
+            if has_finished:
+                with suppress(BrokenPipeError):
+                    supervisor.stdin.write(FINISHED)
         return code
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
@@ -62,8 +64,12 @@ def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
         folders.clean_up(folder, with_command=not has_finished)
 
 
-def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
-    """Run the command, and pass signals on to it.  Return its exit code, or 128 plus the signal that has ended it."""
+def _run(command: Sequence[str], environment: Mapping[str, str]) -> tuple[int, bool]:
+    """Run the command, and pass signals on to it.
+
+    Return its exit code, or 128 plus the signal that has ended it, and whether it has run without being cancelled.
+    A cancelled command may leave children behind, which the signal has not reached.
+    """
     signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS would discard it otherwise
     blocked = {*PASSED_ON, signal.SIGCHLD}
     former = signal.pthread_sigmask(signal.SIG_BLOCK, blocked)  # for good, so that none cuts the clean-up short
@@ -76,12 +82,14 @@ def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
         child = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare)
     except OSError as error:
         say(f"{command[0]}: {error.strerror}")
-        return NOT_FOUND if isinstance(error, FileNotFoundError) else CANNOT_RUN
+        return (NOT_FOUND if isinstance(error, FileNotFoundError) else CANNOT_RUN), False
+    is_cancelled = False
     while (code := child.poll()) is None:
         number, from_terminal = next_signal(blocked)
         if number != signal.SIGCHLD and not (from_terminal and number in KEYS):  # Ctrl-C has reached the command too
             child.send_signal(number)
-    return code if code >= 0 else 128 - code
+            is_cancelled = is_cancelled or number in CANCELLING
+    return (code if code >= 0 else 128 - code), not is_cancelled
 
 
 def _show_warnings(logs: Path) -> None:

@@ -4,12 +4,15 @@ import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from lab.up import finding
-from lab.up.overview import unknown_name
+from lab.up.overview import listed, unknown_name
 from lab.up.project import Project, ProjectError, ignored_variables, project_of, read_project
 from lab.up.servers import Server, meaning_of, with_dependencies
+
+if TYPE_CHECKING:
+    from lab.up.compose import Application, Translation
 
 
 class Wanted(NamedTuple):
@@ -21,21 +24,101 @@ class Wanted(NamedTuple):
     without: Sequence[str] = ()
     ports: Mapping[str, int] = {}
     redis_server: bool = False
+    as_service: str | None = None
+    env_files: Sequence[str] = ()
 
 
 class Plan(NamedTuple):
+    """What a run starts, and what its command gets."""
+
     servers: list[Server]
     on_offer: list[Server]  # for `mini start` inside the command
     toml: str  # the mini.toml that was read, or that stands for the compose file
+    application: "Application | None" = None  # the service of `--as`
+    clients: Sequence[str] = ()  # the services that `--as` could name
 
 
-def plan_of(wanted: Wanted, say: Callable[[str], None]) -> Plan:
-    """Return the servers of a run, and `say` what a compose file leaves open.  Raises ProjectError."""
-    project, toml, without = _project_of(wanted, say)
-    for name in (*wanted.names, *without):
-        if not meaning_of(name, project.servers):
-            raise ProjectError(unknown_name(name, [server.name for server in project.servers]))
-    left_out = {each for name in without for each in meaning_of(name, project.servers)}
+def plan_of(wanted: Wanted, say: Callable[[str], None], scratch: Path | None = None) -> Plan:
+    """Return the plan of a run, and `say` what a compose file leaves open.  Raises ProjectError.
+
+    scratch   a folder for the files whose text stands in a compose file
+    """
+    has_toml_option = len(wanted.files) == 1 and wanted.files[0].endswith(".toml")
+    file = Path(wanted.files[0]).absolute() if has_toml_option else finding.project_for_up() / finding.PROJECT_FILE
+    translation = None
+    if not has_toml_option and _needs_compose(wanted, file):
+        translation = _translation_of(wanted, scratch)
+    plan = _plan_of_compose(translation, say) if translation else _plan_of_toml(wanted, file)
+
+    names = [server.name for server in plan.servers]
+    unknown = wanted.ports.keys() - set(names)
+    if unknown:
+        raise ProjectError(f"--port {min(unknown)}: this run has {', '.join(names) or 'no server'}")
+    say("\n".join(ignored_variables(plan.servers)))
+    return plan
+
+
+def _needs_compose(wanted: Wanted, toml_file: Path) -> bool:
+    """Return whether to look for a compose file.  `mini run redis` does not."""
+    if wanted.files or wanted.as_service:
+        return True
+    if not wanted.names:
+        return not toml_file.exists()
+    known = read_project(toml_file, for_up=False).servers
+    return not all(meaning_of(name, known) for name in wanted.names)
+
+
+def _translation_of(wanted: Wanted, scratch: Path | None) -> "Translation | None":
+    """Return the translated compose file, or None if the project has none."""
+    from lab.up.compose import ComposeError, read_compose  # only now, because it imports a YAML library
+
+    try:
+        return read_compose(
+            Path.cwd(),
+            [Path(file) for file in wanted.files],
+            wanted.profiles,
+            wanted.without,
+            names=wanted.names,
+            as_service=wanted.as_service,
+            env_files=wanted.env_files,
+            scratch=scratch,
+        )
+    except ComposeError as error:
+        raise ProjectError(str(error)) from None
+
+
+def _plan_of_compose(translation: "Translation", say: Callable[[str], None]) -> Plan:
+    """Return the plan for a compose file.  Its text and its notes leave out the brokers that do not start."""
+    import tomli_w  # only now, as the readers of compose files are
+
+    project = project_of(translation.document, translation.file)
+    _check_names(translation.names, project)
+    offered = [_for_a_run(server, server.name in translation.document) for server in project.servers]
+    servers = with_dependencies(translation.names, offered)
+    idle = translation.document.keys() - {server.name for server in servers}
+    say("\n".join(note for note in translation.notes if note.partition(":")[0] not in idle))
+    if idle:
+        say(f"Not asked for, so not started: {', '.join(sorted(idle))}")
+    if translation.clients:
+        advice = f"To give your command such variables, add `--as {translation.clients[0]}`."
+        say(f"The variables of {listed(translation.clients)} name a broker.  {advice}")
+    toml = tomli_w.dumps({name: table for name, table in translation.document.items() if name not in idle})
+    return Plan(servers, offered, toml, translation.application, translation.clients)
+
+
+def _plan_of_toml(wanted: Wanted, file: Path) -> Plan:
+    """Return the plan for a mini.toml, which need not exist if the user has named servers."""
+    for option, value in (
+        ("--profile", wanted.profiles),
+        ("--as", wanted.as_service),
+        ("--env-file", wanted.env_files),
+    ):
+        if value:
+            raise ProjectError(f"{option} is for a compose file; name that with --file")
+    project = read_project(file, for_up=False)
+    toml = file.read_text(encoding="utf-8-sig") if file.exists() else ""
+    _check_names([*wanted.names, *wanted.without], project)
+    left_out = {each for name in wanted.without for each in meaning_of(name, project.servers)}
     tables = project.chosen if tomllib.loads(toml) else ()
     names = wanted.names or [name for name in tables if name not in left_out]
     if not names and not wanted.redis_server:
@@ -47,33 +130,22 @@ def plan_of(wanted: Wanted, say: Callable[[str], None]) -> Plan:
     for server in servers:
         if server.name in left_out:
             raise ProjectError(f"{server.name} cannot be left out, because another server needs it")
-    for name in wanted.ports.keys() - {server.name for server in servers}:
-        raise ProjectError(f"--port {name}: this run has {', '.join(server.name for server in servers) or 'no server'}")
-    say("\n".join(ignored_variables(servers)))
-    return Plan(servers, offered, toml or "".join(f"[{name}]\n" + "nodes = 1\n" * (name == "kafka") for name in names))
+    return Plan(servers, offered, toml or "".join(map(_table_for, names)))
 
 
-def _project_of(wanted: Wanted, say: Callable[[str], None]) -> tuple[Project, str, Sequence[str]]:
-    """Return the project, its text, and the servers that are yet to be left out."""
-    files = [Path(file).absolute() for file in wanted.files]
-    file = files[0] if len(files) == 1 and files[0].suffix == ".toml" else None
-    if not files and ((usual := finding.project_for_up() / finding.PROJECT_FILE).exists() or wanted.names):
-        file = usual
-    if file is None:
-        from lab.up.compose import ComposeError, read_compose  # only now, because it imports a YAML library
+def _check_names(names: Sequence[str], project: Project) -> None:
+    """Raise ProjectError if a name stands for no server."""
+    for name in names:
+        if not meaning_of(name, project.servers):
+            raise ProjectError(unknown_name(name, [server.name for server in project.servers]))
 
-        try:
-            found = read_compose(Path.cwd(), files, wanted.profiles, wanted.without)
-        except ComposeError as error:
-            raise ProjectError(str(error)) from None
-        if found:
-            say("\n".join(found.notes))
-            return project_of(found.document, found.file), found.toml if found.document else "", ()
-        file = usual
-    if wanted.profiles:
-        raise ProjectError("--profile is for a compose file; name that with --file")
-    project = read_project(file, for_up=False)
-    return project, file.read_text(encoding="utf-8-sig") if file.exists() else "", wanted.without
+
+def _table_for(name: str) -> str:
+    """Return the table of mini.toml that starts the same server as its bare name does."""
+    text = f"[{name}]\n"
+    if name == "kafka":
+        text += "nodes = 1\n"
+    return text
 
 
 def _for_a_run(server: Server, has_table: bool) -> Server:

@@ -15,18 +15,28 @@ import uvloop
 from lab.up.ports import is_listened_on
 from lab.up.project import ProjectError
 from lab.up.run.command import FINISHED, say
+from lab.up.run.environment import changes_for
 from lab.up.run.folder import clean_up
-from lab.up.run.plan import Wanted, plan_of
+from lab.up.run.plan import Plan, Wanted, plan_of
+from lab.up.run.unused import USUAL_PORTS, ClientWatch
 from lab.up.supervisor import Supervisor
-from lab.up.variables import variables_of
-from mini_infra.servers import TABLE
+from serving import connection_log
 
-USUAL_PORTS = {row.name: row.port for row in TABLE if row.fixture} | {"sentinel": 26379}
 ROUTINE = re.compile(r"(?m)^(The logs: .*|all stopped|.*: (starting|stopping) \.\.\.)$")
 
 
 class ThrowAway(Supervisor):
     """A lab whose data nobody needs afterwards."""
+
+    repeats_answers = False
+
+    def __init__(self, folder: Path, plan: Plan, ports: Mapping[str, int]) -> None:
+        super().__init__(
+            folder, plan.servers, ports, lambda text: say(ROUTINE.sub("", text)), on_offer=lambda: plan.on_offer
+        )
+        self._plan = plan
+        self._connection_log = folder / ".connections"
+        self._client_watch: ClientWatch | None = None
 
     async def run(self) -> int:
         loop = asyncio.get_running_loop()
@@ -37,17 +47,27 @@ class ThrowAway(Supervisor):
 
         loop.add_reader(0, end_now)
         self._hurried = True
+        os.environ[connection_log.VARIABLE] = str(self._connection_log)  # the servers inherit it
         return await super().run()
 
     def end(self) -> None:
         self.lab.ending.set()
 
     def farewell(self) -> str:
-        rows = self.lab.rows()
-        say("\n".join(notices(rows, USUAL_PORTS)))
+        """Hand the variables to the parent, which then starts the command."""
+        changes = changes_for(self.lab, self._plan.application, os.environ, say)
+        usual_ports = {role: port for role, port in USUAL_PORTS.items() if port not in self.lab.forwarded_ports}
+        say("\n".join(notices(self.lab.rows(), usual_ports)))
+        self._client_watch = ClientWatch(self.lab, self._connection_log)
         with suppress(BrokenPipeError):
-            os.write(1, json.dumps(variables_of(rows)).encode() + b"\n")
+            os.write(1, json.dumps(changes).encode() + b"\n")
         return ""
+
+    def report_unused(self) -> None:
+        """Name the brokers to which no client has connected."""
+        if self._client_watch:
+            with suppress(OSError, ValueError):  # the command has removed the folder, or the disk is full
+                say("\n".join(self._client_watch.notices(self._plan.clients)))
 
 
 def notices(rows: Iterable[Mapping[str, Any]], usual_ports: Mapping[str, int]) -> Iterator[str]:
@@ -66,16 +86,18 @@ def notices(rows: Iterable[Mapping[str, Any]], usual_ports: Mapping[str, int]) -
 
 def main() -> None:
     """Be the supervisor.  The arguments are the folder, and `Wanted` as JSON."""
-    folder, wanted = Path(sys.argv[1]), Wanted(**json.loads(sys.argv[2]))
+    folder = Path(sys.argv[1])
+    wanted = Wanted(**json.loads(sys.argv[2]))
+    supervisor = None
     try:
-        plan = plan_of(wanted, say)
-        supervisor = ThrowAway(
-            folder, plan.servers, wanted.ports, lambda text: say(ROUTINE.sub("", text)), on_offer=lambda: plan.on_offer
-        )
+        supervisor = ThrowAway(folder, plan_of(wanted, say, folder), wanted.ports)
         uvloop.run(supervisor.run())
     except (ProjectError, OSError) as error:
         say(str(error))
     finally:
         os.dup2(2, 1)  # this closes the pipe, so that the parent waits for the variables no longer
         os.set_blocking(0, True)
-        clean_up(folder, with_command=os.read(0, len(FINISHED)) != FINISHED)  # after `mini down`, the command goes on
+        has_finished = os.read(0, len(FINISHED)) == FINISHED  # after `mini down`, the command goes on
+        if supervisor and has_finished:
+            supervisor.report_unused()
+        clean_up(folder, with_command=not has_finished)

@@ -15,6 +15,8 @@ AUTHORIZER = "KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.
         ("public.ecr.aws/docker/library/rabbitmq:4", "rabbit"),
         ("docker.io/bitnamilegacy/redis-sentinel", "sentinel"),
         ("valkey/valkey", "redis"),
+        ("arm64v8/redis", "redis"),
+        ("mirror.example/dockerhub/redis:7", "redis"),
         ("confluentinc/cp-kafka:7.6.0", "kafka"),
     ],
 )
@@ -41,13 +43,12 @@ def test_all_that_is_not_started_or_not_honoured_is_named(translate):
     ("service", "reason"),
     [
         ("image: redis/redis-stack", "cannot stand in for the image redis/redis-stack"),
-        ("image: own/thing, ports: [5672]", "cannot stand in for the image own/thing"),
         ("build: .", "cannot stand in for an image that is built"),
         ("image: grokzen/redis-cluster, environment: [MASTERS=many]", "MASTERS is not a number"),
         ("image: grokzen/redis-cluster, environment: [MASTERS=0]", "1 to 30 servers"),
-        ("image: grokzen/redis-cluster, command: sleep 1", "no command of the file is run"),
+        ("image: grokzen/redis-cluster, command: own.sh", "no command of the file is run"),
         ("image: redis, command: --loadmodule /m.so", "loadmodule"),
-        ("image: redis, command: --port 0 --tls-port 6379", "no port without TLS"),
+        ("image: redis, command: --port 0 --tls-port 6379 --cluster-enabled yes", "no port without TLS"),
         ("image: redis, command: --replicaof db.example 6379", "its peer db.example:6379 is no service of the file"),
         ("image: redis, command: --replicaof localhost 6379", "is no port of a service that is started"),
         ("image: redis, command: --replicaof cache 1", "is no port of a service that is started"),
@@ -199,3 +200,72 @@ def test_brokers_that_share_a_zookeeper_form_one_cluster(translate):
     voters = [table["settings"]["controller.quorum.voters"] for table in found.values()]
     assert voters == [both, both, "1001@127.0.0.1:{c.controller_port}"]
     assert found["a"]["topics"] == {"t": {"partitions": 3, "replicas": 2}}
+
+
+@pytest.mark.parametrize(
+    ("service", "note"),
+    [
+        ("image: example/spring-kafka-consumer", "Not started, left to Docker: it"),
+        ("image: own/thing, ports: [5672]", "it: may be a broker"),
+        ("build: ., ports: [9092]", "it: may be a broker"),
+        ("image: apache/kafka, command: tail -f /dev/null", "it: is not started"),
+        ("image: apache/kafka, command: sh topics.sh, working_dir: /w, volumes: [.:/w]", "it: is not started"),
+    ],
+)
+def test_a_service_that_is_no_known_broker_does_not_stop_the_run(translate, service, note):
+    files = {"Dockerfile": "FROM python", "topics.sh": "kafka-topics.sh --create"}
+    found = translate(f"  cache: {{image: redis}}\n  it: {{{service}}}", files)
+    assert list(found.document) == ["cache"] and found.notes[0].startswith(note)
+
+
+@pytest.mark.parametrize(
+    ("service", "cause"),
+    [
+        ('image: redis, command: "--requirepass it\'s-secret"', "a quote is not closed"),
+        ("image: redis, command: --requirepass a secret", "requirepass"),
+        ("image: redis, command: ['--requirepass \"secret']", "quotes"),
+        ("image: redis, command: '--requirepass ${secret!'", "for a dollar sign"),
+        ("image: redis, command: [--requirepass, *secret ]", "undefined alias"),
+        ("image: redis, command: {a: secret}", "command: cannot read"),
+        ("image: redis, command: /r.conf, volumes: [./r.conf:/r.conf]", "r.conf"),
+        ("image: rabbitmq, environment: [{RABBITMQ_DEFAULT_PASS: secret}]", "write `- NAME=value`"),
+    ],
+)
+def test_an_error_gives_its_cause_without_the_value(refusal, service, cause):
+    text = refusal(f"  it: {{{service}}}", {"r.conf": 'requirepass "secret'})
+    assert cause in text and "secret" not in text
+
+
+def test_a_command_may_read_its_password_from_a_file(translate):
+    services = """
+      cache: {image: redis, secrets: [pw], command: [sh, -c, 'redis-server --requirepass "$$(cat /run/secrets/pw)"']}
+secrets: {pw: {file: pw}}
+    """
+    assert translate(services, {"pw": "a $b;\n"}).document["cache"]["lines"] == ['requirepass "a $b;"']
+
+
+def test_each_published_port_of_a_listener_is_kept(translate):
+    services = """
+      cache: {image: redis, ports: ["7001:6379", "7002:6379"]}
+      mq: {image: "rabbitmq:3", ports: ["7003:5672", "7004:5673"], volumes: [./mq.conf:/etc/rabbitmq/rabbitmq.conf]}
+    """
+    found = translate(services, {"mq.conf": "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673"})
+    ports = [(table["port"], table["more_ports"]) for table in found.document.values()]
+    assert (ports, found.notes) == ([(7001, {"port": [7002]}), (7004, {"port": [7003]})], [])
+
+
+@pytest.mark.parametrize("inside", [9092, 29092])
+def test_bitnamis_kafka_has_its_published_port_if_it_only_advertises_one(translate, inside):
+    variable = "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092"
+    found = translate(f"  log: {{image: bitnami/kafka, ports: ['29092:{inside}'], environment: ['{variable}']}}")
+    assert found.document["log"]["port"] == 29092
+
+
+def test_an_old_kafka_beside_a_local_zookeeper_starts_without_a_topic_that_is_too_large(translate):
+    found = translate("""
+      zk: {image: zookeeper, network_mode: host}
+      log: {image: wurstmeister/kafka, network_mode: host,
+            environment: [KAFKA_ZOOKEEPER_CONNECT=localhost:2181, "KAFKA_CREATE_TOPICS=a:1:3,b:1:1"]}
+    """)
+    assert list(found.document["log"]["topics"]) == ["b"]
+    assert "older than Kafka 4" in found.notes[1] and "the topic a is not created" in found.notes[2]

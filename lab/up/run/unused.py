@@ -1,0 +1,69 @@
+"""Finds the brokers of a run to which no client has connected.  Tests that never reach their broker may pass all the same.
+
+Each server notes the connections that it accepts (serving/connection_log.py), in a file that outlives its restarts.  The
+supervisor knows its own connections, and those between nodes too, because they pass its relays.  Any other is a client's.
+"""
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from lab.processes import own_connections
+from lab.up.members import Lab, Member
+from lab.up.overview import listed
+from mini_infra.servers import TABLE
+from serving.connection_log import CONNECTIONS_MAX
+
+USUAL_PORTS = {row.name: row.port for row in TABLE if row.fixture} | {"sentinel": 26379}
+VARIABLES = {
+    "redis": "REDIS_URL",
+    "shard": "REDIS_CLUSTER_NODES",
+    "kafka": "KAFKA_BOOTSTRAP_SERVERS",
+    "rabbit": "AMQP_URL",
+}
+"""The roles that are watched, and the variable that leads a client to each."""
+BETWEEN_NODES = ("controller", "bus", "cluster")
+"""The names of the ports to which no client connects."""
+
+
+class ClientWatch:
+    """Watches the brokers that a lab has now.  The connections of their start are forgotten."""
+
+    def __init__(self, lab: Lab, log: Path) -> None:
+        self._lab = lab
+        self._log = log
+        self._members = list(lab.members.values())
+        log.write_text("")
+
+    def notices(self, clients: Sequence[str]) -> Iterator[str]:
+        """Yield a text for each server or cluster without a client.  `clients` are the services that `--as` could name."""
+        accepted = [tuple(map(int, line.split())) for line in self._log.read_text().splitlines()]
+        seen = set()
+        for member in self._members:
+            if member.server.role_of(member.name) in VARIABLES and member.links not in seen:
+                seen.add(member.links)
+                cluster = self._lab.cluster_of(member)
+                if not any(_may_have_had_client(node, accepted) for node in cluster):
+                    yield f"No client has connected to {listed([node.name for node in cluster])}."
+                    yield f"  {_remedy(member, clients)}"
+
+
+def _may_have_had_client(node: Member, accepted: Sequence[tuple[int, ...]]) -> bool:
+    """Return whether a client has connected to a node, or whether that is not known."""
+    if node.server.role_of(node.name) == "controller":
+        return False
+    ports = {node.port, *(port for name, port in node.further.items() if name not in BETWEEN_NODES)}
+    connections = [each for each in accepted if each[0] in ports]
+    is_unknown = len(connections) > CONNECTIONS_MAX // 2  # the node may have stopped to note them
+    return is_unknown or bool(set(connections) - set(own_connections.opened))
+
+
+def _remedy(member: Member, clients: Sequence[str]) -> str:
+    """Return the likeliest way to lead the command to a server."""
+    role = member.server.role_of(member.name)
+    usual = USUAL_PORTS.get(role, member.port)
+    if clients:
+        return f"If your command needs the variables of the service {clients[0]}, add `--as {clients[0]}`."
+    if member.port != usual:
+        option = f"--port {member.server.name}={usual}"
+        return f"It was on port {member.port}.  Read {VARIABLES[role]}, or add `{option}` if your code has that port."
+    return f"It was at {member.address}.  Read {VARIABLES[role]}; the name of a service does not resolve here."

@@ -1,0 +1,76 @@
+"""Which services of a compose file a run starts, and which can stop it.  Nothing is started here."""
+
+from pathlib import Path
+
+import pytest
+
+from lab.up.project import ProjectError
+from lab.up.run.plan import Wanted, plan_of
+
+COMPOSE = """
+services:
+  twin: {image: redis, ports: ["7001:6379"]}
+  cache: {image: redis, ports: ["7001:6379"]}
+  copy: {image: redis, command: --replicaof cache 6379}
+  mq: {image: "rabbitmq:3"}
+  stack: {image: redis/redis-stack}
+  broken: {extends: {file: gone.yaml, service: a}}
+  module: {image: redis, command: --loadmodule /m.so}
+  follower: {image: redis, command: --replicaof module 6379}
+  extra: {image: redis, profiles: [more]}
+  web: {image: shop, depends_on: {worker: {}}, environment: [CACHE=cache:6379]}
+  worker: {image: shop, depends_on: [mq]}
+  search: {image: shop, environment: [INDEX=stack:6379]}
+"""
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("compose.yaml").write_text(COMPOSE)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "started"),
+    [
+        (Wanted(["cache"]), ["cache", "copy"]),
+        (Wanted(["extra"]), ["extra"]),
+        (Wanted(["worker"]), ["mq"]),
+        (Wanted(["rabbit", "kv"], ["compose.yaml"]), ["mq", "kv"]),
+        (Wanted(as_service="web"), ["cache", "copy", "mq"]),
+        (Wanted(as_service="web", without=["mq", "copy"]), ["cache"]),
+    ],
+)
+def test_only_the_named_services_and_what_they_need_are_started_and_judged(wanted, started):
+    assert [server.name for server in plan_of(wanted, print).servers] == started
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        (Wanted(), "--without stack"),
+        (Wanted(["follower"]), "is the service module, which is not started"),
+        (Wanted(as_service="search"), "add: --without stack$"),
+        (Wanted(["cach"]), "No server is called"),
+    ],
+)
+def test_a_needed_service_that_cannot_start_stops_the_run(wanted, reason):
+    with pytest.raises(ProjectError, match=reason):
+        plan_of(wanted, print)
+
+
+def test_a_known_name_ignores_the_compose_file():
+    Path("compose.yaml").write_text("{")
+    assert plan_of(Wanted(["redis"]), print).toml == "[redis]\n"
+
+
+def test_the_option_is_suggested_and_the_other_brokers_stay_on_offer(capsys):
+    plan = plan_of(Wanted(["cache"]), print)
+    assert "`--as web`" in capsys.readouterr().out
+    assert "mq" in [server.name for server in plan.on_offer]
+
+
+def test_a_file_whose_brokers_are_all_in_profiles_says_so():
+    Path("compose.yaml").write_text("services: {cache: {image: redis, profiles: [more]}}")
+    with pytest.raises(ProjectError, match="--profile more"):
+        plan_of(Wanted(), print)
