@@ -61,7 +61,7 @@ class Application:
         port = address.port or DEFAULT_PORTS.get(address.scheme)
         if address.host == "host.docker.internal":
             return self._port_of_this_machine(address, port)
-        name = self._network.names.get(address.host.lower())
+        name = self._network.names.get(address.host.lower(), "")
         if name not in self._descriptions or name == self.name:
             return None
         self.uses.add(name)
