@@ -15,6 +15,7 @@ EPILOG = """
 Try it:
   mini book                      read how the servers work, in a browser
   mini book README.md            read the manual
+  mini trace kafka               follow one write through three brokers
   mini learn raft                watch an election and the repair of a log
   mini up                        start all servers, and see where to connect
   mini up -d redis kafka         start two of them in the background
@@ -29,6 +30,7 @@ Try it:
 SECTIONS = {
     "Learn": {
         "book": Word("cli.book", "book", "read the chapters, the guides and the reference"),
+        "trace": Word("cli.trace", "trace", "read the code that a request runs, message by message"),
         "learn": Word("cli.learn", "learn", "watch an algorithm at work, such as Raft"),
         "exercise": Word("cli.exercise", "exercise", "write a rule yourself, and run the real servers on it"),
         "build": Word("cli.build", "build", "write your own Redis, Dynamo or Kafka, in any language"),

@@ -6,8 +6,8 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -29,10 +29,18 @@ def say(text: str) -> None:
         print("".join(f"mini: {line}\n" for line in text.splitlines() if line), end="", file=sys.stderr, flush=True)
 
 
-def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
-    """Run `command` beside its servers, and return the exit code.  `wanted` has the fields of `plan.Wanted`."""
+def run(
+    wanted: Mapping[str, Any],
+    command: Sequence[str],
+    supervisor_module: str = "lab.up.run.servers",
+    around: Callable[[Path], AbstractContextManager[object]] = nullcontext,
+) -> int:
+    """Run `command` beside its servers, and return the exit code.  `wanted` has the fields of `plan.Wanted`.
+
+    `mini trace` has a supervisor of its own, and records in a context `around` the command, which gets the run's folder.
+    """
     folder, supervisor, has_finished = folders.create(wanted["redis_server"]), None, False
-    start = f"import sys; sys.path.insert(0, {str(folders.ROOT)!r}); from lab.up.run.servers import main; main()"
+    start = f"import sys; sys.path.insert(0, {str(folders.ROOT)!r}); from {supervisor_module} import main; main()"
     try:
         with subprocess.Popen(
             [sys.executable, "-P", "-c", start, str(folder), json.dumps(wanted)],
@@ -43,11 +51,10 @@ def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
         ) as supervisor:
             assert supervisor.stdin and supervisor.stdout
             variables = supervisor.stdout.readline()
-            code = (
-                _run(command, os.environ | json.loads(variables) | folders.variables(folder))
-                if variables
-                else NO_SERVERS
-            )
+            code = NO_SERVERS
+            if variables:
+                with around(folder):
+                    code = _run(command, os.environ | json.loads(variables) | folders.variables(folder))
             if code and variables:
                 _show_warnings(folder / "logs")
             has_finished = True

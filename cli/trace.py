@@ -1,0 +1,145 @@
+"""`mini trace` shows the messages that a request caused, and the code that it ran.  learn/trace does the work."""
+
+import gc
+import os
+import shutil
+import sys
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from cli.run import WithCommand, parsed_ports
+from cli.words import suggestion
+from lab.terminal import mini, table
+from lab.up.run.command import say
+
+if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
+    from learn.trace import catalogue, running
+else:
+    from mini_infra.learn.trace import catalogue, running
+
+ROWS_MAX = 80  # in the terminal
+NAMES = [each.name for each in catalogue.TRACES]
+
+
+def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list[str]:
+    return [name for name in NAMES if name.startswith(typed)]
+
+
+@click.command(cls=WithCommand)
+@click.argument("names", metavar="[NAME]... [-- COMMAND...]", nargs=-1, shell_complete=complete)
+@click.option(
+    "-f",
+    "--file",
+    "files",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False),
+    help="A mini.toml or a compose file, as for `mini run`.",
+)
+@click.option(
+    "--port",
+    "ports",
+    multiple=True,
+    metavar="NAME=PORT",
+    callback=parsed_ports,
+    help="Start NAME on PORT, or fail; 0 lets the kernel choose.  May be repeated.",
+)
+@click.option(
+    "-o",
+    "--output",
+    type=click.Path(dir_okay=False, writable=True, path_type=Path),
+    help="Where to write the page.  [default: trace-NAME.html]",
+)
+@click.option("--no-browser", is_flag=True, help="Print the page's path, and open no browser.")
+@click.pass_context
+def trace(
+    ctx: click.Context,
+    names: Sequence[str],
+    files: Sequence[str],
+    ports: Mapping[str, int],
+    output: Path | None,
+    no_browser: bool,
+) -> None:
+    """Run COMMAND beside empty servers, and show its messages and the code that they ran.
+
+    Without a command, NAME is a built-in trace; `mini trace` alone lists them.  Inside COMMAND, `mini kill` and
+    `mini partition` act on the servers.  The exit code is COMMAND's, or 125 if the servers do not start.
+
+    \b
+      mini trace kafka
+      mini trace redis -- redis-cli set greeting hello
+      mini trace kafka -- python my_producer.py
+    """
+    command = ctx.meta["command"]
+    if not command and (files or ports or len(names) > 1):
+        raise click.UsageError("Give a command after `--`, as in `mini trace redis -- redis-cli ping`.")
+    if not command and not names:
+        return list_traces()
+    output = (output or Path("-".join(["trace", *names]) + ".html")).absolute()
+    if not os.access(output.parent, os.W_OK | os.X_OK):
+        raise click.ClickException(f"cannot write into {output.parent}; choose another place with --output")
+
+    typed = ["mini", "trace", *names]
+    if command:
+        recorded = running.record({"names": names, "files": files, "ports": ports}, command)
+        typed += ["--", *command]
+        introduction = ""
+    else:
+        built_in = built_in_called(names[0])
+        recorded = running.record_built_in(built_in)
+        introduction = built_in.introduction
+    if recorded.files:
+        show(recorded.files, typed, introduction, output, to_stderr=bool(command))
+        if sys.stdout.isatty() and not no_browser:
+            from cli.open import open_in_browser  # only now, because it imports the lab
+
+            open_in_browser(output.as_uri())
+    sys.exit(recorded.exit_code)
+
+
+def list_traces() -> None:
+    click.echo(
+        table(
+            ["name", "chapter", "what it shows"], [(each.name, each.chapter, each.summary) for each in catalogue.TRACES]
+        )
+    )
+    click.echo(f"\nRun one:         {mini()} trace kafka")
+    click.echo(f"Or your client:  {mini()} trace redis -- redis-cli set greeting hello")
+
+
+def built_in_called(name: str) -> catalogue.BuiltIn:
+    """Return a built-in trace.  Raises UsageError."""
+    built_in = catalogue.find(name)
+    if built_in is None:
+        advice = "`mini trace` lists them.  To trace your own client, give its command after `--`."
+        raise click.UsageError(f"no built-in trace is called {name!r}.{suggestion(name, NAMES)}\n{advice}")
+    return built_in
+
+
+def show(files: Mapping[str, bytes], typed: Sequence[str], introduction: str, output: Path, to_stderr: bool) -> None:
+    """Write the page, and print its diagram.  Beside a user's command that goes to stderr, since stdout is the command's."""
+    if TYPE_CHECKING:
+        from learn.trace.show import page, text
+        from learn.trace.trace import Trace
+    else:  # only now, because the decoders import all servers
+        from mini_infra.learn.trace.show import page, text
+        from mini_infra.learn.trace.trace import Trace
+
+    say("writing the page ...")
+    gc.disable()  # all objects live until the end, so collections would only take time
+    shown = page.Page(Trace(files, typed, introduction))
+    try:
+        with open(output, "w", encoding="utf-8", opener=partial(os.open, mode=0o600)) as file:
+            file.write(shown.html())
+    except OSError as error:
+        raise click.ClickException(f"cannot write {output}: {error.strerror}") from None
+
+    rows = list(text.open_rows(shown.diagram.rows))
+    lines = text.as_text(shown.diagram.lanes, rows[:ROWS_MAX], shutil.get_terminal_size((120, 24)).columns)
+    if len(rows) > ROWS_MAX:
+        lines.append("  ... and more on the page")
+    lines += ["", *shown.trace.warnings(), f"{shown.summary()}: {output}"]
+    click.echo("\n" + "\n".join(lines), err=to_stderr)

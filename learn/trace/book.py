@@ -1,0 +1,29 @@
+"""Finds the functions that the book's chapters quote or link to."""
+
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+MENTION = re.compile(r'(?:quote: |\(\.\./)(\S+\.py)\S* "?([\w.]+)')
+"""A file and a function, in one of the marks that learn/pages.py explains."""
+
+
+class Place(NamedTuple):
+    """Where the book explains a function."""
+
+    page: str  # such as "7-kafka.md"
+    heading: str
+
+
+def _read_chapters() -> dict[tuple[str, str], Place]:
+    """Return the first place that mentions each function, by its file and its name."""
+    places: dict[tuple[str, str], Place] = {}
+    for chapter in sorted(Path(__file__).parents[1].glob("[1-9]-*.md")):
+        for section in f"\n{chapter.read_text(encoding='utf-8')}".split("\n## "):
+            heading = section.partition("\n")[0]
+            for file, name in MENTION.findall(section):
+                places.setdefault((file, name), Place(chapter.name, heading))
+    return places
+
+
+EXPLAINED = _read_chapters()

@@ -1,0 +1,139 @@
+"""Decodes our own protocols between nodes: those of Kafka's controllers, of RabbitMQ's cluster, and of the store."""
+
+import dataclasses
+from collections.abc import Callable, Sequence
+
+from kvstore.wire import peer
+from minikafka.controller.quorum import EPOCH_BYTES
+from minirabbit.cluster.commands import unpack
+from minirabbit.cluster.consensus import PROPOSAL, RAFT
+from minirabbit.cluster.member import COMMANDS, EVENTS, STATUS
+from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.replica import TIME
+from raft.frames import KINDS
+from raft.messages import EntryKind
+
+from .kafka import metadata_records
+from .reader import Reader
+
+RAFT_SUMMARY = ("term", "granted", "entry", "agreed", "index", "commit")
+RABBIT_KINDS = {RAFT: "Raft", PROPOSAL: "proposal", STATUS: "status", COMMANDS: "commands", EVENTS: "events"}
+KV_MESSAGES = {each.name: each for each in vars(peer).values() if isinstance(each, peer.Message)}
+KV_ROUTINE = {"hello", "learn", "ping", "ping-req", "nudge", "progress", "hashes", "refilling"}
+
+
+def read_controllers(reader: Reader) -> None:
+    """Read a frame of raft/transport.py."""
+    end = reader.frame_end()
+    is_raft_message = reader.position < end and reader.message.start > 0 and _starts_with_two_numbers(reader)
+    if is_raft_message:
+        _read_raft(reader, lambda entry: metadata_records(entry[EPOCH_BYTES:]))
+    else:
+        reader.message.title = "hello" if reader.position < end else "keep-alive"
+        reader.message.is_routine = True
+    reader.rest("payload", end)
+
+
+def _starts_with_two_numbers(reader: Reader) -> bool:
+    """Return whether a short msgpack array follows whose first items are small numbers: a group and a kind of message."""
+    array, group, kind = reader.peek(3)
+    return 0x90 <= array <= 0x9F and group < 0x80 and kind in KINDS
+
+
+def read_rabbit(reader: Reader) -> None:
+    """Read a frame of minirabbit/cluster/links.py.  After the handshake, its first byte says what it holds."""
+    message = reader.message
+    end = reader.frame_end()
+    reader.count += 1
+    if reader.count <= 2 or reader.position == end:
+        message.title = {1: "hello", 2: "proof"}.get(reader.count, "keep-alive")
+        message.is_routine = True
+        reader.rest("payload", end)
+        return
+    kind = reader.peek(1)
+    message.title = RABBIT_KINDS[kind]
+    message.is_routine = kind == STATUS
+    reader.add("kind", message.title, 1)
+    if kind == RAFT:
+        _read_raft(reader, lambda entry: _queue_commands(entry[TIME.size + SENDER.size :]))
+    elif kind == PROPOSAL:
+        reader.number("node", "B")
+        reader.number("incarnation", "Q")
+        reader.number("number", "Q")
+    elif kind == COMMANDS:
+        reader.number("last queue", "Q")
+    if reader.position < end:
+        reader.packed("content")
+    reader.rest("not decoded", end)
+
+
+def _queue_commands(data: bytes) -> Sequence[object]:
+    return [unpack(data)] if data else []
+
+
+def _read_raft(reader: Reader, commands_in: Callable[[bytes], Sequence[object]]) -> None:
+    """Read a message of raft/frames.py.  `commands_in` decodes the data of a log entry."""
+    message = reader.message
+    reader.packed_count("number of fields")
+    reader.packed("group")
+    kind = KINDS[reader.packed("kind of message")]
+    for field in dataclasses.fields(kind):
+        if field.name == "entries":
+            for _ in range(reader.packed_count("number of entries")):
+                _read_entry(reader, commands_in)
+        else:
+            reader.packed(field.name)
+    message.title = kind.__name__
+    message.is_reply = kind.__name__.endswith("Reply")
+    message.is_routine = kind.__name__.startswith(("Heartbeat", "ReadIndex"))
+    message.summarize(RAFT_SUMMARY)
+    message.doc = kind.__doc__ or ""
+
+
+def _read_entry(reader: Reader, commands_in: Callable[[bytes], Sequence[object]]) -> None:
+    with reader.nested():
+        reader.packed_count("number of fields")
+        reader.packed("entry")
+        reader.packed("term of the entry")
+        kind = EntryKind(reader.peek(1)[0])
+        reader.add("kind of entry", kind, 1)
+        data = reader.packed("data")
+        if kind == EntryKind.COMMAND:
+            for command in commands_in(data):
+                reader.add("data, unpacked", command)
+
+
+def read_kv(reader: Reader) -> None:
+    """Read a frame of kvstore/wire/peer.py, which carries any number of requests or of replies."""
+    reader.number("size", "I")
+    reader.number("time", "d")
+    read_item = _read_kv_request if reader.is_dialler else _read_kv_reply
+    titles = []
+    for _ in range(reader.packed_count("number of messages")):
+        with reader.nested():
+            reader.packed_count("number of fields")
+            titles.append(read_item(reader))
+    reader.message.title = ", ".join(dict.fromkeys(titles)) or "keep-alive"
+    if reader.is_dialler or not titles:
+        reader.message.is_routine = KV_ROUTINE.issuperset(titles)
+        reader.message.is_probe = "nudge" in titles
+
+
+def _read_kv_request(reader: Reader) -> str:
+    """Read one request, and return its name."""
+    reader.requests[reader.packed("request number")] = reader.message
+    declared = KV_MESSAGES[reader.packed("name")]
+    reader.packed("ring version")
+    reader.packed("arguments")
+    reader.message.doc = f"{declared.name}: {declared.doc}"
+    return declared.name
+
+
+def _read_kv_reply(reader: Reader) -> str:
+    """Read one reply, and return "ok" or the name of its error."""
+    reader.message.answers(reader.requests.get(reader.packed("request number")))
+    error = reader.packed("error")
+    reader.packed("result")
+    if error:
+        reader.message.is_error = True
+    return str(error or "ok")

@@ -1,0 +1,126 @@
+"""Keeps passwords off the page.  First all passwords are collected, and then they are masked wherever they occur.
+
+They come from the settings, from the command line, and from the decoders, which know each protocol's authentication.
+Every run of eight bytes from a password is masked.  So it is also found where a read or the recorder has cut it in two.
+"""
+
+import base64
+import json
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from urllib.parse import quote_from_bytes, unquote_to_bytes
+
+from lab.terminal import printable
+
+from .values import HIDDEN, SECRET_NAME, Description, encoded
+
+RUN_BYTES = 8
+VALUE = rb"""(?:"((?:\\.|[^"\\])+)"|'([^']+)'|([^\s"'&;,)}\x00-\x1f]+))"""
+IN_DATA = (
+    re.compile(rb"://[^/\s:@]*:([^/\s]+)@"),  # in a URL
+    re.compile(rb"""(?i)(?:password|password_hash|passwd|secret)["']? ?[=:] ?""" + VALUE),  # JSON, forms, properties
+)
+OPTION = rb"(?:-a|(?i:auth|--?[\w-]*(?:pass|password|secret|token)|requirepass|masterauth|bearer|basic))"
+IN_COMMANDS = (
+    *IN_DATA,
+    re.compile(rb"(?:^|\s)" + OPTION + rb"[ =]" + VALUE),
+    re.compile(rb"(?i)(?:pass|auth|token)=" + VALUE),  # such as REDISCLI_AUTH=...
+    re.compile(rb"""(?:^|\s)(?:-u ?|--user[ =])["']?[^\s:]+:(?!//)([^\s"']+)"""),  # curl's user:password
+)
+IN_SETTINGS = (
+    *IN_DATA,
+    re.compile(rb"(?:^|\s)>(\S+)"),  # a rule of a Redis user
+    re.compile(rb"(?:auth-pass \S+|sentinel-pass) (.+)"),
+    re.compile(rb"\buser_[^\s=]+ ?= ?" + VALUE),  # a user in Kafka's JAAS configuration
+)
+
+
+class Mask:
+    """The passwords of one trace.  All of the user's data passes through `text` or `masked` on its way to the page."""
+
+    def __init__(self) -> None:
+        self._passwords: set[bytes] = set()
+        self._runs: dict[int, set[bytes]] = defaultdict(set)  # by their length
+
+    # Collecting
+
+    def add(self, password: bytes) -> None:
+        """Mask this password from now on, in each of its encodings."""
+        if not password or password in self._passwords:
+            return
+        self._passwords.add(password)
+        for form in _encodings_of(password):
+            size = min(len(form), RUN_BYTES)
+            self._runs[size].update(form[start : start + size] for start in range(len(form) - size + 1))
+
+    def search(self, data: bytes, patterns: Sequence[re.Pattern[bytes]] = IN_DATA) -> None:
+        """Add what looks like a password in `data`, both as it is written and with its escapes undone."""
+        for pattern in patterns:
+            for found in pattern.finditer(data):
+                written = found[found.lastindex or 0]
+                self.add(written)
+                self.add(unquote_to_bytes(written))
+                with suppress(ValueError):
+                    self.add(encoded(json.loads(b'"%b"' % written)))
+
+    def search_setting(self, name: str, value: bytes) -> None:
+        """Add the passwords in a server's setting."""
+        if SECRET_NAME.search(name):
+            self.add(value)
+        self.search(value, IN_SETTINGS)
+
+    def search_command(self, command: Sequence[str]) -> None:
+        """Add the passwords on a command line.  One of its words may be a whole script."""
+        words = [encoded(word) for word in command]
+        self.search(b" ".join(words), IN_COMMANDS)
+        for option, value in pairwise(words):
+            if re.fullmatch(OPTION, option):
+                self.add(value)
+
+    # Masking
+
+    def masked(self, data: bytes, start: int, end: int) -> bytes:
+        """Return `data[start:end]` with a star for each byte of a password, also of one that crosses either end."""
+        margin = min(start, RUN_BYTES)
+        window = data[start - margin : end + RUN_BYTES]
+        result = bytearray(window)
+        for size, runs in self._runs.items():
+            for position in range(len(window) - size + 1):
+                if window[position : position + size] in runs:
+                    result[position : position + size] = b"*" * size
+        return bytes(result[margin : margin + end - start])
+
+    def text(self, description: Description, size_max: int, quote: str = "") -> str:
+        """Return a description as printable text.  Each piece of data is masked, and then cut to `size_max` bytes."""
+        texts = []
+        for piece in description:
+            if isinstance(piece, str):
+                texts.append(piece)
+            else:
+                shown = self.masked(piece, 0, size_max).decode(errors="backslashreplace")
+                ellipsis = "…" if len(piece) > size_max else ""
+                texts.append(f"{quote}{printable(shown)}{ellipsis}{quote}")
+        return "".join(texts)
+
+
+def without_data(description: Description) -> Description:
+    """Return a description in which all data is hidden.  Its numbers stay."""
+    return [HIDDEN if isinstance(piece, bytes) else piece for piece in description]
+
+
+def _encodings_of(password: bytes) -> Iterator[bytes]:
+    """Yield a password as it is, and as it stands in a URL, in JSON, in a log and in base64."""
+    yield password
+    yield password.decode("latin-1").encode()
+    yield quote_from_bytes(password, safe="").encode()
+    yield json.dumps(password.decode(errors="replace"))[1:-1].encode()
+    yield repr(password)[2:-1].encode()
+    # Base64 encodes three bytes at a time, so a password looks different at each of three offsets in a longer text.
+    for offset, mixed_letters in enumerate((0, 2, 3)):
+        shifted = bytes(offset) + password
+        letters = base64.b64encode(shifted)[mixed_letters : len(shifted) * 4 // 3]
+        if len(letters) >= 4:  # fewer would match all over the page
+            yield letters

@@ -1,0 +1,170 @@
+"""Records the functions and lines that run, with their values.  It is a trace function for `sys.settrace`.
+
+Tracing makes code about ten times slower, and a leader that is too slow loses its role.  So each function has a budget of
+calls, and each call a budget of lines.  With one budget for all, a busy function would hide the rare and interesting ones.
+"""
+
+from __future__ import annotations
+
+import dis
+import inspect
+import linecache
+import re
+import time
+from collections import Counter
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from types import FrameType, MemberDescriptorType
+
+import serving
+
+from ..book import EXPLAINED
+from ..values import Description, describe, describe_named
+from .records import Call
+
+CALLS_MAX = 200  # of each function, in each period
+PERIOD_S = 2
+LINES_MAX = 500  # of each call
+DEPTH_MAX = 60
+
+ROOT = Path(serving.__file__).parents[1]
+SERVERS = re.compile(
+    r"(miniredis|minikafka|minirabbit|kvstore|lb|ratelimit|raft|hashring|durable)/|lab/.*/demo_backend"
+)
+CODECS_AND_SETTINGS = re.compile(r"/(wire|settings)/")
+ASSIGNMENT = re.compile(r"\s*([\w.]+(?:, [\w.]+)*)(?:: [^=]+)? [-+|]?= ")
+
+
+class Tracer:
+    """Builds the tree of the calls in one step."""
+
+    def __init__(self) -> None:
+        self.stack: list[list[Call | int]] = [[]]  # the children of the step, and of each call that has not returned
+        self.is_cut = False
+        self._spent: Counter[int] = Counter()
+        self._period = 0.0
+
+    def begin_step(self) -> None:
+        """Begin an empty tree, and refill the budgets if a new period has begun."""
+        self.stack = [[]]
+        self.is_cut = False
+        period = time.monotonic() // PERIOD_S
+        if period != self._period:
+            self._period = period
+            self._spent.clear()
+
+    def on_call(self, frame: FrameType, _event: str, _argument: object) -> LineTracer | None:
+        """Add a call to the tree, and return the trace function for its lines.  Return None if it is not recorded."""
+        frame.f_trace = None  # a coroutine would keep the trace function of an earlier step
+        code = frame.f_code
+        file = _recorded_file(code.co_filename, code.co_qualname)
+        if not file:
+            return None
+        if self._spent[id(code)] >= CALLS_MAX or len(self.stack) > DEPTH_MAX:
+            self.is_cut = True
+            return None
+        self._spent[id(code)] += 1
+        call = Call(file, code.co_qualname, code.co_firstlineno, _arguments_of(frame), {}, [], [])
+        self.stack[-1].append(call)
+        self.stack.append(call.children)
+        return LineTracer(self, call, frame)
+
+
+class LineTracer:
+    """Fills in the lines and the outcome of one call."""
+
+    def __init__(self, tracer: Tracer, call: Call, frame: FrameType) -> None:
+        self._tracer = tracer
+        self._call = call
+        self._line = frame.f_lineno  # the line that is running; a resumed coroutine is in the middle of one
+        self._lines_left = LINES_MAX
+        self._depth = len(tracer.stack) - 1
+        self._has_returned = False
+        self._exception = "an exception"
+        frame.f_trace_lines = True
+
+    def __call__(self, frame: FrameType, event: str, argument: object) -> LineTracer | None:
+        if self._has_returned:  # Python 3.11 reports no call if a coroutine goes on after a cancellation was caught
+            successor = self._tracer.on_call(frame, "call", None)
+            return successor(frame, event, argument) if successor else None
+        if event == "line":
+            self._end_line(frame)
+            self._begin_line(frame)
+        elif event == "return":
+            self._call.outcome.extend(self._outcome(frame, argument))
+            self._has_returned = True
+            del self._tracer.stack[self._depth :]
+        elif isinstance(argument, tuple) and argument[0] is not StopIteration:  # that only ends an `await`
+            self._exception = argument[0].__name__
+            self._line = 0  # it has assigned nothing
+        return self
+
+    def _begin_line(self, frame: FrameType) -> None:
+        """Note that a line runs.  In a long loop, stop following the lines."""
+        self._line = frame.f_lineno or 0
+        self._call.lines.setdefault(self._line, {})
+        self._lines_left -= 1
+        if self._lines_left == 0:
+            frame.f_trace_lines = False
+            self._tracer.is_cut = True
+            self._line = 0
+
+    def _end_line(self, frame: FrameType) -> None:
+        """Note the values that the last line has assigned."""
+        for target in _targets_in(frame.f_code.co_filename, self._line or 0):
+            with suppress(KeyError, AttributeError):  # a statement of several lines assigns only at its end
+                value = describe_named(target, _value_of(target, frame))
+                self._call.lines.setdefault(self._line, {})[target] = value
+
+    def _outcome(self, frame: FrameType, result: object) -> Description:
+        """Say how the call has ended.  Python reports "return" also for an exception, a `yield` and an `await`."""
+        instruction = dis.opname[frame.f_code.co_code[frame.f_lasti]]
+        if instruction.startswith("RETURN"):
+            self._end_line(frame)
+            return [] if result is None else ["→ ", *describe_named(self._call.name, result)]
+        if instruction not in ("YIELD_VALUE", "RESUME"):
+            return [f"raises {self._exception}"]
+        if frame.f_code.co_flags & inspect.CO_GENERATOR:
+            return ["yields ", *describe(result)]
+        return ["waits"]
+
+
+@cache
+def _recorded_file(path: str, function: str) -> str:
+    """Return a function's file as the repository names it, or "" if the function is not recorded."""
+    file = path.removeprefix(f"{ROOT}/")
+    if (file, function) in EXPLAINED:
+        return file
+    is_anonymous = function.endswith(">")  # such as <lambda> and <genexpr>, whose lines belong to their caller
+    if not SERVERS.match(file) or CODECS_AND_SETTINGS.search(file) or is_anonymous:
+        return ""
+    return file
+
+
+def _arguments_of(frame: FrameType) -> dict[str, Description]:
+    code = frame.f_code
+    count = code.co_argcount + code.co_kwonlyargcount
+    if code.co_flags & inspect.CO_VARARGS:
+        count += 1
+    values = frame.f_locals
+    return {name: describe_named(name, values.get(name)) for name in code.co_varnames[:count] if name != "self"}
+
+
+@cache
+def _targets_in(path: str, line: int) -> list[str]:
+    """Return the variables and attributes that a line of source assigns."""
+    found = ASSIGNMENT.match(linecache.getline(path, line))
+    return found[1].split(", ") if found else []
+
+
+def _value_of(target: str, frame: FrameType) -> object:
+    """Return the value of a name such as `self.log.end`.  Raises KeyError, or AttributeError rather than run a property."""
+    variable, *attributes = target.split(".")
+    value = frame.f_locals[variable]
+    for attribute in attributes:
+        in_class = getattr(type(value), attribute, None)
+        if hasattr(in_class, "__get__") and not isinstance(in_class, MemberDescriptorType):
+            raise AttributeError(attribute)
+        value = object.__getattribute__(value, attribute)
+    return value

@@ -1,0 +1,90 @@
+"""The supervisor of `mini run`, changed so that its nodes are recorded.
+
+It also records what only it knows: the nodes' ports, the faults, and its own connections.  Those are its readiness probes
+and its relays, which a node cannot tell from clients.
+"""
+
+import asyncio
+import json
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import uvloop
+
+from lab.processes.child import our_program
+from lab.processes.forker import PYTHON
+from lab.processes.links import Links
+from lab.processes.relays import Relay
+from lab.up.members import Lab, Member
+from lab.up.run import plan, servers
+from lab.up.servers import Server
+
+from . import effects, node
+from .effects import Sockets, after, relayed_ports, watch_log, wrap
+from .folder import Folder
+from .records import SUPERVISOR
+from .steps import Recorder
+
+
+def for_a_trace(
+    wanted: plan.Wanted, for_a_run: Callable[[Server, bool], Server], server: Server, _has_table: bool
+) -> Server:
+    """Return a server as a trace starts it: with all its nodes, and on its usual ports unless the user gives some."""
+    server = replace(server, modules=(*server.modules, effects.__name__))
+    in_a_run = for_a_run(server, True)  # a server with a table keeps its size
+    if server.written_ports or server.name in wanted.ports:
+        return in_a_run
+    return replace(server, options=in_a_run.options)
+
+
+def start_recorded(run_folder: Path, start: Callable[[Member], None], member: Member) -> None:
+    """Start a node through node.py."""
+    usual = member.child.command
+    if node.__name__ not in usual:  # after a restart, it is there already
+        member.child.command = our_program(node.__name__, str(run_folder), member.name, *usual[len(PYTHON) :])
+    start(member)
+
+
+def watch_lab(recorder: Recorder) -> None:
+    """Note which ports lead to each node, which connections each relay joins, and the state of each node."""
+
+    def relay_accepted(_sides: object, relay: Relay, accepted: socket.socket) -> None:
+        with suppress(OSError):  # the dialler has given up
+            relayed_ports.set((accepted.getpeername()[1], relay.port))
+
+    def listed(_rows: object, lab: Lab) -> None:
+        for member in lab.members.values():
+            recorder.note("state", member.name, data=state_of(member).encode())
+
+    after(Links, "place", lambda _result, _links, name, ports: recorder.note("ports", name, list(ports.values())))
+    after(Links, "dial", lambda port, _links, _source, target, _purpose: recorder.note("ports", target, [port]))
+    after(Relay, "_new_sides", relay_accepted)
+    after(Lab, "rows", listed)  # the answer to each command, such as `mini kill`, has these rows
+
+
+def state_of(member: Member) -> str:
+    """Return a node's state, in the words of learn/sequence.py."""
+    if member.child.state == "stopped":
+        return "dead"
+    if member.child.state == "paused":
+        return "frozen"
+    return "isolated" if member.name in member.links.sides else "healthy"
+
+
+def main() -> None:
+    """Be the supervisor of a traced run.  The arguments are those of lab/up/run/servers.py."""
+    run_folder = Path(sys.argv[1])
+    recorder = Recorder(Folder(run_folder), SUPERVISOR)
+    wrap(uvloop, "run", lambda _original, program: asyncio.run(program))  # uvloop would dial without `socket.connect`
+    wanted = plan.Wanted(**json.loads(sys.argv[2]))
+    wrap(plan, "_for_a_run", partial(for_a_trace, wanted))
+    wrap(Member, "start", partial(start_recorded, run_folder))
+    Sockets(recorder).watch_dials()
+    watch_log(recorder, "fault")
+    watch_lab(recorder)
+    servers.main()

@@ -1,0 +1,53 @@
+"""Runs a command beside recorded servers, by way of `mini run`."""
+
+import signal
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from lab.processes.child import our_program, python_path
+from lab.up.run.command import run, say
+
+from .catalogue import DEPENDENCIES, BuiltIn
+from .record.folder import Folder
+
+
+class Recorded(NamedTuple):
+    exit_code: int
+    files: Mapping[str, bytes]  # empty if the servers did not start
+
+
+def record(wanted: Mapping[str, object], command: Sequence[str], begins_itself: bool = False) -> Recorded:
+    """Run `command`, and return the recording.  Nothing of it is left on the disk.
+
+    wanted          fields of `lab.up.run.plan.Wanted`
+    begins_itself   whether the command calls `Folder.begin`, after some preparation that is not to be shown
+    """
+    files: dict[str, bytes] = {}
+
+    @contextmanager
+    def recording(run_folder: Path) -> Iterator[None]:
+        folder = Folder(run_folder)
+        say("recording ...")
+        if not begins_itself:
+            folder.begin()
+        yield
+        with suppress(FileNotFoundError):  # the command has removed the run's folder
+            files.update(folder.end())
+
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+    exit_code = run({"redis_server": False, **wanted}, command, f"{__package__}.record.supervisor", recording)
+    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)  # `run` leaves Ctrl-C blocked, but we have a page to write
+    return Recorded(exit_code, files)
+
+
+def record_built_in(trace: BuiltIn) -> Recorded:
+    """Run a built-in trace.  It ignores the user's mini.toml, and lets the kernel choose all ports."""
+    tables = {**DEPENDENCIES, trace.server: trace.toml}
+    command = ["env", f"PYTHONPATH={python_path()}", *our_program(f"{__package__}.clients", trace.name)]
+    with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
+        file.writelines(f"[{name}]\nport = 0\n{lines}\n" for name, lines in tables.items())
+        file.flush()
+        return record({"names": [trace.server], "files": [file.name]}, command, begins_itself=True)

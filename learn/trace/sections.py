@@ -1,0 +1,81 @@
+"""Cuts a story into the sections of the diagram.  Chains that overlap in time share one section."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby
+from typing import Literal
+
+from .story import Entry, Story
+
+SHOWN_ALIKE = 2  # further sections of the same shape are folded
+
+Kind = Literal["path", "repeated", "background", "fault"]
+
+
+@dataclass
+class Section:
+    """Neighbouring entries.  A section of the path also has the background of its time."""
+
+    kind: Kind
+    entries: list[Entry]
+
+
+def sections_of(story: Story) -> list[Section]:
+    """Return all entries of a story in sections, in order of time."""
+    sections: list[Section] = []
+    seen: Counter[frozenset[object]] = Counter()
+    for section in _split(story):
+        if section.kind == "fault":
+            seen.clear()
+        elif section.kind == "path":
+            shape = frozenset(_shape_of(entry) for entry in section.entries if entry.is_on_path)
+            seen[shape] += 1
+            if seen[shape] > SHOWN_ALIKE:
+                section.kind = "repeated"
+        if sections and sections[-1].kind == "repeated" and section.kind in ("repeated", "background"):
+            sections[-1].entries += section.entries
+        else:
+            sections.append(section)
+    return sections
+
+
+def _split(story: Story) -> Iterator[Section]:
+    """Yield the stretches in which some chain of the path is under way, those between them, and the faults."""
+    position_of = {entry: position for position, entry in enumerate(story.entries)}
+    reach: dict[int, int] = {}  # from the first entry of each chain to its last
+    for path in filter(None, story.paths):
+        positions = [position_of[entry] for entry in path]
+        first = min(positions)
+        reach[first] = max(reach.get(first, 0), *positions)
+
+    stretch_of: dict[Entry, int] = {}  # a stretch is known by its first position; the background has none
+    first = last = -1
+    for position, entry in enumerate(story.entries):
+        if position > last:
+            first = position
+        last = max(last, reach.get(position, -1))
+        if entry.effect.kind == "fault":
+            stretch_of[entry] = position
+        elif position <= last:
+            stretch_of[entry] = first
+
+    for _, stretch in groupby(story.entries, key=stretch_of.get):
+        entries = list(stretch)
+        yield Section(_kind_of(entries), entries)
+
+
+def _kind_of(entries: list[Entry]) -> Kind:
+    if entries[0].effect.kind == "fault":
+        return "fault"
+    return "path" if any(entry.is_on_path for entry in entries) else "background"
+
+
+def _shape_of(entry: Entry) -> object:
+    """Return what an entry has in common with its repetitions."""
+    if entry.message:
+        decoded = entry.message.decoded
+        return entry.message.source, entry.message.target, decoded.title, decoded.is_error
+    if entry.effect.kind == "event":
+        return entry.step.node, entry.effect.text
+    return entry.step.node, entry.effect.kind

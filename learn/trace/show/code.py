@@ -1,0 +1,141 @@
+"""Prepares the calls of each turn for the page, and decides which of them are minor.
+
+The page hides a minor call until the reader asks for all, and its children move up.  A call is minor if it is plumbing,
+ran a single line, ran only what an idle server runs, or repeats an earlier call.  A function that the book explains is
+minor only if it repeats an earlier call with the same values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypedDict
+
+from ..book import EXPLAINED
+from ..masking import without_data
+from ..record.records import Call
+from ..recording import Step, walk
+from ..trace import Trace
+from ..values import Description
+from .sources import Source, source_of
+
+VALUE_BYTES_MAX = 40
+PLUMBING = re.compile(r"^durable/|/network/|/acl/|/(transport|links|frames|stats|metrics|clock|numbers)\.py")
+AUTHENTICATION = re.compile(r"/security/|acl|authenticat|users|login|passw|scram|sasl", re.IGNORECASE)
+"""Files and functions whose variables may hold a hash or a piece of a password."""
+
+Line = tuple[str, int]
+
+
+class ShownCall(NamedTuple):
+    """One call, as page.js gets it."""
+
+    source: int  # its position in `Code.sources`
+    arguments: dict[str, str]
+    outcome: str
+    lines: list[int]
+    values: dict[int, dict[str, str]]  # by line
+    is_minor: bool
+    children: list[ShownCall | str]  # a text is the id of the row that it caused
+
+
+class Turn(TypedDict):
+    node: str
+    is_cut: bool
+    calls: list[ShownCall | str]
+
+
+class Code:
+    """The turns of a page, and the sources of their functions.
+
+    row_ids    the ids of the rows of each effect, by its step and its time
+    """
+
+    def __init__(self, trace: Trace, row_ids: Mapping[tuple[Step, float], Sequence[str]]) -> None:
+        self.turns: list[Turn] = []
+        self.sources: list[Source] = []
+        self.call_count = 0
+        self._trace = trace
+        self._row_ids = row_ids
+        self._source_numbers: dict[tuple[str, int], int] = {}
+        recording = trace.recording
+        idle = (step for step in recording.steps if recording.armed <= step.time < recording.began)
+        self._idle_lines = {line for step in idle for call in walk(step.calls) for line in _lines_of(call)}
+
+        # These two belong to the turn that is being added.
+        self._dull_lines: set[Line] = set()
+        self._explained_calls: set[str] = set()
+
+    def add(self, steps: list[Step], is_on_path: bool) -> int:
+        """Add a turn, and return its number.  In the background, what an idle server runs is just what there is to see."""
+        self._dull_lines = set(self._idle_lines) if is_on_path else set()
+        self._explained_calls = set()
+        calls = [shown for step in steps for shown in self._children(step, step.calls)]
+        self.turns.append(Turn(node=steps[0].node, is_cut=any(step.is_cut for step in steps), calls=calls))
+        return len(self.turns) - 1
+
+    def _children(self, step: Step, children: list[Call | int]) -> list[ShownCall | str]:
+        shown: list[ShownCall | str] = []
+        for child in children:
+            if isinstance(child, Call):
+                shown.append(self._call(step, child))
+            else:
+                shown += self._row_ids.get((step, step.effects[child].time), ())
+        return shown
+
+    def _call(self, step: Step, call: Call) -> ShownCall:
+        """Return a call with its values as masked text."""
+        self.call_count += 1
+        hides_data = step.time >= self._trace.hides_data_from or AUTHENTICATION.search(f"{call.file} {call.name}")
+
+        def text_of(value: Description) -> str:
+            return self._trace.mask.text(without_data(value) if hides_data else value, VALUE_BYTES_MAX, quote='"')
+
+        def texts_of(values: Mapping[str, Description]) -> dict[str, str]:
+            return {name: text_of(value) for name, value in values.items()}
+
+        children = self._children(step, call.children)
+        return ShownCall(
+            source=self._source_number(call),
+            arguments=texts_of(call.arguments),
+            outcome=text_of(call.outcome),
+            lines=list(call.lines),
+            values={line: texts_of(values) for line, values in call.lines.items() if values},
+            is_minor=self._is_minor(call, children),
+            children=children,
+        )
+
+    def _is_minor(self, call: Call, children: list[ShownCall | str]) -> bool:
+        """Return whether a call is minor, and remember it so that its repetitions are."""
+        lines = _lines_of(call)
+        is_dull = len(lines) < 2 or lines <= self._dull_lines
+        self._dull_lines |= lines
+        if (call.file, call.name) in EXPLAINED:
+            signature = repr((call.name, call.arguments, call.outcome, list(call.lines)))
+            is_dull = signature in self._explained_calls
+            self._explained_calls.add(signature)
+        elif PLUMBING.search(call.file) or call.name.endswith("__"):
+            return True
+        return is_dull and not major_calls(children)
+
+    def _source_number(self, call: Call) -> int:
+        key = (call.file, call.first_line)
+        if key not in self._source_numbers:
+            self._source_numbers[key] = len(self.sources)
+            self.sources.append(source_of(call.file, call.name, call.first_line))
+        return self._source_numbers[key]
+
+
+def major_calls(children: list[ShownCall | str]) -> list[ShownCall]:
+    """Return all calls of a tree that are not minor."""
+    found = []
+    for child in children:
+        if isinstance(child, ShownCall):
+            if not child.is_minor:
+                found.append(child)
+            found += major_calls(child.children)
+    return found
+
+
+def _lines_of(call: Call) -> set[Line]:
+    return {(call.file, line) for line in call.lines}

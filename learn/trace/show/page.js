@@ -1,0 +1,257 @@
+// Shows the fields and the code of the selected row.  page.py and code.py describe the data.
+//
+// A string always becomes a text node.  The one exception is our own source, which arrives highlighted.
+
+const byId = (id) => document.getElementById(id);
+const data = JSON.parse(byId("data").textContent);
+const rows = [...document.querySelectorAll(".seq-row[id]")];
+const OPAQUE = /^(→ )?<\w+>$/; // a value of which only the type is known
+const CLOCK = /^(now|wall)(_[mu]?s)?$/; // arguments that nearly every function has
+const ARGUMENT_MAX = 48;
+const FEW_FIELDS = 16;
+
+let selected = null;
+let showsMinorCalls = false;
+let showsFields = null; // until the reader has chosen, only a short table is open
+let query = "";
+let matches = [];
+
+/** Create an element: element("p.quiet", "text").  Children may be nested arrays, and empty ones are left out. */
+function element(selector, ...children) {
+  const [tag, ...classes] = selector.split(".");
+  const created = document.createElement(tag);
+  created.classList.add(...classes);
+  created.append(...children.flat(Infinity).filter(Boolean));
+  return created;
+}
+
+/** Return a docstring's text, with the words between backticks as code. */
+function prose(text) {
+  return text.split("`").map((piece, position) => (position % 2 ? element("code", piece) : piece));
+}
+
+/** Return a call as an object.  It is stored as an array, which is much smaller. */
+function unpack([source, args, outcome, lines, values, isMinor, children]) {
+  return { source: data.sources[source], args, outcome, lines, values, isMinor, children };
+}
+
+const isRowId = (child) => typeof child === "string";
+const labelOf = (row) => row.querySelector("span");
+
+// The selected row
+
+function select(row) {
+  if (!row) return;
+  selected?.removeAttribute("aria-current");
+  selected = row;
+  row.setAttribute("aria-current", "step");
+  while (isFolded(row)) row.closest("details:not([open])").open = true;
+  row.scrollIntoView({ block: "nearest" });
+  history.replaceState(null, "", `#${row.id}`);
+  drawDetails();
+}
+
+function isFolded(row) {
+  return row.closest("details:not([open])") !== null;
+}
+
+/** Select the next or the previous row that is not folded. */
+function step(direction) {
+  const open = rows.filter((row) => row === selected || !isFolded(row));
+  select(open[open.indexOf(selected) + direction]);
+}
+
+function drawDetails() {
+  const details = data.rows[selected.id];
+  const title = element("h2", labelOf(selected).cloneNode(true));
+  const content = element("div.content", drawTurns(details.turns));
+  const shortcuts = [...content.querySelectorAll(".call[open]:has(.chapter)")].map(drawShortcut);
+  const fromBook = shortcuts.length > 0 && element("p.shortcuts", "From the book: ", shortcuts);
+  const heading = element("div.heading", element("p.quiet", details.place), title, element("p", prose(details.doc)), fromBook);
+  byId("details").replaceChildren(heading, drawFields(details), content);
+  const cause = content.querySelector(".effect[aria-current]");
+  (byId("details").querySelector(".found") ?? cause)?.scrollIntoView({ block: "nearest" });
+}
+
+/** Draw a button that scrolls to a call. */
+function drawShortcut(box) {
+  const button = element("button", element("code", box.querySelector("b").textContent));
+  button.onclick = () => box.scrollIntoView({ block: "start" });
+  return button;
+}
+
+function drawFields({ fields, protocol }) {
+  if (!fields.length) return element("p.fields", protocol);
+  const lines = fields.map(([depth, name, value, hex]) => {
+    const line = element("tr", element("td", hex), element("td", "  ".repeat(depth) + name), element("td", value));
+    line.classList.toggle("found", isFound(value));
+    return line;
+  });
+  const summary = element("summary", protocol ? `${fields.length} fields and their bytes` : "The bytes", element("span", protocol));
+  const box = element("details.fields", summary, element("div", element("table", lines)));
+  box.open = (showsFields ?? fields.length <= FEW_FIELDS) || box.querySelector(".found") !== null;
+  summary.onclick = () => (showsFields = !box.open);
+  return box;
+}
+
+// The code
+
+function drawTurns(numbers) {
+  const turns = numbers.filter((number) => number !== null).map((number) => data.turns[number]);
+  const noRoom = numbers.includes(null) && element("p.warning", "Code of this step is left out, to keep the page small.");
+  if (!turns.length) return noRoom;
+  const isCut = turns.some((turn) => turn.is_cut);
+  const calls = drawChildren(turns.flatMap((turn) => turn.calls), new Set());
+  return [
+    element("h3", `What ${turns[0].node} ran`, drawSwitch()),
+    noRoom,
+    isCut && element("p.warning", "Some calls or lines are missing here, because they ran too often to be recorded."),
+    calls.length ? calls : element("p.quiet", "Nothing but helpers and routine code."),
+  ];
+}
+
+function drawSwitch() {
+  const box = Object.assign(element("input"), { type: "checkbox", checked: showsMinorCalls });
+  box.onchange = () => {
+    showsMinorCalls = box.checked;
+    drawDetails();
+  };
+  return element("label", box, "also helpers, repeats and routine");
+}
+
+/** Draw calls and their effects.  `opened` has the functions whose source is open further up. */
+function drawChildren(children, opened) {
+  return children.flatMap((child) => {
+    if (isRowId(child)) return [drawEffect(byId(child))];
+    const call = unpack(child);
+    if (call.isMinor && !showsMinorCalls && !isFound(call.source.name)) return drawChildren(call.children, opened);
+    return [drawCall(call, opened), element("div.children", drawChildren(call.children, opened))];
+  });
+}
+
+/** Draw the place in the code at which a row of the diagram was caused. */
+function drawEffect(row) {
+  const route = row.querySelector("hr")?.getAttribute("aria-label");
+  const label = labelOf(row).textContent;
+  const button = element("button.effect", route ? `➜ ${label}, ${route}` : `● ${label}`);
+  if (row === selected) button.setAttribute("aria-current", "step");
+  button.onclick = () => select(row);
+  return button;
+}
+
+function drawCall(call, opened) {
+  const { book, name, purpose } = call.source;
+  const chapter = book && element("span.chapter", `chapter ${parseInt(book[0])}`);
+  const summary = element("summary", chapter, drawSignature(call), element("span.purpose", prose(purpose)));
+  const box = element("details.call", summary);
+  const addSource = () => box.querySelector(".source") ?? box.append(drawSource(call));
+  box.classList.toggle("minor", call.isMinor);
+  box.classList.toggle("found", isFound(name));
+  summary.onclick = addSource;
+  if ((book || isFound(name)) && !opened.has(call.source)) {
+    opened.add(call.source);
+    addSource();
+    box.open = true;
+  }
+  return box;
+}
+
+/** Draw `name(argument=1, …) → result`.  The arguments that are left out here stand above the source. */
+function drawSignature({ source, args, outcome }) {
+  const all = Object.entries(args);
+  const shown = all.filter(isBrief).map(([name, value]) => [`${name}=`, element("span.value", value)]);
+  if (shown.length < all.length) shown.push("…");
+  const listed = shown.map((argument, position) => (position ? [", ", argument] : argument));
+  return element("code", element("b", source.name), "(", listed, ") ", !OPAQUE.test(outcome) && element("span.outcome", outcome));
+}
+
+function isBrief([name, value]) {
+  return value.length <= ARGUMENT_MAX && !CLOCK.test(name) && !/<\w+>|\\x/.test(value);
+}
+
+function drawSource({ source, args, lines, values }) {
+  const docstring = data.modules[source.file];
+  const summary = element("summary", element("b", source.file), " ", prose(docstring.split("\n")[0]));
+  const module = element("details.module", summary, element("pre", docstring));
+  const longArguments = drawValues(Object.entries(args).filter((argument) => !isBrief(argument)));
+  const code = source.html.map((html, position) => {
+    const number = source.first_line + position;
+    const line = element(lines.includes(number) ? "div.line.ran" : "div.line");
+    line.dataset.number = number;
+    line.innerHTML = html;
+    line.append(...drawValues(Object.entries(values[number] ?? {})));
+    return line;
+  });
+  const above = longArguments.map((argument) => element("div.line", argument));
+  return element("div.source", module, above, code, source.book && drawPlaceInBook(source.book));
+}
+
+function drawValues(pairs) {
+  return pairs.filter(([, value]) => !OPAQUE.test(value)).map(([name, value]) => element("span.value", `${name}: ${value}`));
+}
+
+function drawPlaceInBook([page, heading]) {
+  return element("p.book", `Explained under “${heading}”: `, element("code", `mini book learn/${page}`));
+}
+
+// The search
+
+function isFound(text) {
+  return query !== "" && text.toLowerCase().includes(query);
+}
+
+function hasFoundFunction(children) {
+  const calls = children.filter((child) => !isRowId(child)).map(unpack);
+  return calls.some((call) => isFound(call.source.name) || hasFoundFunction(call.children));
+}
+
+/** Mark the rows whose label, fields or functions contain the query, and select the first one that is not folded. */
+function search() {
+  query = byId("search").value.trim().toLowerCase();
+  const turnMatches = data.turns.map((turn) => hasFoundFunction(turn.calls));
+  for (const row of matches) row.classList.remove("found");
+  matches = rows.filter((row) => {
+    const { fields, turns } = data.rows[row.id];
+    const texts = [labelOf(row).textContent, ...fields.map(([, , value]) => value)];
+    return texts.some(isFound) || turns.some((number) => turnMatches[number]);
+  });
+  for (const row of matches) row.classList.add("found");
+  showMatch(matches.find((row) => !isFolded(row)) ?? matches[0]);
+}
+
+function showMatch(row) {
+  select(row ?? selected);
+  const place = row ? `${matches.indexOf(row) + 1} of ${matches.length} · Enter for the next` : "not found";
+  byId("found").value = query ? place : "";
+}
+
+// The keys and the mouse
+
+const KEYS = {
+  ArrowRight: () => step(1),
+  j: () => step(1),
+  ArrowLeft: () => step(-1),
+  k: () => step(-1),
+  "/": () => byId("search").focus(),
+};
+const KEYS_IN_SEARCH = {
+  Enter: () => showMatch(matches[(matches.indexOf(selected) + 1) % matches.length]),
+  Escape: () => byId("search").blur(),
+};
+
+addEventListener("keydown", (event) => {
+  const action = (event.target === byId("search") ? KEYS_IN_SEARCH : KEYS)[event.key];
+  if (!action || event.ctrlKey || event.metaKey || event.altKey) return;
+  event.preventDefault();
+  action();
+});
+document.querySelector("main").onclick = (event) => select(event.target.closest(".seq-row[id]"));
+byId("next").onclick = () => step(1);
+byId("previous").onclick = () => step(-1);
+byId("search").oninput = search;
+
+const openRows = rows.filter((row) => !isFolded(row));
+const linked = rows.find((row) => `#${row.id}` === location.hash);
+const hasFault = document.querySelector(".seq-banner.seq-bad") !== null;
+const firstRequest = hasFault ? null : openRows.find((row) => data.rows[row.id].place.startsWith("client"));
+select(linked ?? firstRequest ?? openRows[0]);

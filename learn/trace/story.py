@@ -1,0 +1,154 @@
+"""Puts all that has happened into one list in order of time, and decides what a reader should see of it.
+
+A *chain* is a step and all that follows from it, through callbacks, threads and messages.  Timers cut that relation, or
+everything would follow from the start.  So a chain begins with a client's request, a timer, or an event of a socket.
+
+A chain is *on the path* if it serves a client, or does something that an idle server does not.  Chains only decide what
+is folded.  The order is always that of the clock, so a wrong guess can hide a row but never move one.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from .connections import CLIENT, ELSEWHERE, Message, connections_in, messages_of
+from .record.records import Effect
+from .recording import Recording, Step
+
+DISK = ("write", "truncate", "fsync starts", "fsync done", "fsync failed", "fsync folder", "rename to")
+HOUSEKEEPING = re.compile(r"(checkpoint|reserve)[^/]*$")
+"""Kafka's periodic checkpoints, and the files that hold disk space in reserve."""
+
+
+@dataclass(eq=False, repr=False)
+class Entry:
+    """One row of the diagram: a message, or another effect of a step."""
+
+    step: Step
+    effect: Effect
+    message: Message | None = None
+    is_on_path: bool = False
+
+    @property
+    def time(self) -> float:
+        return self.effect.time
+
+
+class Story:
+    """The entries of a recording from the start of the command on, and the chains that are on the path."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.connections = connections_in(recording)
+        self.messages = [message for connection in self.connections for message in messages_of(connection)]
+        self.messages.sort(key=lambda message: message.time)
+        self._entry_of = {each: Entry(each.first_chunk.step, each.first_chunk.effect, each) for each in self.messages}
+        self._idle_titles = {each.decoded.title for each in self.messages if self._is_idle(each)}
+
+        entries = [*self._entry_of.values(), *self._local_entries()]
+        during = [entry for entry in entries if recording.began <= entry.time <= recording.ended]
+        self._unfold_lone_set_up(during)
+        self.paths = [
+            self._path_of(root, chain) for root, chain in self._chains(during).items() if self._matters(chain)
+        ]
+        on_path = [entry for path in self.paths for entry in path]
+        for entry in on_path:
+            entry.is_on_path = True
+        self.entries = sorted(dict.fromkeys([*during, *on_path]), key=lambda entry: entry.time)
+
+    def _is_idle(self, message: Message) -> bool:
+        return self.recording.armed <= message.time < self.recording.began
+
+    def _local_entries(self) -> Iterator[Entry]:
+        """Yield an entry for each effect that is no message.  One that concerns a connection gets the peer's name."""
+        for step, effect in self.recording.effects(*DISK, "event", "fault"):
+            yield Entry(step, effect)
+        for step, effect in self.recording.effects("refused"):
+            yield Entry(step, effect._replace(text=self.recording.node_at.get(effect.numbers[0], ELSEWHERE)))
+        for connection in self.connections:
+            for peer, end in connection.directions():
+                if end.closed_by_peer:
+                    step, effect = end.closed_by_peer
+                    yield Entry(step, effect._replace(text=peer.owner))
+
+    def _unfold_lone_set_up(self, entries: list[Entry]) -> None:
+        """If the client has sent nothing but routine messages, such as PING, then these are what the reader asks about."""
+        of_clients = [entry.message.decoded for entry in entries if entry.message and involves_client(entry.message)]
+        if all(decoded.is_routine for decoded in of_clients):
+            for decoded in of_clients:
+                decoded.is_routine = False
+
+    def _chains(self, entries: list[Entry]) -> dict[Step, list[Entry]]:
+        """Return the entries by the step with which their chain begins."""
+        roots = roots_of(self.recording.steps)
+        chains = defaultdict(list)
+        for entry in entries:
+            chains[roots[entry.step]].append(entry)
+        return chains
+
+    def _matters(self, chain: list[Entry]) -> bool:
+        """Return whether a chain is on the path."""
+        if any(entry.effect.kind in ("event", "fault") for entry in chain):
+            return True
+        messages = [entry.message for entry in chain if entry.message]
+        of_clients = [message.decoded for message in messages if involves_client(message)]
+        if of_clients:
+            return not all(decoded.is_routine for decoded in of_clients)
+        return _stores_data(chain) or any(self._is_unusual(message) for message in messages)
+
+    def _is_unusual(self, message: Message) -> bool:
+        """Return whether a node asks for something that no node has asked for while all were idle."""
+        decoded = message.decoded
+        return not (decoded.is_reply or decoded.is_routine or decoded.title in self._idle_titles)
+
+    def _path_of(self, root: Step, chain: list[Entry]) -> list[Entry]:
+        """Return what is shown of a chain: its timer, its entries without the heartbeats, and the requests it answers."""
+        path = [entry for entry in chain if not _is_noise(entry, root)]
+        requests = [entry.message.request for entry in path if entry.message and entry.message.request]
+        path += [self._entry_of[request] for request in requests]  # a long poll was sent before the chain began
+        if root.trigger == "timer" and any(entry.step.turn is root.turn for entry in path):
+            path.append(Entry(root, Effect("timer", root.time)))
+        return path
+
+
+def roots_of(steps: list[Step]) -> dict[Step, Step]:
+    """Return the step with which each step's chain begins.  If it has several causes, the latest request counts."""
+    roots: dict[Step, Step] = {}
+    for step in sorted(steps, key=_causal_time):
+        causes = step.senders
+        if step.scheduler and step.trigger in ("callback", "thread"):
+            causes = [*causes, step.scheduler]
+        candidates = [roots.get(cause, cause) for cause in causes]
+        roots[step] = max(candidates, key=lambda root: (root.reads_from_client, root.time), default=step)
+    return roots
+
+
+def _causal_time(step: Step) -> float:
+    """Return a time that is later than that of a step's causes.  A step may read bytes that were sent after it began."""
+    return next((effect.time for effect in step.effects if effect.kind == "receive"), step.time)
+
+
+def involves_client(message: Message) -> bool:
+    return CLIENT in (message.source, message.target)
+
+
+def _stores_data(chain: list[Entry]) -> bool:
+    """Return whether a chain changes or syncs a file with data."""
+    effects = (entry.effect for entry in chain if not _is_housekeeping(entry.effect))
+    return any(effect.kind in DISK and effect.kind != "fsync folder" for effect in effects)
+
+
+def _is_housekeeping(effect: Effect) -> bool:
+    return effect.kind in DISK and HOUSEKEEPING.search(effect.text) is not None
+
+
+def _is_noise(entry: Entry, root: Step) -> bool:
+    """Return whether an entry is housekeeping, or a routine message that has led to no event at its receiver."""
+    message = entry.message
+    if message is None:
+        return _is_housekeeping(entry.effect)
+    if not message.decoded.is_routine or (message.decoded.is_probe and root.reads_from_client):
+        return False
+    effects = (effect for chunk in message.received for step in chunk.step.turn for effect in step.effects)
+    return not any(effect.kind == "event" for effect in effects)
