@@ -208,6 +208,12 @@ def test_mini_build_works_without_the_libraries_of_the_tests(from_git, project, 
     assert build("--stage=2", "--timeout-factor=5", "--", from_git / "bin/python", "mine.py").startswith("pass")
 
 
+def test_a_trace_shows_the_installed_source_and_its_chapter(from_git, project):
+    assert "fsync done" in succeed(from_git / "bin/mini", "trace", "redis", cwd=project)
+    page = (project / "trace-redis.html").read_text()
+    assert '"file":"miniredis/server.py"' in page and '"book":["1-redis.md"' in page
+
+
 @pytest.fixture
 def book(from_git, tmp_path):
     """A client of the installed `mini book`."""

@@ -71,6 +71,7 @@ FROM_TABLES = (
     "tests/lab/up/traffic/test_rounds.py",
     "tests/learn/builds/",
     "tests/learn/test_hands.py",
+    "tests/learn/trace/test_built_in.py",
     "tests/ratelimit/idempotency/test_redis_store.py",
     "tests/ratelimit/stores/test_sync_redis.py",
     "tests/ratelimit/test_ledger.py",

@@ -149,9 +149,10 @@ async def kv_handoff(lab: Lab) -> None:
     coordinator, _, victim = _owners_of_cart(lab)
     lab.http(coordinator, "GET", CART)
     lab.begin()
-    lab.do("kill", victim)
+    lab.do("pause", victim)
+    await lab.event("down")
     lab.http(coordinator, "PUT", CART, b"milk", {"Content-Type": "text/plain"})
-    lab.do("start", victim)
+    lab.do("resume", victim)
     await lab.event("hint delivered")
 
 
@@ -207,6 +208,9 @@ async def raft(lab: Lab) -> None:
 
 
 async def raft_election(lab: Lab) -> None:
+    client = await lab.amqp("rabbit-1")
+    await _publish(client)
+    await client.close()
     lab.begin()
     elected = await lab.event("elected")
     lab.do("kill", elected.node)

@@ -19,11 +19,11 @@ class Recorded(NamedTuple):
     files: Mapping[str, bytes]  # empty if the servers did not start
 
 
-def record(wanted: Mapping[str, object], command: Sequence[str], begins_itself: bool = False) -> Recorded:
+def record(wanted: Mapping[str, object], command: Sequence[str], is_built_in: bool = False) -> Recorded:
     """Run `command`, and return the recording.  Nothing of it is left on the disk.
 
-    wanted          fields of `lab.up.run.plan.Wanted`
-    begins_itself   whether the command calls `Folder.begin`, after some preparation that is not to be shown
+    wanted        fields of `lab.up.run.plan.Wanted`
+    is_built_in   whether the command is clients.py, which calls `Folder.begin` itself
     """
     files: dict[str, bytes] = {}
 
@@ -31,14 +31,15 @@ def record(wanted: Mapping[str, object], command: Sequence[str], begins_itself: 
     def recording(run_folder: Path) -> Iterator[None]:
         folder = Folder(run_folder)
         say("recording ...")
-        if not begins_itself:
+        if not is_built_in:
             folder.begin()
         yield
         with suppress(FileNotFoundError):  # the command has removed the run's folder
             files.update(folder.end())
 
+    supervisor = "quiet_supervisor" if is_built_in else "supervisor"
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [])
-    exit_code = run({"redis_server": False, **wanted}, command, f"{__package__}.record.supervisor", recording)
+    exit_code = run({"redis_server": False, **wanted}, command, f"{__package__}.record.{supervisor}", recording)
     signal.pthread_sigmask(signal.SIG_SETMASK, blocked)  # `run` leaves Ctrl-C blocked, but we have a page to write
     return Recorded(exit_code, files)
 
@@ -50,4 +51,4 @@ def record_built_in(trace: BuiltIn) -> Recorded:
     with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
         file.writelines(f"[{name}]\nport = 0\n{lines}\n" for name, lines in tables.items())
         file.flush()
-        return record({"names": [trace.server], "files": [file.name]}, command, begins_itself=True)
+        return record({"names": [trace.server], "files": [file.name]}, command, is_built_in=True)

@@ -107,7 +107,8 @@ class Story:
         path = [entry for entry in chain if not _is_noise(entry, root)]
         requests = [entry.message.request for entry in path if entry.message and entry.message.request]
         path += [self._entry_of[request] for request in requests]  # a long poll was sent before the chain began
-        if root.trigger == "timer" and any(entry.step.turn is root.turn for entry in path):
+        first_effects = {entry.effect.kind for entry in path if entry.step.turn is root.turn}
+        if root.trigger == "timer" and first_effects and "event" not in first_effects:  # an event speaks for itself
             path.append(Entry(root, Effect("timer", root.time)))
         return path
 
@@ -144,11 +145,9 @@ def _is_housekeeping(effect: Effect) -> bool:
 
 
 def _is_noise(entry: Entry, root: Step) -> bool:
-    """Return whether an entry is housekeeping, or a routine message that has led to no event at its receiver."""
-    message = entry.message
-    if message is None:
+    """Return whether an entry is folded even in a chain that is on the path."""
+    if entry.message is None:
         return _is_housekeeping(entry.effect)
-    if not message.decoded.is_routine or (message.decoded.is_probe and root.reads_from_client):
-        return False
-    effects = (effect for chunk in message.received for step in chunk.step.turn for effect in step.effects)
-    return not any(effect.kind == "event" for effect in effects)
+    decoded = entry.message.decoded
+    serves_request = decoded.is_probe and root.reads_from_client
+    return decoded.is_routine and not serves_request

@@ -51,7 +51,7 @@ class Trace:
         recording = self.recording
         if recording.is_full:
             seconds = max(recording.ended - recording.began, 0)
-            yield f"The recording stopped after {seconds:.1f} s, at its limit of {MEGABYTES_MAX} MB a node. The command went on."
+            yield f"The recording stopped after {seconds:.1f} s, at {MEGABYTES_MAX} MB from one node. The command went on."
         if not any(message.source == CLIENT for message in self.story.messages):
             yield "No client has sent anything to these servers."
         if self.undecoded_bytes:

@@ -42,6 +42,8 @@ def read(reader: Reader) -> None:
     if errors:
         message.is_error = True
         message.detail = [" ".join(sorted(errors))]
+    if len(request.values_of("api_key")) > 1:
+        message.protocol = "Kafka's messages, with our own use of its Envelope: all requests to a controller have one."
     if api.name == "MetadataFetch":
         _explain_metadata_fetch(reader)
 
@@ -84,7 +86,7 @@ def _read_header_and_body(reader: Reader, end: int, is_enveloped: bool = False) 
         length = reader.number("length of client_id", "h")
         reader.raw("client_id", max(length, 0))
         reader.requests[message.values_of("correlation_id")[0]] = message
-    else:
+    elif not is_enveloped:  # our controllers put a response into the Envelope without its header
         reader.number("correlation_id", "i")
         message.answers(reader.requests[message.values_of("correlation_id")[0]])
     request = message.request or message
@@ -93,7 +95,8 @@ def _read_header_and_body(reader: Reader, end: int, is_enveloped: bool = False) 
     api = APIS[request.values_of("api_key")[level]]
     version = request.values_of("api_version")[level]
     body = Body(reader, version, is_compact=version >= api.first_flexible)
-    if body.is_compact and (reader.is_dialler or api.response_header_version(version)):
+    has_tagged_header = reader.is_dialler or (api.response_header_version(version) and not is_enveloped)
+    if body.is_compact and has_tagged_header:
         body.tagged_fields([])
     if version in api.served:
         body.struct(api.request if reader.is_dialler else api.response)

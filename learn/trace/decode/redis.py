@@ -84,7 +84,10 @@ def _read_reply(reader: Reader) -> None:
     if kind in b"+-":
         message.title, _, rest = words[0].partition(b" ")
         message.detail = [rest]
-        message.is_error = kind == b"-"
+    if kind == b"-":
+        message.is_error = True
+        if message.title in (b"WRONGPASS", b"NOAUTH"):  # clients expect other errors during their set-up
+            message.is_routine = False
 
 
 def _read_value(reader: Reader) -> list[bytes]:

@@ -28,7 +28,8 @@ from .sources import module_docstring
 
 HERE = Path(__file__).parent
 COLOURS = Path(lab.up.page.__file__).with_name("static") / "base.css"
-CALLS_MAX = 25_000  # on one page
+CALLS_MAX = 20_000  # on one page
+CALLS_MAX_FOR_BACKGROUND = 8_000  # a page that has so many calls gets no further code of folded rows
 FIELDS_MAX = 120  # of one message
 FIELD_BYTES_MAX = 64
 VALUE_BYTES_MAX = 120
@@ -145,9 +146,10 @@ class Page:
             fields.append(
                 ShownField(0, "…", f"{count_of(len(decoded.fields) - FIELDS_MAX, 'fields are')} left out", "")
             )
+        connection = self._connection_numbers[message.connection]
         size = count_of(decoded.end - decoded.start, "bytes")
         return Details(
-            place=f"{message.source} → {message.target} · {size} on connection {self._connection_numbers[message.connection]}",
+            place=f"{message.source} → {message.target} · {size} on connection {connection}",
             doc=inspect.cleandoc(decoded.doc).partition("\n\n")[0],
             protocol=decoded.protocol,
             fields=fields,
@@ -157,8 +159,9 @@ class Page:
     def _turns_of(self, steps: list[Step], entry: Entry) -> list[int | None]:
         """Return the numbers of the turns of these steps.  Add those that are new, while the page has room."""
         first_steps = list(dict.fromkeys(step.turn[0] for step in steps))
+        calls_max = CALLS_MAX if entry.is_on_path else CALLS_MAX_FOR_BACKGROUND
         for step in first_steps:
-            if step not in self._turn_numbers and self.code.call_count < CALLS_MAX:
+            if step not in self._turn_numbers and self.code.call_count < calls_max:
                 self._turn_numbers[step] = self.code.add(step.turn, entry.is_on_path)
         return list(dict.fromkeys(self._turn_numbers.get(step) for step in first_steps))
 

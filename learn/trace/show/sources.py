@@ -32,7 +32,7 @@ class Source(TypedDict):
 
 
 def source_of(file: str, name: str, first_line: int) -> Source:
-    """Return the function that begins in this line.  If the file has none there, such as for a class body, it has no lines."""
+    """Return the function that begins in this line.  The body of a class gets no lines."""
     source = Source(file=file, name=name, first_line=first_line, purpose="", html=[], book=EXPLAINED.get((file, name)))
     definition = _definitions_in(file).get(first_line)
     if definition:
