@@ -151,6 +151,7 @@ async def kv_handoff(lab: Lab) -> None:
     lab.begin()
     lab.do("pause", victim)
     await lab.event("down")
+    await asyncio.sleep(3)  # gossip takes a few rounds to tell the coordinator
     lab.http(coordinator, "PUT", CART, b"milk", {"Content-Type": "text/plain"})
     lab.do("resume", victim)
     await lab.event("hint delivered")

@@ -21,7 +21,7 @@ RUN_BYTES = 8
 VALUE = rb"""(?:"((?:\\.|[^"\\])+)"|'([^']+)'|([^\s"'&;,)}\x00-\x1f]+))"""
 IN_DATA = (
     re.compile(rb"://[^/\s:@]*:([^/\s]+)@"),  # in a URL
-    re.compile(rb"""(?i)(?:password|password_hash|passwd|secret)["']? ?[=:] ?""" + VALUE),  # JSON, forms, properties
+    re.compile(rb"""(?i)(?:password|password_hash|passwd|secret)["']?\s*[=:]\s*""" + VALUE),  # JSON, forms, properties
 )
 OPTION = rb"(?:-a|(?i:auth|--?[\w-]*(?:pass|password|secret|token)|requirepass|masterauth|bearer|basic))"
 IN_COMMANDS = (

@@ -17,8 +17,8 @@ from .record.records import Effect
 from .recording import Recording, Step
 
 DISK = ("write", "truncate", "fsync starts", "fsync done", "fsync failed", "fsync folder", "rename to")
-HOUSEKEEPING = re.compile(r"(checkpoint|reserve)[^/]*$")
-"""Kafka's periodic checkpoints, and the files that hold disk space in reserve."""
+HOUSEKEEPING = re.compile(r"(checkpoint|reserve|/durable-\d)[^/]*$")
+"""Kafka's periodic checkpoints, the files that hold disk space in reserve, and RabbitMQ's marks of what is durable."""
 
 
 @dataclass(eq=False, repr=False)
@@ -98,8 +98,8 @@ class Story:
         return _stores_data(chain) or any(self._is_unusual(message) for message in messages)
 
     def _is_unusual(self, message: Message) -> bool:
-        """Return whether a node asks for something that no node has asked for while all were idle."""
-        decoded = message.decoded
+        """Return whether a message is, or answers, a request that no node has sent while all were idle."""
+        decoded = message.decoded.request or message.decoded
         return not (decoded.is_reply or decoded.is_routine or decoded.title in self._idle_titles)
 
     def _path_of(self, root: Step, chain: list[Entry]) -> list[Entry]:

@@ -44,6 +44,7 @@ class Trace:
                 mask.add(password)
             if message.source == CLIENT:
                 mask.search(decoded.stream[decoded.start : decoded.end])
+                mask.search(b"".join(decoded.values_of("chunk")))  # an HTTP body may be cut anywhere
         return mask
 
     def warnings(self) -> Iterator[str]:

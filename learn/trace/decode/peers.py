@@ -131,7 +131,9 @@ def _read_kv_request(reader: Reader) -> str:
 
 def _read_kv_reply(reader: Reader) -> str:
     """Read one reply, and return "ok" or the name of its error."""
-    reader.message.answers(reader.requests.get(reader.packed("request number")))
+    request = reader.requests.get(reader.packed("request number"))
+    if reader.message.request is None or reader.message.is_routine:  # a frame is routine only if all its replies are
+        reader.message.answers(request)
     error = reader.packed("error")
     reader.packed("result")
     if error:

@@ -1,0 +1,126 @@
+"""The built-in traces on real processes: each shows what its chapter says, in the order that the server guarantees."""
+
+import re
+import signal
+from functools import cache
+
+import pytest
+
+from mini_infra.learn.trace.catalogue import TRACES, find
+from mini_infra.learn.trace.running import record_built_in
+from mini_infra.learn.trace.show.code import major_calls
+from mini_infra.learn.trace.show.page import Page
+from mini_infra.learn.trace.trace import Trace
+from tests.effort import THOROUGH
+from tests.learn.trace.scripted import labels
+from tests.test_readmes import ROOT
+
+pytestmark = pytest.mark.slow
+
+ORDINARY = TRACES[::2]
+USUAL = [*ORDINARY, find("raft-election")]
+SHOWS = {
+    "redis": ["SET greeting hello", "write", "fsync starts", "fsync done", "OK"],
+    "redis-failover": ["Cut ha-1 off", "SET stock 6 (never read)", "votes for", "is promoted", "GET stock", "reply 7"],
+    "ratelimit": ["GET /auth", "EVALSHA", "200 OK"],
+    "ratelimit-outage": ["Killed redis", "200 OK", "503 Service Unavailable"],
+    "lb": ["GET /hello", "GET /hello", "200 OK", "200 OK"],
+    "lb-retry": ["Killed demo-1", "demo-1 refuses the connection", "GET /hello", "200 OK"],
+    "kv": ["PUT", "put", "write", "ok", "204 No Content"],
+    "kv-handoff": ["Paused", "dead", "PUT", "204 No Content", "Resumed", "hint"],
+    "rabbit": ["basic.publish", "write", "fsync done", "basic.ack", "basic.deliver", "basic.ack"],
+    "rabbit-redelivery": ["redelivered=False", "client has closed a connection", "redelivered=True"],
+    "raft": ["basic.publish", "AppendEntries", "fsync done", "fsync done", "basic.ack"],
+    "raft-election": ["Killed", "RequestPreVote", "RequestVote", "VoteReply", "is the leader"],
+    "kafka": ["Produce acks=-1", "Fetch response", "Fetch fetch_offset=2", "Produce response"],
+    "kafka-failover": ["Killed", "is fenced", "now leads orders-0", "Produce response base_offset=1"],
+}
+"""Words of the rows that are open at first, in their order."""
+
+PLANT = """
+import sys
+if any(word.endswith((".forker", ".record.node")) for word in sys.orig_argv):
+    from lab.faults.planted import bugs_of
+    planted = bugs_of("redis")["reply-before-fsync"].changes[0].applied()
+    planted.__enter__()
+"""
+
+
+def run(name):
+    try:
+        recorded = record_built_in(find(name))
+    finally:
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    assert recorded.exit_code == 0
+    return Page(Trace(recorded.files, [name]))
+
+
+page_of = cache(run)
+
+
+def rows_of(page):
+    """Return all rows from top to bottom, each as the node that acts and its label."""
+    rows = map(page.diagram.row_of, page.diagram.entries.values())
+    return [(getattr(row, "source", None) or row.lane, f"{row.text} {row.detail}") for row in rows]
+
+
+def has_in_order(wanted, texts):
+    remaining = iter(texts)
+    return all(any(words in text for text in remaining) for words in wanted)
+
+
+@pytest.mark.parametrize("name", [trace.name for trace in (TRACES if THOROUGH else USUAL)])
+def test_a_trace_shows_its_story_with_all_bytes_decoded_and_no_reply_above_its_request(name):
+    page = page_of(name)
+    assert has_in_order(SHOWS[name], labels(page)), labels(page)
+    assert list(page.trace.warnings()) == []
+    messages = [entry.message for entry in page.diagram.entries.values() if entry.message]
+    for position, message in enumerate(messages):
+        assert message.request not in messages[position:]
+        assert message.decoded.values_of("not decoded") == []
+
+
+@pytest.mark.parametrize("trace", ORDINARY, ids=lambda trace: trace.name)
+def test_a_chapter_draws_rows_of_its_trace_and_names_its_failure(trace):
+    (chapter,) = ROOT.glob(f"learn/{trace.chapter}-*.md")
+    section = chapter.read_text().partition("\n## Follow one request\n")[2].partition("\n## ")[0]
+    drawn = set(re.findall(r"[│┤●]  ([\w.-]+)", section))
+    assert drawn and drawn <= {label.split()[0] for label in labels(page_of(trace.name))}
+    assert re.findall(r"mini trace ([\w-]+)", section) == [
+        each.name for each in TRACES if each.chapter == trace.chapter
+    ]
+
+
+def test_a_planted_bug_puts_the_reply_of_redis_above_its_fsync(tmp_path, monkeypatch):
+    assert not has_in_order(["OK", "fsync done"], labels(page_of("redis")))
+    (tmp_path / "sitecustomize.py").write_text(PLANT)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    shown = labels(run("redis"))
+    assert has_in_order(["SET", "OK"], shown)
+    assert not has_in_order(["fsync done", "OK"], shown)
+
+
+@pytest.mark.parametrize("follower", ["kafka-2", "kafka-3"])
+def test_with_acks_all_a_follower_has_the_record_before_the_response(follower):
+    rows = [
+        f"{node} {label}" for node, label in rows_of(page_of("kafka")) if "write" not in label or "orders-0" in label
+    ]
+    wanted = ["client Produce", f"{follower} write", f"{follower} Fetch fetch_offset=2", "kafka-1 Produce response"]
+    assert has_in_order(wanted, rows), rows
+
+
+def test_the_high_watermark_of_kafka_moves_with_the_second_follower():
+    code = page_of("kafka").code
+    calls = [call for turn in code.turns for call in major_calls(turn["calls"])]
+    rule = [call for call in calls if code.sources[call.source]["name"] == "high_watermark"]
+    assert {("2", "→ 1"), ("2", "→ 2")} <= {(call.arguments["leader_end"], call.outcome) for call in rule}
+    assert code.sources[rule[0].source]["book"].page == "7-kafka.md"
+
+
+def test_a_vote_of_raft_is_on_disk_before_it_is_sent():
+    rows = rows_of(page_of("raft-election"))
+    voted = next(position for position, (_, label) in enumerate(rows) if re.match("VoteReply.*granted=True", label))
+    voter, vote = rows[voted]
+    asked = [label for _, label in rows].index(f"RequestVote {vote.split()[1]}")
+    between = [label for node, label in rows[asked:voted] if node == voter and "journal" in label]
+    assert has_in_order(["write", "fsync starts", "fsync done"], between), rows

@@ -1,0 +1,100 @@
+"""`mini trace` with a user's own client, and its page in Chromium."""
+
+import hashlib
+import os
+import subprocess
+import sys
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from cli.main import main
+from lab.processes.child import environment, our_program
+from mini_infra.learn.trace.catalogue import TRACES
+from tests.learn.trace.scripted import leaked
+
+PASSWORDS = [b"Zq7xKv9wLm3tRb5y", b"Hj2nPc8dWs4fGu6e", b"Ty1oMa5iXk9rVz3q"]
+MARKUP = "</script><img src=x>"
+CLIENT = f"""
+import os, sys, redis
+client = redis.from_url(os.environ["REDIS_URL"])
+client.set("greeting", "{MARKUP}")
+print(client.get("greeting").decode())
+client.config_set("masterauth", {PASSWORDS[1]})
+client.execute_command("ACL SETUSER ann on", b">" + {PASSWORDS[2]})
+client.config_get("requirepass")
+sys.exit(3)
+"""
+
+
+def test_without_a_name_the_built_in_traces_are_listed():
+    lines = CliRunner().invoke(main, ["trace"]).output.splitlines()
+    assert {trace.name for trace in TRACES} <= {line.split()[0] for line in lines if line}
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [("rafft", "Did you mean"), ("lb curl localhost", "after `--`"), ("lb -o /no/such/page.html", "cannot write into")],
+)
+def test_a_mistake_is_explained_before_anything_starts(words, advice):
+    result = CliRunner().invoke(main, ["trace", *words.split()])
+    assert result.exit_code != 0
+    assert advice in result.output
+
+
+@pytest.fixture(scope="module")
+def traced(tmp_path_factory):
+    project = tmp_path_factory.mktemp("project")
+    temporary = tmp_path_factory.mktemp("tmp")
+    (project / "mini.toml").write_text(f'[redis]\nport = 0\nsettings.requirepass = "{PASSWORDS[0].decode()}"\n')
+    (project / "client.py").write_text(CLIENT)
+    command = our_program("cli.main", "trace", "--", sys.executable, "client.py")
+    variables = environment() | {"TMPDIR": str(temporary)}
+    result = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True, timeout=180)
+    return SimpleNamespace(result=result, file=project / "trace.html", temporary=temporary)
+
+
+@pytest.mark.slow
+def test_the_client_keeps_its_output_and_exit_code_and_only_a_private_page_is_left(traced):
+    assert (traced.result.stdout, traced.result.returncode) == (f"{MARKUP}\n", 3), traced.result.stderr
+    assert "GET greeting" in traced.result.stderr
+    assert os.listdir(traced.temporary) == []
+    assert traced.file.stat().st_mode & 0o777 == 0o600
+    assert "Set for tracing: fast-paths = no" in traced.file.read_text()
+
+
+@pytest.mark.slow
+def test_no_variable_of_the_server_gives_a_password_away(traced):
+    hashes = [hashlib.sha256(password).hexdigest().encode() for password in PASSWORDS]
+    for secret in [*PASSWORDS, *hashes]:
+        assert leaked(secret, traced.file.read_text() + traced.result.stderr) == []
+
+
+@pytest.mark.page
+def test_a_reader_steps_through_the_page_and_searches_it(traced):
+    from playwright.sync_api import sync_playwright
+
+    from tests.page.chromium import LAUNCH
+
+    with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
+        page = browser.new_page()
+        errors = []
+        page.on("pageerror", lambda error: errors.append(error.stack))
+        page.on("console", lambda message: errors.append(message.text))
+        page.on("request", lambda request: request.url == traced.file.as_uri() or errors.append(request.url))
+        page.goto(traced.file.as_uri())
+        assert page.inner_text("aside h2") == f"SET greeting {MARKUP}"
+        assert page.locator("img").count() == 0
+        assert page.locator(".call[open] .chapter").first.inner_text() == "chapter 1"
+        page.keyboard.press("ArrowRight")
+        assert page.inner_text("aside h2").startswith("write")
+
+        page.keyboard.press("/")
+        page.keyboard.type("setinfo")  # a folded row
+        assert page.locator(".seq-row[aria-current]").is_visible()
+        assert page.inner_text("aside h2").startswith("CLIENT SETINFO")
+        page.fill("#search", "Database.changed")
+        assert page.locator(".call.found .line.ran").first.is_visible()
+        assert errors == []

@@ -1,0 +1,115 @@
+"""A password appears on no page, whichever way it has come.  test_command.py tries that on real servers."""
+
+import struct
+from base64 import b64encode
+
+import pytest
+
+from lab.faults.rabbit import wire as amqp
+from lab.faults.redis.wire import encode
+from mini_infra.learn.trace.masking import Mask
+from tests.learn.trace.scripted import Script, labels, leaked
+
+PASSWORD = b"Zq7xKv9wLm3tRb5y"
+
+
+def command(text):
+    return encode((text % PASSWORD).split())
+
+
+def sized(data):
+    return len(data).to_bytes(4) + data
+
+
+def start_ok(mechanism, response):
+    return b"AMQP\0\0\x09\x01" + amqp.frame(1, 0, amqp.method("connection.start-ok", {}, mechanism, response, "en_US"))
+
+
+def chunked(*chunks):
+    body = b"".join(b"%x\r\n%b\r\n" % (len(chunk), chunk) for chunk in (*chunks, b""))
+    return b"PUT /api/users/ann HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n" + body
+
+
+REQUESTS = {
+    "auth": command(b"AUTH %b"),
+    "auth with a user": command(b"auth ann %b"),
+    "inline": b'AUTH "%b"\r\n' % PASSWORD,
+    "hello": command(b"HELLO 3 AUTH ann %b SETNAME shop"),
+    "config": command(b"CONFIG SET maxmemory 0 requirepass %b"),
+    "acl": command(b"ACL SETUSER ann on >%b"),
+    "migrate": command(b"MIGRATE host 1 key 0 9 AUTH2 ann %b"),
+    "auth-pass": command(b"SENTINEL SET mymaster auth-pass %b"),
+    "url": command(b"SET broker amqp://ann:%b@host"),
+    "basic": b"GET / HTTP/1.1\r\nAuthorization: Basic %b\r\n\r\n" % b64encode(b"ann:" + PASSWORD),
+    "bearer": b"GET / HTTP/1.1\r\nAuthorization: Bearer %b\r\n\r\n" % PASSWORD,
+    "json": chunked(b'{"password"  :\n "%b"}' % PASSWORD),
+    "json in chunks": chunked(b'{"password":', b'"%b"}' % PASSWORD),
+    "plain": start_ok("PLAIN", b"\0ann\0" + PASSWORD),
+    "amqplain": start_ok("AMQPLAIN", b"\x08PASSWORDS" + sized(PASSWORD) + b"\x05LOGINS" + sized(b"ann")),
+    "sasl": sized(struct.pack(">hhih", 36, 0, 1, 0) + sized(b"\0ann\0" + PASSWORD)),
+    "sasl without a header": sized(b"\0ann\0" + PASSWORD),
+}
+
+
+def assert_is_masked_everywhere(script, *typed):
+    """The password is also sent as ordinary data, where only its earlier appearance can give it away."""
+    _, asked = script.ask(command(b"SET copy %b"))
+    script.step("a", "write", 16, text="log", data=PASSWORD, after=asked)
+    page = script.page(*typed)
+    assert "SET copy ****************" in labels(page)
+    assert leaked(PASSWORD, page.html()) == []
+    assert leaked(b64encode(b"ann:" + PASSWORD), page.html()) == []
+
+
+@pytest.mark.parametrize("name", REQUESTS)
+def test_a_password_in_a_request_is_masked(name):
+    script = Script()
+    script.ask(REQUESTS[name])
+    assert_is_masked_everywhere(script)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("requirepass", b"%b"),
+        ("default_pass", b"%b"),
+        ("user", b"ann on >%b ~*"),
+        ("sentinel", b"auth-pass mymaster %b"),
+        ("sasl.jaas.config", b'Module required user_ann="%b";'),
+    ],
+)
+def test_a_password_in_a_setting_is_masked(name, value):
+    script = Script()
+    script.step("a", "setting", text=name, data=value % PASSWORD)
+    assert_is_masked_everywhere(script)
+
+
+@pytest.mark.parametrize(
+    "line", ["cli -a %s", "cli --password=%s", "curl -u ann:%s", "cli -X sasl.password=%s", "X_AUTH=%s"]
+)
+def test_a_password_on_the_command_line_is_masked(line):
+    line %= PASSWORD.decode()
+    assert_is_masked_everywhere(Script(), *line.split())
+    assert_is_masked_everywhere(Script(), "sh", "-c", line)
+
+
+def test_a_password_is_masked_before_its_text_is_cut():
+    mask = Mask()
+    mask.add(PASSWORD)
+    assert mask.text([b"key=" + PASSWORD], size_max=7) == "key=***…"
+
+
+@pytest.mark.parametrize("before", [b"", b"a", b"ab"])
+def test_a_password_is_masked_at_each_offset_in_base64(before):
+    mask = Mask()
+    mask.add(PASSWORD)
+    assert "*" * 20 in mask.text([b64encode(before + PASSWORD + b"after")], size_max=100)
+
+
+def test_after_bytes_that_are_not_decoded_no_data_is_shown():
+    script = Script()
+    _, asked = script.ask(command(b"AUTH %b")[:-1])
+    script.step("a", "write", 16, text="log", data=PASSWORD, after=asked)
+    html = script.page().html()
+    assert "bytes were not decoded" in html
+    assert leaked(PASSWORD, html) == []

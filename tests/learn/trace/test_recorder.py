@@ -1,0 +1,115 @@
+"""The recorder, on functions of this file.  These tests are quick, so they run on each supported Python."""
+
+import asyncio
+import sys
+
+import pytest
+
+from mini_infra.learn.trace.record import calls, folder
+from mini_infra.learn.trace.record.steps import Recorder, RecordingLoop
+from mini_infra.learn.trace.recording import Recording, walk
+from mini_infra.learn.trace.story import roots_of
+
+
+@pytest.fixture
+def record(tmp_path, monkeypatch):
+    """A function that runs a coroutine on the recording loop, and returns the steps."""
+    monkeypatch.setattr(calls, "_recorded_file", lambda path, _: "here" if path == __file__ else "")
+    monkeypatch.setattr(calls, "PERIOD_S", 10**12)
+    monkeypatch.setattr(folder, "TAIL_S", 0)
+
+    def run(program):
+        files = folder.Folder(tmp_path)
+        files.mark(folder.ARMED)
+        with asyncio.Runner(loop_factory=lambda: RecordingLoop(Recorder(files, "a"))) as runner:
+            runner.run(program)
+        return Recording(files.end()).steps
+
+    former = sys.gettrace()
+    yield run
+    sys.settrace(former)
+
+
+def calls_of(name, steps):
+    return [call for step in steps for call in walk(step.calls) if call.name.endswith(name)]
+
+
+def half(number):
+    if number % 2:
+        raise ValueError
+    result = number // 2
+    return result
+
+
+def test_a_call_has_its_arguments_lines_values_and_outcome(record):
+    async def main():
+        half(6)
+        await asyncio.sleep(0)
+        with pytest.raises(ValueError):
+            half(1)
+
+    steps = record(main())
+    even, odd = calls_of("half", steps)
+    lines = {line - even.first_line: values for line, values in even.lines.items()}
+    assert (even.arguments, lines, even.outcome) == (
+        {"number": ["6"]},
+        {1: {}, 3: {"result": ["3"]}, 4: {}},
+        ["→ ", "3"],
+    )
+    assert odd.outcome == ["raises ValueError"]
+    assert [call.outcome for call in calls_of("main", steps)] == [["waits"], []]
+
+
+def test_a_chain_goes_through_a_thread_and_ends_at_a_timer(record):
+    async def main():
+        half(2)
+        await asyncio.to_thread(int)
+        half(4)
+        await asyncio.sleep(0.001)
+        half(6)
+
+    steps = record(main())
+    first, after_thread, after_timer = (roots_of(steps)[step] for step in steps if calls_of("half", [step]))
+    assert after_thread is first
+    assert after_timer.trigger == "timer"
+
+
+def test_a_coroutine_is_followed_after_its_callee_has_caught_a_cancellation(record):
+    async def stubborn():
+        asyncio.current_task().cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await asyncio.sleep(1)
+
+    async def main():
+        await stubborn()
+        half(2)
+
+    assert len(calls_of("half", record(main()))) == 1
+
+
+def test_recording_runs_no_code_of_the_server(record):
+    touched = []
+
+    class Touchy:
+        value = property(touched.append, lambda *_: None)
+
+        def __repr__(self):
+            touched.append(self)
+            return ""
+
+    async def main():
+        items = iter([1, 2])
+        touchy = Touchy()
+        touchy.value = 1
+        assert list(items) == [1, 2]
+
+    record(main())
+    assert touched == []
+
+
+def test_a_busy_function_is_cut_and_its_step_says_so(record):
+    async def main():
+        list(map(half, [2] * 1000))
+
+    steps = record(main())
+    assert len(calls_of("half", [step for step in steps if step.is_cut])) == calls.CALLS_MAX
