@@ -153,6 +153,7 @@ async def kv_handoff(lab: Lab) -> None:
     await lab.event("down")
     await asyncio.sleep(3)  # gossip takes a few rounds to tell the coordinator
     lab.http(coordinator, "PUT", CART, b"milk", {"Content-Type": "text/plain"})
+    await lab.event("hint kept")
     lab.do("resume", victim)
     await lab.event("hint delivered")
 

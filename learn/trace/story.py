@@ -45,6 +45,7 @@ class Story:
         self.messages.sort(key=lambda message: message.time)
         self._entry_of = {each: Entry(each.first_chunk.step, each.first_chunk.effect, each) for each in self.messages}
         self._idle_titles = {each.decoded.title for each in self.messages if self._is_idle(each)}
+        self._idle_titles.add("Fetch")  # Kafka's followers poll all the time, but only once there is a topic
 
         entries = [*self._entry_of.values(), *self._local_entries()]
         during = [entry for entry in entries if recording.began <= entry.time <= recording.ended]

@@ -67,11 +67,11 @@ class Trace:
         """Yield a sentence for each thing that tracing changes or leaves out."""
         for change in sorted({effect.text for _, effect in self.recording.effects("changed setting")}):
             yield f"Set for tracing: {change}."
-        yield "The servers run on asyncio's own event loop instead of uvloop, and about ten times slower than usual."
+        yield "The servers run on asyncio's own event loop instead of uvloop. Tracing makes them much slower."
         yield "A message stands where its first byte was sent. One from a client stands where that byte was read."
         yield (
-            f"Each function is recorded for {CALLS_MAX} calls in {PERIOD_S} seconds, and each call for {LINES_MAX} lines. "
-            "A step that went beyond that says so."
+            f"Each function is recorded for up to {CALLS_MAX} calls in {PERIOD_S} seconds, and for fewer in a flood. "
+            f"Each call is recorded for {LINES_MAX} lines. A step that went beyond that says so."
         )
         yield "A long value is cut at the sign …, and a line in a loop shows the last value that it assigned."
         yield (

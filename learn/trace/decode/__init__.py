@@ -48,7 +48,7 @@ def decode(from_dialler: bytes, from_listener: bytes) -> tuple[list[Decoded], li
 
 def _read_all(protocol: Protocol, reader: Reader) -> list[Decoded]:
     """Return the messages of one direction.  What cannot be decoded is one last message without fields."""
-    messages = []
+    messages: list[Decoded] = []
     start = 0
     while start < len(reader.data) and len(messages) < MESSAGES_MAX:
         reader.message = Decoded(reader.data, start, protocol=protocol.about)

@@ -2,7 +2,8 @@
 
 import re
 
-from minirabbit.wire.methods import METHODS
+import minirabbit.wire.methods  # noqa: F401  its declarations fill METHODS
+from minirabbit.wire.declaring import METHODS
 from minirabbit.wire.properties import PROPERTIES, properties_of
 
 from .reader import Reader

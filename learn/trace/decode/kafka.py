@@ -17,6 +17,7 @@ from .reader import Decoded, Reader
 
 SUMMARY = ("group_id", "acks", "fetch_offset", "high_watermark", "record_count", "committed_offset")
 ROUTINE = re.compile(r"ApiVersions|Metadata|Sasl\w+|InitProducerId|FindCoordinator|\w*Heartbeat|\w*Telemetry\w*")
+ERRORS = {error.value: error for error in ErrorCode}
 RECORDS_MAX = 20  # of each batch
 
 
@@ -152,7 +153,8 @@ class Body:
         if not isinstance(field.item, Wire):
             self.struct(field.item)
         elif field.name.endswith("error_code"):
-            reader.add(field.name, ErrorCode(int.from_bytes(reader.peek(2), signed=True)), 2)
+            code = int.from_bytes(reader.peek(2), signed=True)
+            reader.add(field.name, ERRORS.get(code, code), 2)
         elif field.item.name == "uuid":
             reader.add(field.name, reader.peek(16).hex(), 16)
         elif field.item.code:

@@ -24,6 +24,8 @@ from ..values import Description, describe, describe_named
 from .records import Call
 
 CALLS_MAX = 200  # of each function, in each period
+FLOOD_CALLS = 400  # after so many in all, the next limit holds instead
+FLOODED_CALLS_MAX = 10
 PERIOD_S = 2
 LINES_MAX = 500  # of each call
 DEPTH_MAX = 60
@@ -36,23 +38,51 @@ CODECS_AND_SETTINGS = re.compile(r"/(wire|settings)/")
 ASSIGNMENT = re.compile(r"\s*([\w.]+(?:, [\w.]+)*)(?:: [^=]+)? [-+|]?= ")
 
 
+class Budget:
+    """Counts the recorded calls of each function, which is known by the id of its code.
+
+    A function that the client has flooded gets a smaller budget, or it would fill the recording with repetitions.
+    One that also runs in an idle server keeps its budget, so that it is still seen after a long wait.
+    """
+
+    def __init__(self) -> None:
+        self._period = 0.0
+        self._in_period: Counter[int] = Counter()
+        self._in_all: Counter[int] = Counter()
+        self._idle_functions: set[int] = set()
+
+    def refill(self, is_idle: bool) -> None:
+        """Begin a new period if it is due.  `is_idle` says that the client has not started yet."""
+        if is_idle:
+            self._idle_functions.update(self._in_period)
+        period = time.monotonic() // PERIOD_S
+        if period != self._period:
+            self._period = period
+            self._in_all.update(self._in_period)
+            self._in_period.clear()
+
+    def take(self, function: int) -> bool:
+        """Count a call, and return whether it may be recorded."""
+        is_flooded = self._in_all[function] >= FLOOD_CALLS and function not in self._idle_functions
+        calls_max = FLOODED_CALLS_MAX if is_flooded else CALLS_MAX
+        if self._in_period[function] >= calls_max:
+            return False
+        self._in_period[function] += 1
+        return True
+
+
 class Tracer:
     """Builds the tree of the calls in one step."""
 
     def __init__(self) -> None:
         self.stack: list[list[Call | int]] = [[]]  # the children of the step, and of each call that has not returned
         self.is_cut = False
-        self._spent: Counter[int] = Counter()
-        self._period = 0.0
+        self.budget = Budget()
 
     def begin_step(self) -> None:
-        """Begin an empty tree, and refill the budgets if a new period has begun."""
+        """Begin an empty tree."""
         self.stack = [[]]
         self.is_cut = False
-        period = time.monotonic() // PERIOD_S
-        if period != self._period:
-            self._period = period
-            self._spent.clear()
 
     def on_call(self, frame: FrameType, _event: str, _argument: object) -> LineTracer | None:
         """Add a call to the tree, and return the trace function for its lines.  Return None if it is not recorded."""
@@ -61,10 +91,9 @@ class Tracer:
         file = _recorded_file(code.co_filename, code.co_qualname)
         if not file:
             return None
-        if self._spent[id(code)] >= CALLS_MAX or len(self.stack) > DEPTH_MAX:
+        if not self.budget.take(id(code)) or len(self.stack) > DEPTH_MAX:
             self.is_cut = True
             return None
-        self._spent[id(code)] += 1
         call = Call(file, code.co_qualname, code.co_firstlineno, _arguments_of(frame), {}, [], [])
         self.stack[-1].append(call)
         self.stack.append(call.children)

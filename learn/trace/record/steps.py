@@ -17,7 +17,7 @@ from typing import Any
 import msgpack
 
 from .calls import Tracer
-from .folder import ARMED, ENDED, Folder, Output
+from .folder import ARMED, BEGAN, ENDED, Folder, Output
 from .records import Effect, StepRecord, Trigger
 
 
@@ -65,6 +65,7 @@ class Recorder:
         self.current.effects = effects
         self._tracer.begin_step()
         if self._folder.has(ARMED):
+            self._tracer.budget.refill(is_idle=not self._folder.has(BEGAN))
             sys.settrace(self._tracer.on_call)
         try:
             callback(*arguments)
