@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+HEADING_MARK = re.compile(r"\A# |\n##+ ")
 MENTION = re.compile(r'(?:quote: |\(\.\./)(\S+\.py)\S* "?([\w.]+)')
 """A file and a function, in one of the marks that learn/pages.py explains."""
 
@@ -19,7 +20,7 @@ def _read_chapters() -> dict[tuple[str, str], Place]:
     """Return the first place that mentions each function, by its file and its name."""
     places: dict[tuple[str, str], Place] = {}
     for chapter in sorted(Path(__file__).parents[1].glob("[1-9]-*.md")):
-        for section in f"\n{chapter.read_text(encoding='utf-8')}".split("\n## "):
+        for section in HEADING_MARK.split(chapter.read_text(encoding="utf-8")):
             heading = section.partition("\n")[0]
             for file, name in MENTION.findall(section):
                 places.setdefault((file, name), Place(chapter.name, heading))

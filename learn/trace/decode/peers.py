@@ -87,7 +87,8 @@ def _read_raft(reader: Reader, commands_in: Callable[[bytes], Sequence[object]])
     message.is_reply = kind.__name__.endswith("Reply")
     message.is_routine = kind.__name__.startswith(("Heartbeat", "ReadIndex"))
     message.summarize(RAFT_SUMMARY)
-    message.doc = kind.__doc__ or ""
+    if kind.__doc__ and not kind.__doc__.startswith(f"{kind.__name__}("):  # `dataclass` makes one up from the fields
+        message.doc = kind.__doc__
 
 
 def _read_entry(reader: Reader, commands_in: Callable[[bytes], Sequence[object]]) -> None:

@@ -65,7 +65,7 @@ class Diagram:
         title = self._title_of([entry for entry in section.entries if entry.is_on_path])
         if section.kind == "repeated":
             return Group("More of the same:", rows, detail=title)
-        return Group(title, rows, is_open=True)
+        return Group(title, rows, is_open=True) if len(rows) > 1 else rows[0]
 
     def _kept(self, section: Section) -> list[Entry]:
         """Return as much of a section's beginning as the page has room for."""
@@ -80,7 +80,7 @@ class Diagram:
         rows += self._gap(len(entries) - len(rows))
         of_clients = [entry for entry in entries if entry.message and involves_client(entry.message)]
         title = "set-up:" if of_clients else "background:"
-        return Group(title, rows, detail=self._tally(of_clients or entries), tone="quiet")
+        return Group(title, rows, detail=self._tally(of_clients or entries), time=f"+{len(entries):,}", tone="quiet")
 
     def _gap(self, count: int) -> list[Row]:
         """Return the row that stands for so many rows which are left out, if there are any."""
@@ -97,7 +97,7 @@ class Diagram:
             request = self.row_of(requests[0])
             return f"{request.text} {request.detail}"
         if events and not requests:
-            return f"{events[0].step.node}: {self.row_of(events[0]).text}"
+            return self.row_of(events[0]).text
         return self._tally(requests or entries)
 
     def _tally(self, entries: list[Entry]) -> str:

@@ -42,7 +42,7 @@ EXPLANATIONS = {
     "fsync done": "All that was written to this file before the fsync started is now on the disk.",
     "fsync folder": "The names in this folder are now on the disk.",
     "event": "The node has written this into its log. `mini events` shows such lines.",
-    "timer": "No message has caused this step. The node had set a timer, which is now due.",
+    "timer": "A timer of the node is due. At the end of this step, it may also send or write what other steps have queued.",
 }
 
 

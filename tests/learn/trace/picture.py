@@ -15,7 +15,7 @@ from tests.page.chromium import LAUNCH
 def photograph(trace, picture):
     """Show the Fetch that moves the high watermark."""
     with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
-        page = browser.new_page(viewport={"width": 1440, "height": 760})
+        page = browser.new_page(viewport={"width": 1520, "height": 760})
         page.goto(trace.as_uri())
         page.locator(".seq-arrow:visible", has_text="fetch_offset=2").last.click()
         page.get_by_role("button", name="high_watermark", exact=True).click()
