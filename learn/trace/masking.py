@@ -29,6 +29,8 @@ IN_COMMANDS = (
     re.compile(rb"(?:^|\s)" + OPTION + rb"[ =]" + VALUE),
     re.compile(rb"(?i)(?:pass|auth|token)=" + VALUE),  # such as REDISCLI_AUTH=...
     re.compile(rb"""(?:^|\s)(?:-u ?|--user[ =])["']?[^\s:]+:(?!//)([^\s"']+)"""),  # curl's user:password
+    re.compile(rb"(?i)\sauth [\w-]+ " + VALUE),  # Redis's AUTH with a user
+    re.compile(rb"(?i)\ssetuser [^;>]*>" + VALUE),
 )
 IN_SETTINGS = (
     *IN_DATA,

@@ -11,6 +11,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Sequence
 from enum import Enum
+from functools import cache
 from itertools import islice
 
 Description = Sequence[str | bytes]
@@ -40,7 +41,12 @@ def describe(value: object, depth: int = 2) -> Description:
 
 def describe_named(name: str, value: object, depth: int = 2) -> Description:
     """Describe the value of a variable or a field, unless its name says that it is a secret."""
-    return [HIDDEN] if SECRET_NAME.search(name) else describe(value, depth)
+    return [HIDDEN] if _is_secret(name) else describe(value, depth)
+
+
+@cache
+def _is_secret(name: str) -> bool:
+    return SECRET_NAME.search(name) is not None
 
 
 def encoded(text: str) -> bytes:
@@ -53,7 +59,8 @@ def encoded(text: str) -> bytes:
 
 def _describe_container(value: object, depth: int) -> Description:
     """Describe a record, a dict or a collection with its first items."""
-    names = _field_names(type(value))
+    kind: type = type(value)
+    names = _field_names(kind)
     if 0 < len(names) <= ITEMS_MAX:
         fields = ([f"{name}=", *describe_named(name, getattr(value, name, None), depth)] for name in names)
         return _joined(f"{type(value).__name__}(", fields, ")")
@@ -65,6 +72,7 @@ def _describe_container(value: object, depth: int) -> Description:
     return describe(value, depth=0)
 
 
+@cache
 def _field_names(kind: type) -> Sequence[str]:
     """Return the fields of a dataclass or a named tuple, and nothing for another class."""
     if dataclasses.is_dataclass(kind):

@@ -10,8 +10,10 @@ import dis
 import inspect
 import linecache
 import re
+import sys
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -29,6 +31,7 @@ FLOODED_CALLS_MAX = 10
 PERIOD_S = 2
 LINES_MAX = 500  # of each call
 DEPTH_MAX = 60
+SKIPPED_MAX = 10_000  # in each step
 
 ROOT = Path(serving.__file__).parents[1]
 SERVERS = re.compile(
@@ -78,11 +81,13 @@ class Tracer:
         self.stack: list[list[Call | int]] = [[]]  # the children of the step, and of each call that has not returned
         self.is_cut = False
         self.budget = Budget()
+        self._skipped = 0
 
     def begin_step(self) -> None:
         """Begin an empty tree."""
         self.stack = [[]]
         self.is_cut = False
+        self._skipped = 0
 
     def on_call(self, frame: FrameType, _event: str, _argument: object) -> LineTracer | None:
         """Add a call to the tree, and return the trace function for its lines.  Return None if it is not recorded."""
@@ -90,14 +95,24 @@ class Tracer:
         code = frame.f_code
         file = _recorded_file(code.co_filename, code.co_qualname)
         if not file:
+            self._skip()
             return None
         if not self.budget.take(id(code)) or len(self.stack) > DEPTH_MAX:
             self.is_cut = True
+            self._skip()
             return None
         call = Call(file, code.co_qualname, code.co_firstlineno, _arguments_of(frame), {}, [], [])
         self.stack[-1].append(call)
         self.stack.append(call.children)
         return LineTracer(self, call, frame)
+
+    def _skip(self) -> None:
+        """Count a call that is not recorded.  Even that takes time, so the rest of a very long step runs untraced."""
+        self._skipped += 1
+        if self._skipped == SKIPPED_MAX:
+            sys.settrace(None)
+            self.is_cut = True
+            del self.stack[1:]
 
 
 class LineTracer:
@@ -157,6 +172,16 @@ class LineTracer:
         if frame.f_code.co_flags & inspect.CO_GENERATOR:
             return ["yields ", *describe(result)]
         return ["waits"]
+
+
+def untraced(function: Callable[..., object], *arguments: object) -> object:
+    """Call a function while tracing is paused."""
+    trace_function = sys.gettrace()
+    sys.settrace(None)
+    try:
+        return function(*arguments)
+    finally:
+        sys.settrace(trace_function)
 
 
 @cache

@@ -4,60 +4,19 @@ import asyncio
 import os
 import runpy
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Coroutine
 from functools import partial
-from itertools import chain
 from pathlib import Path
-from typing import NamedTuple
 
 import uvloop
 
-from serving.config import Given, Settings, Table
+from serving.config import Table
 
-from ..values import encoded
+from .calls import untraced
 from .effects import Sockets, watch_disk, watch_log, wrap
 from .folder import Folder
+from .settings import load_settings
 from .steps import Recorder, RecordingLoop
-
-PLAIN = "so that the plain path runs"
-SLOW = "because traced code is slower"
-
-
-class Change(NamedTuple):
-    """A setting that differs under tracing, in each server that has it."""
-
-    name: str
-    value: bool | float
-    reason: str
-
-
-CHANGES = (
-    Change("fast-paths", False, PLAIN),
-    Change("fast_paths", False, PLAIN),
-    Change("mini.fast.paths", False, PLAIN),
-    Change("slowlog-log-slower-than", 1_000_000, SLOW),
-    Change("store-timeout-ms", 1000, SLOW),
-    Change("controller.quorum.election.timeout.ms", 1500, SLOW),
-    Change("broker.session.timeout.ms", 5000, SLOW),
-    Change("gossip-interval", 1.0, SLOW),
-)
-
-
-def load_settings(
-    recorder: Recorder, load: Callable[..., Settings], table: Table, *sources: Iterable[Given]
-) -> Settings:
-    """Load a server's settings with the CHANGES.  A limit that the user has set stays as it is."""
-    given = list(chain(*sources))
-    for setting in given:
-        recorder.note("setting", setting.name, data=encoded(" ".join(setting.words)))  # to find its passwords
-    chosen = [table.find(setting.name) for setting in given]
-    for name, value, reason in CHANGES:
-        option = table.find(name)
-        if option and option.name == name and (reason == PLAIN or option not in chosen):
-            text = option.kind.text(value)
-            given.append(Given(name, [text], "mini trace"))
-            recorder.note("changed setting", f"{name} = {text}, {reason}")
-    return load(table, given)
 
 
 def main(run_folder: str, node: str, module: str, *words: str) -> None:
@@ -71,6 +30,7 @@ def main(run_folder: str, node: str, module: str, *words: str) -> None:
     wrap(uvloop, "new_event_loop", lambda _original: RecordingLoop(recorder))
     wrap(uvloop, "run", run)
     wrap(Table, "load", partial(load_settings, recorder))
+    wrap(sys.modules["importlib._bootstrap"], "_find_and_load", untraced)  # a late import is no part of a request
     Sockets(recorder).watch_all()
     watch_disk(recorder)
     watch_log(recorder, "event")

@@ -20,7 +20,12 @@ from ..values import Description
 from .sources import Source, source_of
 
 VALUE_BYTES_MAX = 40
-PLUMBING = re.compile(r"^durable/|/network/|/acl/|/(transport|links|frames|stats|metrics|clock|numbers)\.py")
+PLUMBING = re.compile(
+    r"^durable/|/network/|/(transport|links|frames)\.py"  # moving bytes
+    r"|/(stats|metrics|clock|numbers|fast)\.py"  # counting and converting
+    r"|/acl/|/access\.py"  # the permissions that every request is checked for
+    r"|^minirabbit/.*/(ledger|segment|contents|housekeeping|stamps|backlog|log_time|disk_space)\.py"  # bookkeeping
+)
 AUTHENTICATION = re.compile(r"/security/|acl|authenticat|users|login|passw|scram|sasl", re.IGNORECASE)
 """Files and functions whose variables may hold a hash or a piece of a password."""
 

@@ -34,7 +34,9 @@ class Source(TypedDict):
 def source_of(file: str, name: str, first_line: int) -> Source:
     """Return the function that begins in this line.  The body of a class gets no lines."""
     short_name = name.replace(".<locals>", "")
-    source = Source(file=file, name=short_name, first_line=first_line, purpose="", html=[], book=EXPLAINED.get((file, name)))
+    source = Source(
+        file=file, name=short_name, first_line=first_line, purpose="", html=[], book=EXPLAINED.get((file, name))
+    )
     definition = _definitions_in(file).get(first_line)
     if definition:
         lines = _text_of(file).split("\n")[first_line - 1 : definition.end_lineno]

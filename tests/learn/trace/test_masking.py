@@ -85,7 +85,16 @@ def test_a_password_in_a_setting_is_masked(name, value):
 
 
 @pytest.mark.parametrize(
-    "line", ["cli -a %s", "cli --password=%s", "curl -u ann:%s", "cli -X sasl.password=%s", "X_AUTH=%s"]
+    "line",
+    [
+        "cli -a %s",
+        "cli --password=%s",
+        "curl -u ann:%s",
+        "cli -X sasl.password=%s",
+        "X_AUTH=%s",
+        "cli auth ann %s",
+        "cli acl setuser ann >%s",
+    ],
 )
 def test_a_password_on_the_command_line_is_masked(line):
     line %= PASSWORD.decode()
