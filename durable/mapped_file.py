@@ -34,12 +34,16 @@ class MappedFile(mmap):
         finally:
             os.close(fd)
 
-    def has_lost_its_name(self) -> bool:
-        """Return whether the file was deleted, renamed or replaced."""
+    def is_unlinked(self) -> bool:
+        """Return whether the file is no longer at its path, because it was deleted, renamed or replaced."""
         try:
             return not os.path.samestat(os.stat(self.path), self.status)
         except OSError:
             return True
+
+    # Former names
+
+    has_lost_its_name = is_unlinked
 
 
 def mapping_of(data: bytes | bytearray | memoryview) -> MappedFile | None:

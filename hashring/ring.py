@@ -55,6 +55,7 @@ class Ring:
         return ring
 
     def _place(self, weights: Mapping[str, int], points: int) -> Iterator[None]:
+        """Hash each node's points onto the ring, and sort them.  It yields now and then, so that other work can run."""
         if points < 1 or any(weight < 0 for weight in weights.values()):
             raise ValueError("a ring needs 1 or more points, and weights of 0 or more")
         arcs: list[list[tuple[int, str]]] = [[] for _ in range(2**ARC_BITS)]

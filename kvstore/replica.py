@@ -97,7 +97,8 @@ class Replica:
 
     def _load_partition(self, partition: int, entries: dict[bytes, bytes]) -> None:
         """Build one tree for each N that the keys of a partition have, and note their tombstones."""
-        keys_left, entries_left = iter(entries), iter(entries.values())
+        keys_left = iter(entries)
+        entries_left = iter(entries.values())
         while keys := list(islice(keys_left, LOAD_KEYS)):
             self._load_keys(partition, keys, list(islice(entries_left, LOAD_KEYS)))
 
@@ -127,7 +128,10 @@ class Replica:
     def digest(self, key: bytes) -> int:
         """Return the digest of the copy of `key`, or 0 if there is none.  No file is read."""
         entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
-        return unpack_entry(entry)[4] if entry else 0
+        if not entry:
+            return 0
+        _, _, _, _, digest = unpack_entry(entry)
+        return digest
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
@@ -167,7 +171,8 @@ class Replica:
         made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
         """
         if self.digest(key) != made_from:
-            held, received = self.read(key), copy
+            held = self.read(key)
+            received = copy
             copy = versions.merge_encoded(held, received)
             if copy not in (held, received):  # neither copy had seen all writes of the other
                 fate = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
@@ -230,9 +235,14 @@ class Replica:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
         position = position_of(key)
         partition = position >> PARTITION_SHIFT
-        if copy[:1] not in (versions.LIVE, versions.DELETED, b""):  # as a tombstone, it would be removed everywhere
+        if copy[:1] == versions.LIVE:
+            kind = VALUE
+        elif copy[:1] == versions.DELETED:
+            kind = TOMBSTONE
+        elif not copy:
+            kind = DROPPED
+        else:  # as a tombstone, it would be removed everywhere
             raise Unavailable("a copy is of an unknown kind: a newer release has made it, so upgrade this node")
-        kind = VALUE if copy[:1] == versions.LIVE else TOMBSTONE if copy else DROPPED
         try:
             old, new = self.store.put(partition, key, kind, copy)
         except OSError as error:
@@ -243,7 +253,8 @@ class Replica:
     def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
         """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
         partition = position >> PARTITION_SHIFT
-        self.trees[partition, self._n_in[partition](key)].replace(position, old, new)
+        n = self._n_in[partition](key)  # keys with another N have other owners, and so a tree of their own
+        self.trees[partition, n].replace(position, old, new)
         if kind == TOMBSTONE:
             self.tombstones[key] = new
         elif key in self.tombstones:

@@ -69,7 +69,8 @@ class Versions(NamedTuple):
         """Return this copy with only the sibling that is newest by the wall clock.  The others are hidden, not merged."""
         if len(self.siblings) < 2:
             return self
-        return Versions(self.context(), (max(self.siblings, key=lambda each: (each.stamp_us, each.counter)),))
+        newest = max(self.siblings, key=lambda each: (each.stamp_us, each.counter))
+        return Versions(self.context(), (newest,))
 
 
 NOTHING = Versions({}, ())
@@ -156,7 +157,9 @@ def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
         vector = {actor: vector[actor] for actor in (*newest, *(sibling.actor for sibling in siblings))}
     if len(siblings) > 1:
         siblings.sort(key=lambda sibling: (sibling.counter, sibling.actor))
-    return _as_versions((dict(sorted(vector.items())) if len(vector) > 1 else vector, tuple(siblings)))
+    if len(vector) > 1:
+        vector = dict(sorted(vector.items()))
+    return _as_versions((vector, tuple(siblings)))
 
 
 # These do what `_make` of a NamedTuple does, without a call in Python.
@@ -216,11 +219,21 @@ def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: 
     The result is that of `write` with the copy's own context added.  Every SET comes here, so no Versions are built.
     """
     vector: Vector
-    vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False) if copy else ({}, ())
+    if copy:
+        vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False)
+    else:
+        vector = {}
+        siblings = ()
     latest = _mark_as_used(vector, siblings)
     if context:
-        vector, latest = join(vector, context), max(latest, _latest(context))
+        vector = join(vector, context)
+        latest = max(latest, _latest(context))
     stays_normalised = not context and actor in vector and len(vector) <= ACTORS_MAX
-    vector[actor], sibling = (latest + 1, latest + 1), (actor, latest + 1, stamp_us, headers, value)
-    packed: bytes = _pack((vector, (sibling,)) if stays_normalised else _normalised(vector, [_as_sibling(sibling)]))
-    return (DELETED if value is None else LIVE) + packed
+    vector[actor] = (latest + 1, latest + 1)
+    sibling = (actor, latest + 1, stamp_us, headers, value)
+    if stays_normalised:
+        packed: bytes = _pack((vector, (sibling,)))
+    else:
+        packed = _pack(_normalised(vector, [_as_sibling(sibling)]))
+    kind = DELETED if value is None else LIVE
+    return kind + packed

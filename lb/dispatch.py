@@ -72,7 +72,7 @@ class Dispatch(ABC, Generic[Connection]):
     # Finding a backend
 
     def seek(self, now: float) -> None:
-        """Begin the next attempt, or wait for room, or give up."""
+        """Choose a backend and begin an attempt on it.  If all are full, queue the request; if none is healthy, give up."""
         queue = self.pool.queue
         if queue.waking:
             queue.wake()  # room that has just become free belongs to the requests that have waited for it
@@ -124,7 +124,8 @@ class Dispatch(ABC, Generic[Connection]):
 
     def _begin_attempt(self, backend: Backend, now: float) -> None:
         """Begin an attempt on `backend`, and count it as active there."""
-        self.backend, self.began = backend, now
+        self.backend = backend
+        self.began = now
         if self.tried:
             self.pool.retries += 1
         self.tried += (backend,)
@@ -152,12 +153,15 @@ class Dispatch(ABC, Generic[Connection]):
         self._pending = self.frontend.shared.background.start(self._dial(backend), "connecting to a backend")
 
     async def _dial(self, backend: Backend) -> None:
+        """Connect to `backend`.  If that fails, nothing was sent, so any request may be retried on another backend."""
         time_left = self.deadline - self.frontend.now()
         try:
             with PauseAwareTimeout(min(self.settings.timeouts.connect, time_left)):
                 connection = await self.open(backend)
         except OSError as error:
-            self._pending, now, reason = None, self.frontend.now(), f"cannot connect: {reason_of(error)}"
+            self._pending = None
+            now = self.frontend.now()
+            reason = f"cannot connect: {reason_of(error)}"
             if isinstance(error, TimeoutError) and time_left < self.settings.timeouts.connect:
                 self.deadline = now  # the request's time is over, and the backend has not had its full timeout
             elif error.errno not in OUR_OWN_ERRORS:
@@ -178,7 +182,8 @@ class Dispatch(ABC, Generic[Connection]):
         backend = self.backend
         assert backend is not None
         backend.times.add(now - self.began, now, status >= 500)
-        backend.ejection.answered_at, backend.ejection.confirmed = now, False
+        backend.ejection.answered_at = now
+        backend.ejection.confirmed = False
         if self._ticket is not None:
             if self.settings.breaker is None or status not in self.settings.breaker.status:
                 self._report_to_breaker(backend, True)
@@ -209,7 +214,7 @@ class Dispatch(ABC, Generic[Connection]):
         ejection.silent = silent
 
     def blame(self, reason: str, now: float, confirmed: bool = True) -> None:
-        """Note that the transport to the backend has failed."""
+        """Count a failed connection against the backend: in its response times, its circuit breaker and its ejection."""
         assert self.backend is not None
         self.backend.times.add(now - self.began, now, failed=True)
         self._report_to_breaker(self.backend, False)
@@ -220,7 +225,8 @@ class Dispatch(ABC, Generic[Connection]):
         """End the attempt or the waiting, whatever its outcome was.  A second call does nothing."""
         if self._pending is not None:
             self._stop_waiting()
-        backend, self.backend = self.backend, None
+        backend = self.backend
+        self.backend = None
         if backend is not None:
             backend.active -= 1
             if self._ticket is not None:
@@ -229,6 +235,8 @@ class Dispatch(ABC, Generic[Connection]):
                 self.pool.queue.wake_soon()
 
     def _report_to_breaker(self, backend: Backend, succeeded: bool | None) -> None:
-        ticket, self._ticket = self._ticket, None
+        """Tell the backend's circuit breaker, if it has one, how this attempt has ended.  None means no outcome."""
+        ticket = self._ticket
+        self._ticket = None
         if ticket is not None:
             self.pool.tell_breaker(backend, ticket, succeeded, self.frontend.now())

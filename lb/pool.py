@@ -108,8 +108,9 @@ class Pool:
         tier = self.tier(seeker.tried, now)
 
         # A sticky session comes before the algorithm.
-        sessions, session_id = self.sessions, None
-        if sessions is not None and (session_id := seeker.value_of(sessions.source)):
+        sessions = self.sessions
+        session_id = None if sessions is None else seeker.value_of(sessions.source)
+        if sessions is not None and session_id:
             own = sessions.backend_of(session_id, now)
             if own is not None and (own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))):
                 if 0 < self.capacity <= own.active:  # it is full, so the request waits for it
@@ -119,8 +120,10 @@ class Pool:
         # Narrow the tier to the candidates: those that have room, and are not held back by a slow start.
         if not tier:
             return NoBackend.NONE_HEALTHY
-        if self.capacity and not (tier := self._with_room(tier)):
-            return NoBackend.OWN_FULL if seeker.tried else NoBackend.ALL_FULL
+        if self.capacity:
+            tier = self._with_room(tier)
+            if not tier:
+                return NoBackend.OWN_FULL if seeker.tried else NoBackend.ALL_FULL
         key = b""
         if self.algorithm.keyed:
             key = seeker.value_of(self.settings.hash_by) or seeker.value_of(SOURCE) or b""
@@ -136,7 +139,8 @@ class Pool:
         if now >= self._tiers_until:
             self._sort_into_tiers(now)
         for tier in self._tiers:
-            if left := _untried(tier, tried) if tried else tier:
+            left = _untried(tier, tried) if tried else tier
+            if left:
                 return left
         return []
 
@@ -190,7 +194,10 @@ class Pool:
                 backend.in_service_since = now
             backend.in_service = backend in healthy
         slow_start = self.settings.slow_start
-        self._warm_at = max(each.in_service_since for each in healthy) + slow_start if slow_start and healthy else -inf
+        if slow_start and healthy:
+            self._warm_at = max(each.in_service_since for each in healthy) + slow_start
+        else:
+            self._warm_at = -inf
 
     # Sticky sessions
 
@@ -250,9 +257,11 @@ class Pool:
         backend.failures += 1
         backend.last_failure = reason
         was_suspected = backend.is_suspected(now)
-        backend.ejection.confirmed |= confirmed
+        if confirmed:
+            backend.ejection.confirmed = True
         if backend.ejection.failed(self.settings.ejection, now):
-            text, seconds = "%s/%s is ejected for %.3g s: %s", backend.ejection.until - now
+            text = "%s/%s is ejected for %.3g s: %s"
+            seconds = backend.ejection.until - now
             logger.warning(text, self.name, backend.name, seconds, reason, extra={"event": "ejected"})
             backend.close_idle()
             self._sort_into_tiers(now)
@@ -393,7 +402,10 @@ def _untried(tier: list[Backend], tried: Collection[Backend]) -> list[Backend]:
 def _next_change(backends: list[Backend], now: float) -> float:
     """Return when the next ejection of one of the `backends` ends, or the next breaker allows a trial."""
     ends = [backend.ejection.until for backend in backends]
-    ends += [now + each.breaker.retry_after_ms(int(now * 1000)) / 1000 for each in backends if each.breaker]
+    for backend in backends:
+        if backend.breaker:
+            wait_ms = backend.breaker.retry_after_ms(int(now * 1000))
+            ends.append(now + wait_ms / 1000)
     return min((end for end in ends if end > now), default=inf)
 
 

@@ -240,6 +240,7 @@ class Broker:
         return registered is not None and registered.active and registered.epoch == broker_epoch
 
     def epoch_of(self, broker: int) -> int:
+        """Return the epoch of a broker's registration, which rises with each restart, or -1 for an unknown broker."""
         registered = self.image.brokers.get(broker)
         return registered.epoch if registered is not None else -1
 
@@ -272,7 +273,8 @@ class Broker:
                 self.fetchers.redial(broker)
             if now is None or now.fenced:
                 self.transactions.broker_left(broker)
-        turns, settings = Turns(), TopicSettings(self.effective())
+        turns = Turns()
+        settings = TopicSettings(self.effective())
         # Deletions come first, because a topic of the same name may have been created afterwards.
         for gone in delta.deleted.values():
             for index in range(len(gone.partitions)):
@@ -290,7 +292,8 @@ class Broker:
             await turns.give()
         if delta.brokers:
             for key, partition in list(self.partitions.items()):
-                if (registration := image.partition(*key)) is not None:
+                registration = image.partition(*key)
+                if registration is not None:
                     partition.full = image.full_replicas(registration)
                 partition.expand_isr()
                 partition.advance_high_watermark(self.now_ms())  # a fenced follower is no longer waited for

@@ -81,6 +81,7 @@ class Client(Connection):
         session.begin()
 
     def data_received(self, data: bytes) -> None:
+        """Hand the client's bytes to its session.  Then pause reading if it must wait, or if others should go first."""
         if self.held or len(data) > self.unsliced_bytes:
             if not self.server.in_turn:  # the other clients were served since our last read
                 self.forget_work()
@@ -124,7 +125,8 @@ class Client(Connection):
             data = b"".join(pieces)  # a single piece is not copied
             self.octets_out += len(data)
             self.write(data)
-        self.spoke = self.spoke or bool(pieces)
+        if pieces:
+            self.spoke = True  # any output counts as a heartbeat
         if session.ended:
             self.close("closed")
         elif session.throttled and not self.is_crowded:

@@ -241,7 +241,8 @@ class Server:
         self.in_turn = False
         broker = self.broker
         self._end_broker_turn()
-        to_flush, clients = broker.to_flush, self.clients
+        to_flush = broker.to_flush
+        clients = self.clients
         while to_flush:
             sessions = list(to_flush)
             to_flush.clear()
@@ -253,13 +254,15 @@ class Server:
         if broker.dead_letters:  # a long chain of dead letters continues in the next turn
             self.begin_turn()
         # Check the resources after much input, and whenever the disk starts or stops refusing writes.
-        if self.octets > self._bytes_between_checks or (broker.store.refusing is None) is self._disk_refuses:
+        disk_refuses = broker.store.refusing is not None
+        if self.octets > self._bytes_between_checks or disk_refuses != self._disk_refuses:
             self._check_resources()
         next_at = broker.timers.next_at
         if next_at is not None and (self._timer is None or next_at < self._timer_ms):
             self._set_timer(next_at)
 
     def _end_broker_turn(self) -> None:
+        """Let the broker write this turn's changes.  A node of a cluster also sends to its peers here."""
         self.broker.end_turn()
 
     def _flush(self, client: Client) -> None:
@@ -338,7 +341,8 @@ class Server:
         """
         self.begin_turn()
         self._checked_ms = self.broker.connection_clock.now_ms()
-        if (pause_ms := self._checked_ms - int(self._running.read()) - self.broker.paused_ms) > 0:
+        pause_ms = self._checked_ms - int(self._running.read()) - self.broker.paused_ms
+        if pause_ms > 0:
             self._after_pause(pause_ms)
         now = self.loop.time()
         self._checks += 1

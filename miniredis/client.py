@@ -71,13 +71,15 @@ class Client(Connection):
             self.close("protected mode")
 
     def data_received(self, data: bytes) -> None:
+        """Parse the client's bytes, and run each complete request.  The replies leave at the end of this turn of the loop."""
         if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         counted = self.counted
         counted.input_bytes += len(data)
         counted.total_reads += 1
-        session, reader = self.session, self.reader
+        session = self.session
+        reader = self.reader
         requests = reader.receive(data)
         if requests:
             self.heard = True

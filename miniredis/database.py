@@ -218,8 +218,10 @@ class Database:
         If `key` has expired, it is removed first, and subscribers and the log are told so.  Nobody is told of the new
         value: the command does that by calling `changed` with the name of its event.
         """
+        # A large database is split into shards.  A small one is its own only shard.
         shard = self.shards[hash_bytes(key)[0]] if self.shards else self
-        values, engine = shard.values, self.engine
+        values = shard.values
+        engine = self.engine
         if key in shard.expires and (self._has_expired(key, shard) or not keep_ttl):
             self.persist(key)
         if self.blocked and key in self.blocked:
@@ -236,7 +238,7 @@ class Database:
                 )
             return
         values[key] = value
-        shard.touched[key] = engine.first_stamp
+        shard.touched[key] = engine.first_stamp  # eviction chooses its keys by this stamp
         self.keys.add(key)
         if shard is self and self.keys.count > SPLIT_KEYS:
             self._split()

@@ -112,10 +112,12 @@ class Engine(Modes):
         dirty = self.dirty
         database = session.database
         self.replaced = False
-        outer_session, self.session = self.session, session  # calls nest in EXEC and in scripts
+        outer_session = self.session  # calls nest in EXEC and in scripts
+        self.session = session
         try:
             skip = 2 if command.parent is not None else 1  # the name has one word, or two as in CONFIG GET
-            reply = command.handler(session if command.takes_session else database, *request[skip:])  # type: ignore[misc]
+            target = session if command.takes_session else database
+            reply = command.handler(target, *request[skip:])  # type: ignore[misc]
         except RedisError as error:
             reply = error
         except Exception as error:
@@ -172,10 +174,12 @@ class Engine(Modes):
 
     def propagate_pending(self) -> None:
         """Pass the pending changes to the log and to the replicas, as one unit."""
-        logged = replicated = self.pending
+        logged = self.pending
+        replicated = self.pending
         self.pending = []
         if self.restricted:
-            logged, replicated = self._meant_for(TO_LOG, logged), self._meant_for(TO_REPLICAS, replicated)
+            logged = self._meant_for(TO_LOG, logged)
+            replicated = self._meant_for(TO_REPLICAS, replicated)
             self.restricted.clear()
         if self.propagate_to is not None and logged:
             self.propagate_to(logged)

@@ -28,6 +28,7 @@ _SPELLS_LIMIT = re.compile(rb"[+-]?(?:inf(?:inity)?|(?:0x)?[0.]+(?:[ep][+-]?\d+)
 def parse_integer(text: bytes | bytearray) -> int | None:
     """Return the 64-bit integer whose canonical form is `text`, or None."""
     size = len(text)
+    # The usual case: up to 18 digits always fit.  A leading zero (0x30) is not canonical.
     if size < 19 and text.isdigit() and (text[0] != 0x30 or size == 1):
         return int(text)
     if size > LONGEST_INTEGER or not text.removeprefix(b"-").isdigit():

@@ -118,18 +118,19 @@ class Server:
         self.answering[client] = None
 
     def _end_turn(self) -> None:
-        """Write the changes of this turn to the log.  Then send the replies, or let them wait at the gate."""
+        """Write the changes of this turn to the log.  Then send the replies, or let them wait for the fsync."""
         self._queue_for_replicas()
         self.persistence.flush()
         if self.failed:
             return
-        clients, self.answering = self.answering, {}
+        clients = self.answering
+        self.answering = {}
         written = self.persistence.written_offset
         position = self._position_to_wait_for(written)
-        gated = self.persistence.durable_offset < position
+        must_wait = self.persistence.durable_offset < position
         for client in clients:
             replies = client.take_replies(written)
-            if gated:
+            if must_wait:
                 self._hold_at_gate(position, client, replies)
             else:
                 client.send_replies(replies)
@@ -149,6 +150,7 @@ class Server:
         return self.gate[-1][0] if self.gate else 0
 
     def _hold_at_gate(self, position: int, client: Client, replies: bytes) -> None:
+        """Keep replies back until the log is durable up to `position`.  The gate is the queue of such replies."""
         client.gated += 1
         self.gate.append((position, client, replies))
 

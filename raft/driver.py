@@ -209,6 +209,7 @@ class Driver:
             raise OutcomeUnknown("this node has stopped") from self.failure
 
     def _tick(self) -> None:
+        """Advance the node's timers by one tick, and fail the reads that have waited too long."""
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._ticks += 1
         if not self.waits_for_room:
@@ -222,6 +223,7 @@ class Driver:
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
+        """Let `_turn` run soon, so that all input until then shares one write.  During an fsync, heartbeats still leave."""
         if self._saving:
             if self._ticks - self._saving_since < self._slow_disk_ticks:
                 for message in self.node.take_messages_at_once():
@@ -233,6 +235,10 @@ class Driver:
     # -- what goes out: save, send, apply -----------------------------------------------------------------------
 
     def _turn(self) -> None:
+        """Do the work that the node has ready: save it, send its messages, and apply what is committed.
+
+        The node itself does no I/O.  If an fsync is needed, this stops, and `_saved` calls it again.
+        """
         self._scheduled = False
         try:
             self._begin_reads()
@@ -242,11 +248,15 @@ class Driver:
             self._fail(error)
 
     def _begin_reads(self) -> None:
+        """Ask the node for one read index, which serves all reads that have been requested since the last turn."""
         if not self._asked or self.stopped:
             return
-        waiting, self._asked = self._asked, []
+        waiting = self._asked
+        self._asked = []
         # The first number is random, so that a late reply to a read from before a restart matches no read of this run.
-        self._rounds = (self._rounds or self.node.random.getrandbits(62)) + 1
+        if not self._rounds:
+            self._rounds = self.node.random.getrandbits(62)
+        self._rounds += 1
         context = self._rounds.to_bytes(8, "big")
         self._reads[context] = self._ticks, waiting
         try:
@@ -256,7 +266,10 @@ class Driver:
             fail(waiting, refused)
 
     def _save(self, ready: Ready) -> None:
-        """Do steps 0 and 1 of `Ready`.  The other steps follow at once, or after the fsync if one is needed."""
+        """Send the messages that need no fsync, and write the entries and the vote (steps 0 and 1 of `Ready`).
+
+        The other steps follow at once, or after the fsync if one is needed.
+        """
         self._saving_since = self._ticks
         for message in ready.messages_at_once:
             self._send(message)
@@ -322,6 +335,7 @@ class Driver:
         return self.node.random.randint(least, 2 * least)
 
     def _saved(self, ready: Ready) -> None:
+        """Finish `ready`, now that it is durable.  Then take the work that has gathered during the fsync."""
         if self.stopped:
             return
         self._saving = False
@@ -333,7 +347,7 @@ class Driver:
             self._turn()
 
     def _finish(self, ready: Ready) -> None:
-        """Do steps 2 to 4 of `Ready`: send, apply, advance."""
+        """Send the messages that waited for the disk, apply the commits, and tell the node (steps 2 to 4 of `Ready`)."""
         for message in ready.messages:
             self._send(message)
         if ready.leadership is not None:
@@ -359,6 +373,7 @@ class Driver:
             self._take_snapshot(applied)
 
     def _apply(self, entry: Entry) -> None:
+        """Give a committed entry to the state machine, and its result to the proposer if that waits on this node."""
         result = self.machine.apply(entry.index, entry.data) if entry.kind is EntryKind.COMMAND else None
         if self._proposals:
             term, future = self._proposals.pop(entry.index, (0, None))
@@ -368,7 +383,8 @@ class Driver:
                 else:
                     future.set_exception(ProposalLost(f"entry {entry.index} is of term {entry.term}, not {term}"))
         if self._elected is not None and entry.term == self._elected.term:
-            elected, self._elected = self._elected, None
+            elected = self._elected
+            self._elected = None
             self.machine.leadership(elected.term, elected.leader)
 
     def _restore(self, snapshot: Snapshot) -> None:
@@ -379,14 +395,14 @@ class Driver:
 
     def _report_leadership(self, now: Leadership) -> None:
         """Report a change of leader to the machine.  Our own election is reported once our first entry is applied."""
-        self._elected = None
-        if now.role is not Role.LEADER:
-            proposals, self._proposals = self._proposals, {}
-            fail([future for _, future in proposals.values()], OutcomeUnknown("leadership was lost"))
         if now.role is Role.LEADER:
             self._elected = now
-        else:
-            self.machine.leadership(now.term, now.leader)
+            return
+        self._elected = None
+        proposals = self._proposals
+        self._proposals = {}
+        fail([future for _, future in proposals.values()], OutcomeUnknown("leadership was lost"))
+        self.machine.leadership(now.term, now.leader)
 
     # -- snapshots and the end ----------------------------------------------------------------------------------
 

@@ -100,6 +100,7 @@ def deserves_vote(node: "Node", request: RequestVote | RequestPreVote, voted_for
 
 
 def count_pre_vote(node: "Node", reply: PreVoteReply) -> None:
+    """Count a pre-vote, and start the real election once a majority would vote for this server."""
     if reply.granted and reply.term == node.term + 1:
         node.granted.add(reply.sender)
         if node.membership.is_majority(node.granted):
@@ -119,6 +120,7 @@ def count_own_vote(node: "Node") -> None:
 
 
 def win_if_majority(node: "Node", voter: int) -> None:
+    """Record a vote, and become the leader if a majority has now voted for this server."""
     node.granted.add(voter)
     if node.membership.is_majority(node.granted):
         node.become_leader()

@@ -157,6 +157,7 @@ class Host:
         self.transport.send(message.to, encode(group, message))
 
     def _receive(self, sender: int, payload: bytes) -> None:
+        """Decode a peer's message, and hand it to the driver of its Raft group."""
         try:
             group, message = decode(payload)
         except UnknownEntry as error:  # the leader would repeat it forever, and this node would never catch up

@@ -68,7 +68,8 @@ class Log:
 
     def batch(self, first: int, bytes_max: int) -> tuple[Entry, ...]:
         """Return the entries from `first` on that fit in `bytes_max`.  The first one is included whatever its size."""
-        start = end = first - self.base_index - 1
+        start = first - self.base_index - 1
+        end = start
         size = 0
         while end < len(self._entries):
             size += self._entries[end].size
@@ -105,8 +106,8 @@ class Log:
 
     def gives_a_voice(self, server: int) -> bool:
         """Return whether `server` is a voter in the committed configuration or in any later one."""
-        open_ones = (membership for at, membership in self.configurations if at > self.committed)
-        return self.membership_at(self.committed).may_vote(server) or any(each.may_vote(server) for each in open_ones)
+        uncommitted = (membership for at, membership in self.configurations if at > self.committed)
+        return self.membership_at(self.committed).may_vote(server) or any(each.may_vote(server) for each in uncommitted)
 
     def _note_configuration(self, entry: Entry) -> None:
         if entry.kind is EntryKind.MEMBERSHIP and entry.index > self.snapshot.index:
@@ -115,6 +116,7 @@ class Log:
     # -- changes ------------------------------------------------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
+        """Add an entry at the end, in memory.  The next Ready asks the driver to save it."""
         assert entry.index == self.last_index + 1
         self._entries.append(entry)
         self._note_configuration(entry)

@@ -101,6 +101,7 @@ EMPTY = Membership()
 
 
 def majority_of(voters: Ids, servers: Collection[int]) -> bool:
+    """Return whether `servers` include more than half of the `voters`."""
     return 2 * sum(server in voters for server in servers) > len(voters)
 
 

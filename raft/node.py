@@ -168,7 +168,7 @@ class Node:
     # -- inputs -------------------------------------------------------------------------------------------------------
 
     def step(self, message: Message) -> None:
-        """Take a message from another server, or drop it."""
+        """Handle a message from another server: compare the terms, and then apply the rule for our role and its type."""
         if message.to != self.id:
             return
         if isinstance(message, RequestVote | RequestPreVote) and election.protects_leader(self, message):
@@ -198,7 +198,7 @@ class Node:
                 self.send(SnapshotReply(self.id, message.sender, self.term, message.last_index, 0))
 
     def tick(self) -> None:
-        """Advance the timers by one tick."""
+        """Advance the timers by one tick.  A follower may then start an election, and a leader send heartbeats."""
         self.election_elapsed += 1
         if self.role is not Role.LEADER:
             if self.election_elapsed >= self.election_timeout:
@@ -290,6 +290,7 @@ class Node:
         return snapshot
 
     def _check_accepts_proposals(self) -> None:
+        """Raise NotLeader or TransferUnderWay unless this node may append a new command."""
         if self.role is not Role.LEADER:
             raise NotLeader(self.leader)
         if self.successor is not None:
@@ -318,7 +319,9 @@ class Node:
         self._send_what_is_due()
         log = self.log
         self._number += 1
-        hard_state, leadership, before = self._hard_state(), self._leadership(), self._last_hard_state
+        hard_state = self._hard_state()
+        leadership = self._leadership()
+        before = self._last_hard_state
         entries = log.take(self._number)
         new_vote = (hard_state.term, hard_state.vote) != (before.term, before.vote)
         ready = Ready(
@@ -333,8 +336,12 @@ class Node:
             reads=self.read_states,
             leadership=leadership if leadership != self._last_leadership else None,
         )
-        self._at_once, self._after_save, self.read_states, self.snapshot_to_save = [], [], [], None
-        self._last_hard_state, self._last_leadership = hard_state, leadership
+        self._at_once = []
+        self._after_save = []
+        self.read_states = []
+        self.snapshot_to_save = None
+        self._last_hard_state = hard_state
+        self._last_leadership = leadership
         return ready
 
     def take_messages_at_once(self) -> list[Message]:
@@ -342,7 +349,8 @@ class Node:
         if self.role is Role.LEADER and self.round_due:
             replication.send_heartbeats(self)
             self.round_due = False
-        messages, self._at_once = self._at_once, []
+        messages = self._at_once
+        self._at_once = []
         return messages
 
     def advance(self, ready: Ready) -> None:
@@ -359,12 +367,14 @@ class Node:
             replication.advance_commit(self)  # the leader's own disk counts in the majority only now
 
     def _send_what_is_due(self) -> None:
+        """Queue a leader's heartbeats and AppendEntries.  They are made this late so that several entries share a message."""
         if self.role is Role.LEADER:
             if self.round_due:
                 replication.send_heartbeats(self)
             if self.appends_due:
                 replication.send_appends(self)
-        self.appends_due = self.round_due = False
+        self.appends_due = False
+        self.round_due = False
 
     def _hard_state(self) -> HardState:
         return HardState(self.term, self.vote, self.log.committed)
@@ -384,7 +394,8 @@ class Node:
     def adopt_term(self, term: int) -> None:
         """Enter a higher term, in which this server has not voted yet."""
         assert term > self.term
-        self.term, self.vote = term, None
+        self.term = term
+        self.vote = None
         if not self.may_vote:  # its lost disk may have held a vote of this term, so the vote counts as used
             self.vote = self.id
 
@@ -393,7 +404,8 @@ class Node:
         if self.role is Role.LEADER:
             self._begin_leadership()
             self.reset_election_timer()  # a leader has no election timer
-        self.role, self.leader = role, None
+        self.role = role
+        self.leader = None
         self.granted = set()
 
     def become_follower(self, leader: int | None) -> None:
@@ -404,9 +416,11 @@ class Node:
     def become_leader(self) -> None:
         """Become the leader ([R] Figure 2), and append a no-op with which older entries will be committed (§8)."""
         self.become(Role.LEADER)
-        self.leader, self.incoming = self.id, None
+        self.leader = self.id
+        self.incoming = None
         self.election_elapsed = 0
-        self.term_start = next_index = self.log.last_index + 1
+        next_index = self.log.last_index + 1
+        self.term_start = next_index
         self.progress = {member: Progress(next_index) for member in sorted(self.membership.members - {self.id})}
         uncommitted = self.log.slice(self.log.committed + 1, self.log.last_index)
         self.uncommitted_bytes = sum(entry.size for entry in uncommitted)

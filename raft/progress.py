@@ -65,6 +65,7 @@ class Progress:
         """The checksum of the first `checked` bytes of `snapshot`."""
 
     def may_send(self, window: int) -> bool:
+        """Return whether the follower may get another AppendEntries.  At most `window` may be unanswered, or one probe."""
         if self.flow is Flow.PROBE:
             return not self.probe_sent
         return self.flow is Flow.REPLICATE and len(self.in_flight) < window
@@ -99,6 +100,7 @@ class Progress:
         self._reset_in_flight()
 
     def replicate(self) -> None:
+        """Stop probing, since the follower's log matches ours.  From now on, send entries without waiting for replies."""
         self.flow = Flow.REPLICATE
         self.next_index = self.match_index + 1
         self._reset_in_flight()
@@ -109,7 +111,10 @@ class Progress:
         self.snapshot = snapshot
 
     def _reset_in_flight(self) -> None:
+        """Forget the unanswered messages, and a snapshot that was being sent."""
         self.probe_sent = False
         self.in_flight.clear()
         self.snapshot = None
-        self.offset = self.checksum = self.checked = 0
+        self.offset = 0
+        self.checksum = 0
+        self.checked = 0

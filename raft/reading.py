@@ -36,6 +36,7 @@ class WaitingRead:
 
 
 def ask(node: "Node", context: bytes) -> None:
+    """Begin a linearizable read.  A follower asks its leader for the index.  Raises NotLeader if it knows none."""
     if node.role is Role.LEADER:
         accept(node, node.id, context)
     elif node.leader is not None:
@@ -45,10 +46,12 @@ def ask(node: "Node", context: bytes) -> None:
 
 
 def receive_ask(node: "Node", message: ReadIndex) -> None:
+    """Take a follower's request for a read index."""
     accept(node, message.sender, message.context)
 
 
 def accept(node: "Node", asker: int, context: bytes) -> None:
+    """Note the commit index for a read, which then waits until a round of heartbeats confirms that we still lead."""
     index = node.log.committed if node.has_committed_in_its_term() else None
     node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
     node.round_due = True
@@ -56,7 +59,7 @@ def accept(node: "Node", asker: int, context: bytes) -> None:
 
 
 def release(node: "Node") -> None:
-    """Release the reads for which steps 1 to 3 are done.  They are in order, so stop at the first unfinished one."""
+    """Answer the reads for which a majority has confirmed our leadership, in their order."""
     if not node.waiting_reads or not node.has_committed_in_its_term():
         return
     acknowledged = node.membership.majority_reaches(node.acknowledged_round)

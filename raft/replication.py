@@ -26,13 +26,15 @@ if TYPE_CHECKING:
 
 
 def send_appends(node: "Node") -> None:
+    """Send each follower the entries that it lacks."""
     for member, progress in node.progress.items():
         send_append(node, member, progress)
 
 
 def send_append(node: "Node", member: int, progress: Progress) -> None:
     """Send what this member lacks, as far as its window is open: entries, and the new commit index."""
-    log, window = node.log, node.settings.appends_in_flight_max
+    log = node.log
+    window = node.settings.appends_in_flight_max
     while progress.may_send(window) and not has_enough_in_flight(node, progress):
         has_update = progress.next_index <= log.last_index or progress.told_commit < log.committed
         if not has_update and progress.flow is Flow.REPLICATE:
@@ -48,12 +50,14 @@ def has_enough_in_flight(node: "Node", progress: Progress) -> bool:
     limit = node.settings.in_flight_bytes_max
     if not limit or not progress.in_flight:
         return False
-    return sum(entry.size for entry in node.log.slice(progress.match_index + 1, progress.in_flight[-1])) >= limit
+    unanswered = node.log.slice(progress.match_index + 1, progress.in_flight[-1])
+    return sum(entry.size for entry in unanswered) >= limit
 
 
 def append(node: "Node", member: int, progress: Progress, limit: int) -> None:
     """Send one AppendEntries with about `limit` bytes of entries at most.  If `limit` is 0, it has no entries."""
-    log, previous = node.log, progress.next_index - 1
+    log = node.log
+    previous = progress.next_index - 1
     previous_term = log.term_at(previous)
     assert previous_term is not None
     entries = log.batch(progress.next_index, limit) if limit else ()
@@ -77,7 +81,8 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     """Accept or refuse the leader's entries ([R] Figure 2, AppendEntries RPC, receiver)."""
     # 1. `Node.step` has refused lower terms.  The sender leads our term, so a candidate becomes its follower.
     node.heard_from_leader(message.sender)
-    log, previous = node.log, message.previous_index
+    log = node.log
+    previous = message.previous_index
     if previous < log.base_index:  # a late message about entries that our snapshot already covers
         node.send(AppendReply(node.id, message.sender, node.term, True, log.committed))
         return
@@ -99,6 +104,7 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
 
 
 def receive_heartbeat(node: "Node", message: Heartbeat) -> None:
+    """Restart the election timer, take the leader's commit index, and reply."""
     node.heard_from_leader(message.sender)
     if node.log.has(message.commit, message.term):  # after a lost disk, we hold less than the leader believes
         node.log.commit_to(message.commit)
@@ -109,6 +115,7 @@ def receive_heartbeat(node: "Node", message: Heartbeat) -> None:
 
 
 def count_append(node: "Node", reply: AppendReply) -> None:
+    """Handle a follower's reply to AppendEntries.  If it has refused, go back to where the logs may agree."""
     progress = node.heard_from(reply.sender)
     if progress is None:
         return
@@ -132,6 +139,7 @@ def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
 
 
 def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
+    """Handle a follower's reply to a heartbeat: release the reads that it confirms, and repeat what may be lost."""
     progress = node.heard_from(reply.sender)
     if progress is None:
         return
@@ -160,10 +168,13 @@ def advance_commit(node: "Node") -> None:
     Even if a majority has an entry of an earlier term, a leader whose log ends in a later term may replace it ([R]
     Figure 8).  So such an entry is committed only together with a later entry of our own term.
     """
-    log, members = node.log, node.membership
-    reached = rules.commit_index([*map(node.match_index, members.voters)], log.committed, node.term_start)
+    log = node.log
+    members = node.membership
+    match_indexes = list(map(node.match_index, members.voters))
+    reached = rules.commit_index(match_indexes, log.committed, node.term_start)
     if members.old_voters:  # while the members change, a majority of the old voters must have the entry too
-        old = rules.commit_index([*map(node.match_index, members.old_voters)], log.committed, node.term_start)
+        old_indexes = list(map(node.match_index, members.old_voters))
+        old = rules.commit_index(old_indexes, log.committed, node.term_start)
         reached = min(reached, old)
     if reached <= log.committed:
         return

@@ -118,9 +118,10 @@ class Store:
         self._durable(self.journal.durable)
 
     def _durable(self, position: int) -> None:
-        loop = asyncio.get_running_loop() if self._waiting else None
-        while loop is not None and self._waiting and self._waiting[0][0] <= position:
-            loop.call_soon(self._waiting.popleft()[1])
+        """Schedule the callbacks that waited for the journal to be durable up to `position`."""
+        while self._waiting and self._waiting[0][0] <= position:
+            _, callback = self._waiting.popleft()
+            asyncio.get_running_loop().call_soon(callback)
 
     def collect(self) -> None:
         """Delete the segments that no group needs any more.
@@ -255,17 +256,20 @@ class GroupStorage:
     def save(self, hard_state: HardState | None, entries: Iterable[Entry]) -> None:
         """Write the entries, then the state.  Use `store.when_durable` to wait for the fsync.  Raises OSError."""
         packed = [(entry.index, entry.term, entry.kind, entry.data) for entry in entries]
-        records: list[list[Any]] = [[self.group_id, ENTRIES, *packed]] if packed else []
-        state = (
-            None if hard_state is None else [self.group_id, STATE, hard_state.term, hard_state.vote, hard_state.commit]
-        )
-        if state is not None:
+        records: list[list[Any]] = []
+        if packed:
+            records.append([self.group_id, ENTRIES, *packed])
+        state = None
+        if hard_state is not None:
+            state = [self.group_id, STATE, hard_state.term, hard_state.vote, hard_state.commit]
             records.append(state)
         position = self.store.write(*records)
         if packed:
-            self._records.append((position, packed[-1][0]))
+            last_index = packed[-1][0]
+            self._records.append((position, last_index))
         if state is not None:
-            self._state, self._state_at = state, position  # a lower bound: the entries' record may come first
+            self._state = state
+            self._state_at = position  # a lower bound: the entries' record may come first
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         """Save `snapshot` and delete older ones.  On return its file is durable, but its record is only written.

@@ -28,6 +28,7 @@ def begin(node: "Node", to: int) -> None:
 
 
 def hand_over_if_level(node: "Node", member: int) -> None:
+    """During a leadership transfer, tell the successor to start its election as soon as it has our whole log."""
     progress = node.progress.get(member)
     if member == node.successor and progress is not None and progress.match_index == node.log.last_index:
         node.send(TimeoutNow(node.id, member, node.term))

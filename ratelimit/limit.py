@@ -122,12 +122,14 @@ class Limit:
 
     @property
     def pace(self) -> tuple[int, int]:
-        """R and P as the algorithms use them.  Common factors are cancelled if the numbers would be too large."""
-        rate, per_ms = self.rate, self.per_ms
+        """The rate and the period as the algorithms use them.  Common factors are cancelled if they would be too large."""
+        rate = self.rate
+        per_ms = self.per_ms
         if self.algorithm in BUCKETS and rate:
             for factor in (2, 3, 5):  # the prime factors of the usual periods
                 while self._product(rate, per_ms) >= EXACT and rate % factor == 0 and per_ms % factor == 0:
-                    rate, per_ms = rate // factor, per_ms // factor
+                    rate = rate // factor
+                    per_ms = per_ms // factor
         return rate, per_ms
 
     @property

@@ -169,12 +169,18 @@ class Server:
         for ask in asked.asks:
             self.busiest.count(ask.key, verdict.allowed, now_ms)
         for policy, decision in verdict.parts:
-            self._count(policy, "allowed" if verdict.allowed else "denied" if not decision.allowed else "held back")
+            if verdict.allowed:
+                self._count(policy, "allowed")
+            elif decision.allowed:
+                self._count(policy, "held back")  # another policy has denied the request
+            else:
+                self._count(policy, "denied")
         for policy, decision in verdict.shadows:
             self._count(policy, "would allow" if decision.allowed else "would deny")
         return verdict
 
     def _count(self, policy: Policy, result: str) -> None:
+        """Count one decision of a policy, for the metrics."""
         key = policy.name, result
         self.decided[key] = self.decided.get(key, 0) + 1
 

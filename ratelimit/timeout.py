@@ -41,6 +41,7 @@ class PauseAwareTimeout:
         self._timer = self._task.get_loop().call_later(seconds, self._end_step, seconds)
 
     def _end_step(self, seconds: float) -> None:
+        """Begin the next part of the timeout, or cancel the task after the last one."""
         self._steps_left -= 1
         if self._steps_left:
             self._begin_step(seconds)

@@ -36,16 +36,19 @@ class Call:
 
     @property
     def key(self) -> bytes:
+        """The key as it is stored: the bucket's prefix, and then the name in the URL."""
         return key_of(self.prefix, self.names["key"])
 
     @cached_property
     def properties(self) -> dict[str, Any]:
+        """The properties of the request's bucket, such as N, R and W."""
         return self.node.view.properties(self.prefix)
 
     @cached_property
     def quorum(self) -> Quorum:
         """The quorum of the request.  For a DELETE, `rw` stands for both `r` and `w`."""
-        query, properties = self.request.query, self.properties
+        query = self.request.query
+        properties = self.properties
         if self.request.method != "DELETE":
             return quorum_of(properties, query)
         return quorum_of({**properties, **_expand_rw(properties)}, {**_expand_rw(query), **query})
@@ -57,11 +60,15 @@ class Call:
     def deadline(self) -> AbstractAsyncContextManager[None]:
         """Return a block that raises NoAnswer after the milliseconds of `?timeout=`, if that is given.  Raises BadRequest."""
         given = self.request.query.get("timeout")
-        return nullcontext() if given is None else _timeout(count_of("timeout", given, TIMEOUT_MS_MAX) / 1000)
+        if given is None:
+            return nullcontext()
+        timeout_ms = count_of("timeout", given, TIMEOUT_MS_MAX)
+        return _timeout(timeout_ms / 1000)
 
     async def body(self, size_max: int) -> bytes:
         """Return the request's body.  Raises TooLarge or BadRequest."""
-        request, body = self.request, bytearray()
+        request = self.request
+        body = bytearray()
         if "Content-Range" in request.headers:  # RFC 9110 §14.5: a part must not be taken for the whole
             raise BadRequest("Content-Range is not supported: send the whole value")
         if (request.content_length or 0) <= size_max:

@@ -45,12 +45,17 @@ async def fetch(call: Call) -> web.Response:
 
 async def store(call: Call) -> web.Response:
     """Write the body.  It replaces the siblings that X-Riak-Vclock has seen, or all if the bucket keeps none."""
-    headers, wants_body = headers_to_keep(call.request.headers.items()), call.switch("returnbody")
-    overwrite, context = not keeps_siblings(call.properties), _context(call)
+    headers = headers_to_keep(call.request.headers.items())
+    wants_body = call.switch("returnbody")
+    overwrite = not keeps_siblings(call.properties)
+    context = _context(call)
     value = await call.body(VALUE_BYTES_MAX)
     await _check_conditions(call)
     copy = await _write(call, Change(value, context, overwrite, headers), wants_body)
-    return _response_for(call, _visible(call, decode(copy))) if wants_body else web.Response(status=204)
+    if not wants_body:
+        return web.Response(status=204)
+    versions = _visible(call, decode(copy))
+    return _response_for(call, versions)
 
 
 async def create(call: Call) -> web.Response:
@@ -97,24 +102,30 @@ async def _read_siblings(call: Call) -> Versions:
 
 
 async def _write(call: Call, change: Change, wants_copy: bool) -> bytes:
+    """Hand a change to the coordinator, and wait for its quorum.  Return the new copy if `wants_copy` is set."""
     if call.switch("local"):
         raise BadRequest("local=true is for reading")
     async with call.deadline():
-        copy: bytes = await result_of(partial(call.node.coordinator.put, call.key, change, call.quorum, wants_copy))
+        put = partial(call.node.coordinator.put, call.key, change, call.quorum, wants_copy)
+        copy: bytes = await result_of(put)
     return copy
 
 
 def _visible(call: Call, versions: Versions) -> Versions:
+    """Return what the client may see: all siblings, or only the last write if the bucket keeps none."""
     return versions if keeps_siblings(call.properties) else versions.last_write()
 
 
 def _context(call: Call, header: str = "X-Riak-Vclock") -> Vector:
+    """Return the version vector that the client has sent, which says what it had read."""
     return decode_context(call.request.headers.get(header, "").strip(), call.key, call.node.view.ring.cluster)
 
 
 def _response_for(call: Call, versions: Versions) -> web.Response:
+    """Return the HTTP response with these versions, and with the context for the client's next write."""
     status, headers, body = answer_for(versions, call.request.headers.get("Accept", ""))
-    if context := encode_context(versions.context(), call.key, call.node.view.ring.cluster):
+    context = encode_context(versions.context(), call.key, call.node.view.ring.cluster)
+    if context:
         headers = (("X-Riak-Vclock", context.decode()), *headers)
     return web.Response(status=status, headers=headers + INERT, body=body)
 
@@ -123,7 +134,8 @@ async def _check_conditions(call: Call) -> None:
     """Raise PreconditionFailed unless the conditional headers of a write hold, or Conflict for Riak's own header."""
     headers = call.request.headers
     if "X-Riak-If-Not-Modified" in headers:
-        seen, versions = _context(call, "X-Riak-If-Not-Modified"), await _read_siblings(call)
+        seen = _context(call, "X-Riak-If-Not-Modified")
+        versions = await _read_siblings(call)
         if not _visible(call, versions).exists or not all(covers(seen, sibling) for sibling in versions.siblings):
             raise Conflict("the key was modified")
     if any(name in headers for name in ("If-Match", "If-None-Match", "If-Unmodified-Since")):

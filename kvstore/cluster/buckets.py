@@ -59,8 +59,10 @@ class Quorum(NamedTuple):
 
 def count_of(name: str, value: object, n: int) -> int:
     """Return the number of replicas that `value` means for the property `name`.  Raises BadRequest."""
-    text, least = str(value), COUNTS.get(name, 1)
-    if name in COUNTS and (named := {"one": 1, "quorum": n // 2 + 1, "all": n}.get(text)):
+    text = str(value)
+    least = COUNTS.get(name, 1)
+    named = {"one": 1, "quorum": n // 2 + 1, "all": n}.get(text)
+    if named and name in COUNTS:
         return named
     if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= int(text) <= n):
         words = ', "one", "quorum" or "all"' if name in COUNTS else ""
@@ -81,10 +83,14 @@ def quorum_of(properties: Mapping[str, Any], parameters: Mapping[str, str]) -> Q
     n = count_of("n_val", asked.get("n_val", properties["n_val"]), properties["n_val"])
 
     def count(name: str) -> int:
+        """Return a number of replicas from the request, or else from the bucket."""
         inherited = properties.get(name, 0)
-        return count_of(name, asked.get(name, min(inherited, n) if isinstance(inherited, int) else inherited), n)
+        if isinstance(inherited, int):
+            inherited = min(inherited, n)
+        return count_of(name, asked.get(name, inherited), n)
 
     def switch(name: str) -> bool:
+        """Return a truth value from the request, or else from the bucket."""
         return switch_of(name, asked.get(name, properties[name]))
 
     # A replica answers after it has written, and no two replicas share a node.  So these three count the same thing.
@@ -113,7 +119,8 @@ class Catalog:
         changed = False
         for prefix, name, clock, text in rows:
             if (clock, text) > self._set.setdefault(prefix, {}).get(name, (0, "")):
-                self._set[prefix][name], changed = (clock, text), True
+                self._set[prefix][name] = (clock, text)
+                changed = True
         return changed
 
     def own(self, prefix: bytes) -> dict[str, Any]:

@@ -58,17 +58,17 @@ class Membership:
             known = self.table.get(name)
             if name not in members or (known is not None and rumour <= known):
                 continue
+            heard = Rumour(*rumour)
+            status = STATUS_NAMES[heard.status]
             if name == self._name:
-                self.table[name] = self.table[name]._replace(incarnation=rumour[0] + 1)
-                if rumour[1] != ALIVE:
+                incarnation = heard.incarnation + 1
+                self.table[name] = self.table[name]._replace(incarnation=incarnation)
+                if heard.status != ALIVE:
                     sentence = "%s refutes the rumour that it is %s (incarnation %d)"
-                    incarnation = self.table[name].incarnation
-                    logger.info(sentence, name, STATUS_NAMES[rumour[1]], incarnation, extra={"event": "refuted"})
+                    logger.info(sentence, name, status, incarnation, extra={"event": "refuted"})
             else:
-                logger.debug(
-                    "%s hears that %s is %s in incarnation %d", self._name, name, STATUS_NAMES[rumour[1]], rumour[0]
-                )
-                self._update_member(name, Rumour(*rumour))
+                logger.debug("%s hears that %s is %s in incarnation %d", self._name, name, status, heard.incarnation)
+                self._update_member(name, heard)
 
     def keep_only(self, members: Sequence[str]) -> None:
         """Forget the nodes that are no longer in the ring."""
@@ -97,12 +97,15 @@ class Membership:
 
     def suspect(self, name: str, incarnation: int) -> bool:
         """Suspect a member that has not answered, unless there is newer news of it.  Return whether that was done."""
-        if is_new := name in self.table and self.table[name][:2] == (incarnation, ALIVE):
+        is_new = name in self.table and self.table[name][:2] == (incarnation, ALIVE)
+        if is_new:
             self._update_member(name, self.table[name]._replace(status=SUSPECT))
         return is_new
 
     def _update_member(self, name: str, rumour: Rumour) -> None:
-        before, self.table[name] = self.table.get(name), rumour
+        """Store a member's new state, start or end its time as a suspect, and report the change."""
+        before = self.table.get(name)
+        self.table[name] = rumour
         if rumour.status == SUSPECT:
             self._suspected_in[name] = self._round
         else:

@@ -122,6 +122,7 @@ def without(names: Names, others: Container[str]) -> Names:
 
 @lru_cache(maxsize=64)
 def _circle(names: Names, points: int) -> hashring.Ring:
+    """Return the consistent-hashing ring of these nodes, with `points` virtual nodes for each."""
     return hashring.Ring(dict.fromkeys(names, 1), points)
 
 
@@ -138,7 +139,8 @@ def _preference(before: Names, after: Names, points: int, partition: int, n: int
 def _preference_by_order(old: Names, order: Names, n: int) -> Preference:
     """Return the preference list for the old owners and the new order of all nodes.  Many partitions share one."""
     new = order[:n]
-    going, coming = without(old, new), without(new, old)
+    going = without(old, new)
+    coming = without(new, old)
     # In a ring of fewer than N nodes, one may come while none goes, or the reverse.  It is then paired with all owners.
     successors = tuple(product(going or old, coming or new)) if going or coming else ()
     return Preference(old, successors, old + coming, without(order[n:], old))

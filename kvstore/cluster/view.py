@@ -201,13 +201,15 @@ class View:
         self.n_values = self.catalog.n_values(self.ring.n_val)
         options = {name: getattr(self._settings, name) for name in ("r", "w", "dw", "pr", "pw", "allow_mult")}
         self._defaults = {"n_val": self.ring.n_val, **options}
-        known, self._disagreements = self._disagreements, set(disagreements(self.catalog, self._settings, self.others))
+        known = self._disagreements
+        self._disagreements = set(disagreements(self.catalog, self._settings, self.others))
         for _, warning in sorted(self._disagreements - known):
             logger.warning("%s", warning)
         if any(option == "allow-mult" for option, _ in self._disagreements):
             self._defaults["allow_mult"] = True
 
     def _on_rumour(self, name: str, old: Rumour | None, new: Rumour) -> None:
+        """React to a member's new state: have a new address saved, and log if the member went down or came up."""
         if old is None or old.address != new.address:
             self.unsaved = True
         if old is not None and (old.status == DEAD) != (new.status == DEAD):

@@ -41,20 +41,27 @@ class Tree:
         self.leaves = array("Q", [0]) * LEAVES
 
     def replace(self, position: int, old: int, new: int) -> None:
-        """Change the digest of the key at `position`.  The digest 0 stands for no copy."""
-        change = old ^ new
+        """Update the Merkle tree for a key whose digest has changed.  The digest 0 stands for no copy."""
+        change = (
+            old ^ new
+        )  # a hash is the XOR of its keys' digests, so this takes the old one out and puts the new one in
         self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= change
         self.root ^= change
-        if not old or not new:
-            self.keys += (not old) - (not new)
+        if not old:
+            self.keys += 1
+        if not new:
+            self.keys -= 1
 
     def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
         """Do what `replace` does for many new keys, each given by its position and digest.  A start uses this."""
-        leaves, count = self.leaves.tolist(), self.keys
+        leaves = self.leaves.tolist()
+        count = self.keys
         for position, digest in copies:
             leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
             count += 1
-        self.leaves, self.root, self.keys = array("Q", leaves), reduce(xor, leaves), count
+        self.leaves = array("Q", leaves)
+        self.root = reduce(xor, leaves)
+        self.keys = count
 
 
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
@@ -66,16 +73,19 @@ def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -
     """Return the hash of each branch at `depth` below `parents`, except empty ones.  The root's parent is 0."""
     wanted = set(parents)
     if depth <= PARTITION_DEPTH:
-        bits, parts = PARTITION_BITS, [(partition, tree.root) for (partition, _), tree in trees.items()]
+        bits = PARTITION_BITS
+        parts = [(partition, tree.root) for (partition, _), tree in trees.items()]
     else:
-        bits, partitions = BITS[LEAF_DEPTH], partitions_of(depth - 1, wanted)
+        bits = BITS[LEAF_DEPTH]
+        partitions = partitions_of(depth - 1, wanted)
         parts = [
             leaf
             for (partition, _), tree in trees.items()
             if partition in partitions
             for leaf in enumerate(tree.leaves, partition * LEAVES)
         ]
-    to_branch, to_parent = bits - BITS[depth], bits - BITS[max(depth - 1, 0)]
+    to_branch = bits - BITS[depth]
+    to_parent = bits - BITS[max(depth - 1, 0)]
     hashes: dict[int, int] = {}
     for prefix, part in parts:
         if part and prefix >> to_parent in wanted:

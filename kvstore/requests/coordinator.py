@@ -64,6 +64,7 @@ class Coordinator:
         """Read `key`.  `reply` gets its Versions or a KvError, perhaps before this returns."""
 
         def on_read(result: Any) -> None:
+            """Decode the copy that the read has found, and give it or the error to the client."""
             if type(result) is bytes:
                 result = decode(result)
                 if len(result.siblings) > 1:
@@ -92,6 +93,7 @@ class Coordinator:
             self.when_written(partial(reply, copy))
 
     def tick(self) -> None:
+        """Let each open read and write check its deadlines."""
         now = self.peers.now()
         for operation in list(self.operations):
             operation.tick(now)
@@ -99,7 +101,8 @@ class Coordinator:
     def _route_write(self, write: ClientWrite, reply: Reply, tried: Names, refusal: str) -> None:
         """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
         key, change, quorum, _ = write
-        me, preference = self.peers.name, self.preference(key, quorum)
+        me = self.peers.name
+        preference = self.preference(key, quorum)
         on_reply = partial(self._on_forwarded, write, reply, tried, self.view.version)
         owners = preference.owners
         if tried or self.peers.down:
@@ -124,23 +127,33 @@ class Coordinator:
         elif isinstance(result, Unavailable):
             has_new_ring = isinstance(result, StaleRing) and self.view.version > version
             self._route_write(write, reply, tried if has_new_ring else (*tried, name), str(result))
+        elif isinstance(result, NoAnswer):
+            reply(NoAnswer(f"{result}; the write may still appear"))
         else:
-            reply(NoAnswer(f"{result}; the write may still appear") if isinstance(result, NoAnswer) else result)
+            reply(result)
 
     def _forward(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
         """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard."""
         self.counts["coord_redirs_total"] += 1
         for name in owners:
-            if (route := self.peers.route(name)).was_heard_within(PROMPT_S):
+            route = self.peers.route(name)
+            if route.was_heard_within(PROMPT_S):
                 route.request(FORWARD.name, self.view.version, write, on_reply)
                 return
         self._forward_to_first_responder(owners, write, on_reply)
 
     def _forward_to_first_responder(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
-        """Nudge all `owners`, and pass the write to the first that answers."""
-        peers, version, silent = self.peers, self.view.version, set(owners)
+        """Send all `owners` a `nudge`, which is an empty request, and pass the write to the first that answers.
+
+        A write that was sent to a frozen owner could only time out, because it must not go to a second one.  A nudge
+        can go to all, and costs one round trip.  A busy node has just heard from an owner, and needs none.
+        """
+        peers = self.peers
+        version = self.view.version
+        silent = set(owners)
 
         def on_sign_of_life(name: str, result: Any) -> None:
+            """Forward the write if `name` is the first to answer its nudge.  Fail it if no owner has answered."""
             if name not in silent:  # another owner has got the write
                 return
             silent.remove(name)
@@ -159,9 +172,11 @@ class Coordinator:
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
-            if (down := self.peers.down) and not down.isdisjoint(preference.owners):
+            down = self.peers.down
+            if down and not down.isdisjoint(preference.owners):
                 owners = len(without(preference.owners, down))
-                possible = owners + len(without(write.tally.fallbacks, down)), owners
+                fallbacks = len(without(write.tally.fallbacks, down))
+                possible = (owners + fallbacks, owners)
                 if not write.is_met(possible):
                     raise Unavailable(f"{write.unsatisfied('W', possible)}; nothing was written")
             copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
@@ -173,17 +188,23 @@ class Coordinator:
     # The requests of other coordinators
 
     def _on_get(self, key: bytes, known_digest: int) -> tuple[bytes | None, bool]:
+        """Return our copy of `key`, or None if the coordinator has the same, and whether this node is being refilled."""
         if self.view.refilling and key in self.replica.store.withheld:
             raise Unavailable(f"{self.peers.name} has lost records, and withholds its copy")
         is_known = known_digest and known_digest == self.replica.digest(key)
-        return None if is_known else self.replica.read(key), self.view.refilling
+        copy = None if is_known else self.replica.read(key)
+        return copy, self.view.refilling
 
     def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
+        """Merge a coordinator's copy into ours, and reply after the fsync."""
         self.replica.merge(key, copy, made_from)
         self.when_written(partial(reply, None))
 
     def _on_forward(self, reply: Reply, key: bytes, change: Any, counts: Any, wants_copy: bool) -> None:
+        """Coordinate a write that another node has forwarded, because this node owns its key."""
+
         def on_written(result: Any) -> None:
+            """Tell the forwarding node the outcome.  The new copy is sent only if the client wants it."""
             reply(result if wants_copy or isinstance(result, KvError) else b"")
 
         quorum = _as_quorum(counts)

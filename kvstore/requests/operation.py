@@ -142,7 +142,8 @@ class Operation:
 
     def answer(self, result: Any) -> None:
         """Give `result` to the client, unless it has its reply already."""
-        reply, self.reply = self.reply, None
+        reply = self.reply
+        self.reply = None
         if reply is not None:
             reply(result)
 
@@ -170,5 +171,6 @@ class Operation:
             self.answer(NoQuorum("; ".join(filter(None, (self.shortfall(), self._last_failure)))))
 
     def _end(self) -> None:
+        """Stop counting replies, and let the coordinator forget this operation."""
         self.is_over = True
         del self.coordinator.operations[self]

@@ -48,11 +48,15 @@ class Tally:
         """Return the votes of the nodes `agreed`: all of them, and those of owners alone."""
         owners, successors, holders, _ = self.preference
         if not successors:
-            votes, primary = len(agreed), len(agreed.intersection(owners))
+            votes = len(agreed)
+            primary = len(agreed.intersection(owners))
         else:  # the range moves, and an old owner votes together with its successors
-            votes, primary = len(agreed.difference(holders)), 0
+            votes = len(agreed.difference(holders))
+            primary = 0
             for owner in agreed.intersection(owners):
                 missing = {new for old, new in successors if old == owner and new not in agreed}
-                primary += not missing
-                votes += missing <= self.given_up
+                if not missing:
+                    primary += 1
+                if missing <= self.given_up:
+                    votes += 1
         return votes, primary

@@ -22,10 +22,12 @@ class Write(Operation):
 
     def begin(self, copy: bytes, made_from: int, is_stored_here: bool) -> None:
         """Send `copy` to the replicas.  `made_from` is the digest of the copy that it replaces on this node."""
-        self._arguments, self._is_stored_here = (self.key, copy, made_from), is_stored_here
+        self._arguments = (self.key, copy, made_from)
+        self._is_stored_here = is_stored_here
         self.ask_holders()
 
     def ask(self, name: str) -> None:
+        """Send the new copy to the node `name`.  If this node has stored it already, that counts as its reply."""
         if name == self.peers.name and self._is_stored_here:
             self.coordinator.when_written(partial(self.on_answer, name, None))
         else:
@@ -35,8 +37,10 @@ class Write(Operation):
         self.agreed.add(name)
 
     def judge(self) -> None:
+        """Answer the client if W replicas have stored the copy."""
         if self.is_met(self.tally.votes(self.agreed)):
-            self.answer(self._arguments[1])  # the new copy
+            _, copy, _ = self._arguments
+            self.answer(copy)
 
     def conclude(self) -> None:
         """Count the write for the log if fallbacks have taken it."""

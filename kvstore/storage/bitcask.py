@@ -124,7 +124,8 @@ class Bitcask:
 
         Raises OSError, and then nothing has changed.
         """
-        digest, entries = digest_of(key, value), self.keydir[partition]
+        digest = digest_of(key, value)
+        entries = self.keydir[partition]
         _, _, _, old_size, old_digest = unpack_entry(entries.get(key, NO_ENTRY))
         entry, size = self._append(kind, key, value, digest, old_digest)
         entries[key] = entry
@@ -150,7 +151,8 @@ class Bitcask:
         self.total_bytes += size
 
         recent = self._hint.recent
-        recent[key] = entry = pack_entry(kind, self.active, position, size, digest)
+        entry = pack_entry(kind, self.active, position, size, digest)
+        recent[key] = entry
         if len(recent) >= RECENT_MAX:
             self._hint.encode_recent()
         return entry, size
@@ -370,7 +372,8 @@ class Bitcask:
         """Open or create the file that writes go to, load its index, and truncate a torn tail."""
         file = self._disk.open(self._path(number), "a")
         try:
-            if torn := file.size() - index.end:
+            torn = file.size() - index.end
+            if torn:
                 logger.warning("Cutting %d bytes of an unfinished write off %s", torn, file.path)
                 file.truncate(index.end)
             file.fsync_now()  # what a killed process has left may be in the page cache only
@@ -378,7 +381,8 @@ class Bitcask:
         except OSError:
             file.close()
             raise
-        self.active, self.files[number] = number, file
+        self.active = number
+        self.files[number] = file
         self._load(index.entries.items())
         self._hint = record.GrowingHint(index.entries)
         self._hint.encode_recent()

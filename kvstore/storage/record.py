@@ -77,7 +77,8 @@ def whole_records(data: bytes) -> Iterator[tuple[bytes, int, int, int, int]]:
             position = data.find(MAGIC, position + 1)
             continue
         value_start = position + HEADER.size + key_size
-        key, end = data[position + HEADER.size : value_start], value_start + value_size
+        key = data[position + HEADER.size : value_start]
+        end = value_start + value_size
         if digest == digest_of(key, data[value_start:end]):
             yield key, kind, position, end - position, digest
         position = end

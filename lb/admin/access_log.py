@@ -54,7 +54,7 @@ class AccessLog:
         self.add((client.encode(), asked, status, sent, began, self._now(), tried, b"", trouble))
 
     def add(self, entry: Entry) -> None:
-        """Queue one entry."""
+        """Queue one line of the access log.  Lines are written in batches, so a request does not wait for the disk."""
         self._entries.append(entry)
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(BATCH_SECONDS, self.flush)

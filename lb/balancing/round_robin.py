@@ -18,5 +18,6 @@ class RoundRobin(Algorithm):
     weighted = False
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Return the next candidate in turn, and begin again after the last one."""
         self.turn += 1
         return candidates[self.turn % len(candidates)]

@@ -44,7 +44,9 @@ class Bypass:
         self._exchange, self._asker, self._cache = exchange, asker, cache
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
-        request, caller = self._exchange.asked, self._exchange.caller
+        """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""
+        request = self._exchange.asked
+        caller = self._exchange.caller
         if request.method not in SAFE_METHODS and head.status < 400:
             secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS
             authority = request.authority or caller.own_authority

@@ -14,16 +14,21 @@ if TYPE_CHECKING:
 
 
 def ask_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
-    """Begin the next step of `exchange`.  A route without a cache has a step too, since its writes invalidate."""
+    """Hand the request to its route's cache, or else to a backend.
+
+    A request that is not cached still passes through `Bypass`, because a write must invalidate cached responses.
+    """
     cache = caches.get(id(exchange.handling))
     if cache is not None and not (cache.bypass_cookies and _has_cookie(exchange, cache.bypass_cookies)):
         if exchange.frontend.shared.fast_paths and repeat_hit(exchange, cache):
             return
-        if (request := CachedRequest(exchange, cache)).is_cacheable():
+        request = CachedRequest(exchange, cache)
+        if request.is_cacheable():
             exchange.go_on_with(request)
             request.start()
             return
-    exchange.go_on_with(forward := exchange.forward(Bypass(exchange, exchange, cache)))
+    forward = exchange.forward(Bypass(exchange, exchange, cache))
+    exchange.go_on_with(forward)
     forward.seek(exchange.frontend.now())
 
 

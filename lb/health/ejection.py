@@ -35,11 +35,17 @@ class Ejection:
         if now < self.until:  # all requests in flight fail together, and that is one event
             return False
         self.failures += 1
-        if not 0 < settings.failures <= self.failures:
+        if settings.failures <= 0 or self.failures < settings.failures:
             return False
-        self._repetitions = self._repetitions + 1 if now - self.until < settings.max_time else 1
-        self.failures, self.since = 0, now
-        self.until = now + max(settings.time, min(self._repetitions * settings.time, settings.max_time))
+        # A backend that fails again soon after its last ejection stays out for longer.
+        if now - self.until < settings.max_time:
+            self._repetitions += 1
+        else:
+            self._repetitions = 1
+        self.failures = 0
+        self.since = now
+        seconds = min(self._repetitions * settings.time, settings.max_time)
+        self.until = now + max(settings.time, seconds)
         return True
 
     def end(self, now: float) -> None:

@@ -30,12 +30,13 @@ class ResponseTimes:
         return self._sampled_at > -inf
 
     def add(self, seconds: float, now: float, failed: bool = False) -> None:
-        """Take one sample."""
+        """Add one response time to the histogram, and to the moving mean and peak, in which old samples fade."""
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
         if failed:
             seconds = max(seconds, PENALTY_SECONDS)
-        age, self._sampled_at = now - self._sampled_at, now
+        age = now - self._sampled_at
+        self._sampled_at = now
         self.mean = seconds + (self.mean - seconds) * exp(-age / MEAN_SECONDS)
         if seconds >= self._peak:
             self._peak = seconds

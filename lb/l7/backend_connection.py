@@ -99,7 +99,8 @@ class BackendConnection(Leg):
         """Keep this connection only while `resolve` returns its address for the backend's name, if that has one."""
         host, port = self._backend.address
         if port and not is_ip_address(host):  # a Unix socket has the port 0
-            self._resolve, self._resolve_at = resolve, self.now() + RESOLVE_INTERVAL_S
+            self._resolve = resolve
+            self._resolve_at = self.now() + RESOLVE_INTERVAL_S
 
     async def _drain_if_moved(self) -> None:
         with suppress(OSError):
@@ -115,11 +116,14 @@ class BackendConnection(Leg):
         self, forward: Forward, head: RequestHead, fields: Fields, body: Body | None, now: float, block: bytes = b""
     ) -> None:
         """Begin to carry the request of `forward`.  Its head gets the lines of `block`, and then `fields`."""
-        self._forward, self._head, self._sending = forward, head, body is None
+        self._forward = forward
+        self._head = head
+        self._sending = body is None
         if head.length != 0 and head.method in (b"GET", b"HEAD"):
             self.reusable = False  # some backends do not expect this body, and would answer it as a further request
         if not forward.settings.timeouts.keep_alive and not head.upgrade:
-            self.reusable, fields = False, (*fields, (b"Connection", b"close"))
+            self.reusable = False
+            fields = (*fields, (b"Connection", b"close"))
         data = encode_request(head, fields, block)
         self.post(data + body if body else data)
         self._progressed(forward, now)
@@ -158,12 +162,16 @@ class BackendConnection(Leg):
     def _progressed(self, forward: Forward, now: float) -> None:
         """Move the deadline, since the exchange has come a step further."""
         timeouts = forward.settings.timeouts
-        deadline = now + (timeouts.idle if self._sending or self._reader.trailers is None else timeouts.first_byte)
+        if self._sending or self._reader.trailers is None:  # a body is under way
+            deadline = now + timeouts.idle
+        else:
+            deadline = now + timeouts.first_byte
         self.expire_at(deadline if deadline < forward.deadline else forward.deadline)
 
     # From bytes to calls
 
     def data_received(self, data: bytes) -> None:
+        """Read the backend's bytes as the response to the current request, or relay them if this is a tunnel."""
         if self._forward is not None:
             self._may_be_stale = False
             self._reader.buffer += data
@@ -178,11 +186,15 @@ class BackendConnection(Leg):
 
     def _read_response(self, forward: Forward, new_bytes: int) -> None:
         """Hand on the heads and the pieces of the body that are in the reader.  Raises BadMessage."""
-        reader, now, interims = self._reader, self.now(), 0
+        reader = self._reader
+        now = self.now()
+        interims = 0
         while reader.buffer and self._forward is forward and not self.giving_way:
             if reader.trailers is None:
                 self._read_body(forward, now)
-            elif (head := reader.next_head(HEAD_BYTES_MAX)) is None:
+                continue
+            head = reader.next_head(HEAD_BYTES_MAX)
+            if head is None:
                 if new_bytes > EARLY_BYTES_MAX:
                     self.give_way()  # empty lines before a response could go on without end
                 break
@@ -190,13 +202,15 @@ class BackendConnection(Leg):
                 self._read_final(forward, head, now)
             else:
                 self._read_interim(forward, head, now)
-                if (interims := interims + 1) >= INTERIM_RESPONSES_PER_TURN:
+                interims += 1
+                if interims >= INTERIM_RESPONSES_PER_TURN:
                     self.give_way()
 
     def _read_final(self, forward: Forward, head: ResponseHead, now: float) -> None:
         """Hand on the head of the final response, with its body if all of that has come."""
         body = self._reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
-        self.reusable &= head.keep_alive and head.status < 500
+        if not head.keep_alive or head.status >= 500:
+            self.reusable = False
         if body is None:
             self._progressed(forward, now)
         else:
@@ -239,7 +253,8 @@ class BackendConnection(Leg):
 
     def _response_read(self, forward: Forward, now: float) -> None:
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
-        self._forward, backend = None, self._backend
+        self._forward = None
+        backend = self._backend
         clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
         if clean and backend.mode != "disabled" and len(backend.idle) < IDLE_MAX:
             if self.owner is None:
@@ -248,10 +263,12 @@ class BackendConnection(Leg):
                     self._resolve_at = inf
                     self._background.start(self._drain_if_moved(), "resolving a backend's name")
             else:
-                if (older := backend.private.get(self.owner)) is not None:
+                older = backend.private.get(self.owner)
+                if older is not None:
                     older.retire()
                 backend.private[self.owner] = self
-            self._may_be_stale, self.used_at = True, now
+            self._may_be_stale = True
+            self.used_at = now
             self.expire_at(now + forward.settings.timeouts.keep_alive)
             if self.held:
                 self.resume(NOT_YET)

@@ -72,7 +72,8 @@ class Exchange:
 
     def _identify(self, request_id: bytes) -> None:
         """Find the client's address and the request's id, and add both to the fields that the backend gets."""
-        head, own_id = self.head, self.head.values.get(b"x-request-id")
+        head = self.head
+        own_id = self.head.values.get(b"x-request-id")
         self._id = own_id or request_id or next(self.frontend.shared.request_ids)
         self.client, self.fields = self.caller.forwarding(head, self.frontend)
         self.block = b""
@@ -124,7 +125,8 @@ class Exchange:
     def admitted(self) -> None:
         """Go on with a request that the rate limits have let pass: refuse it, answer it here, or send it upstream."""
         head = self.head
-        if self.frontend.settings.routes and (failure := self._find_route()) is not None:
+        failure = self._find_route() if self.frontend.settings.routes else None
+        if failure is not None:
             self.answer_abort(failure)
         elif self._room is not None and (head.length or len(self.body or b"")) > self._room:
             self.answer_abort(self._too_large())
@@ -136,27 +138,32 @@ class Exchange:
 
     def _edit_request(self) -> None:
         """Give the request the fields and the host that its backend is to get."""
-        listener, handling = self.frontend.settings, self.handling
+        listener = self.frontend.settings
+        handling = self.handling
         if listener.request_headers or handling.request_headers:
             self.fields = edited(self.fields, listener.request_headers, handling.request_headers, self._variables)
-        if (host := handling.backend_host or listener.backend_host) or not self.asked.authority:
+        host = handling.backend_host or listener.backend_host
+        if host or not self.asked.authority:
             self.head = replace(self.head, authority=host or self.caller.own_authority)
 
     def _send_upstream(self) -> None:
         """Hand the request to its next step, which usually is a Forward."""
         idempotency = self.handling.idempotency or self.frontend.settings.idempotency
         if idempotency is not None and IdempotentRequest.applies(self.asked, idempotency):
-            self._next = step = IdempotentRequest(self, idempotency, self.asked.authority)
+            step = IdempotentRequest(self, idempotency, self.asked.authority)
+            self._next = step
             step.start()
         elif self.frontend.caches is not None:
             ask_cache(self, self.frontend.caches)
         else:
-            self._next = forward = self.forward(self)
+            forward = self.forward(self)
+            self._next = forward
             forward.seek(self._began if self.waiting is None else self.frontend.now())
 
     def _find_route(self) -> Failure | None:
         """Follow the first route that matches the request, if there is one.  Returns why it is refused, or None."""
-        head, listener = self.head, self.frontend.settings
+        head = self.head
+        listener = self.frontend.settings
         route = routes.match(routes.candidates(listener, head), head, self.value_of)
         self.handling = route or listener
         if self.handling.pool is not None and routes.is_ambiguous(listener.routes, head, self.value_of, route):
@@ -181,7 +188,8 @@ class Exchange:
 
     def chosen_pool(self) -> str:
         """Return the name of the request's pool, which a split may choose."""
-        pool, split = self.handling.pool, self.handling.split
+        pool = self.handling.pool
+        split = self.handling.split
         assert pool is not None
         if split is not None and routes.is_in_share(split, self.value_of(split.by) or self.client):
             return split.pool
@@ -267,7 +275,9 @@ class Exchange:
         self._downstream.send_upgrade(head, self._fields_of(head), upstream, timeouts)
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
-        self._status, fields = head.status, self._fields_of(head)
+        """Send the response's head to the client.  If the whole body is there too, the exchange ends."""
+        self._status = head.status
+        fields = self._fields_of(head)
         if body is not None:
             self._sent = len(body)
             self._finish("")
@@ -300,13 +310,17 @@ class Exchange:
 
     def _fields_of(self, head: ResponseHead) -> Fields:
         """Return the fields that the client gets with a response."""
-        listener, forward = self.frontend.settings, self._forward
+        listener = self.frontend.settings
+        forward = self._forward
         fields = head.fields + (self._added if b"x-request-id" in head.values else self.added)
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_responses.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
             fields = edited(fields, listener.response_headers, self.handling.response_headers, self._variables)
-        if forward is not None and type(sessions := forward.pool.sessions) is CookieSessions and forward.tried:
+        if forward is None:
+            return fields
+        sessions = forward.pool.sessions
+        if type(sessions) is CookieSessions and forward.tried:  # a cookie keeps the client on this backend
             if b"set-cookie" in head.values:
                 sessions.look_for_clash(head.fields)
             session_id = self.value_of(sessions.source)
@@ -316,7 +330,8 @@ class Exchange:
 
     def _finish(self, error: str) -> None:
         """Count and log the exchange, and let go of the steps, which refer back to it."""
-        shared, status = self.frontend.shared, self._status or CLIENT_LEFT
+        shared = self.frontend.shared
+        status = self._status or CLIENT_LEFT
         tried = () if self._forward is None else self._forward.tried
         shared.statuses[status] += 1
         shared.log.add(

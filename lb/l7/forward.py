@@ -39,7 +39,7 @@ CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE
 
 
 def logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
-    """Return whether a request with these fields logs in its connection."""
+    """Return whether a request with these fields authenticates its whole connection, which then cannot be shared."""
     credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
     return CONNECTION_LOGIN.search(credentials) is not None
 
@@ -75,14 +75,17 @@ class Forward(Dispatch[BackendConnection]):
         surely_repeatable = self.repeatable and self._exchange.head.length is not None
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
         caller = self._exchange.caller
-        if self.settings.send_proxy is None and (connection := take_idle(backend, used_since, caller)) is not None:
+        connection = take_idle(backend, used_since, caller) if self.settings.send_proxy is None else None
+        if connection is not None:
             self.connected(connection, now)
         else:
             self.dial(backend)
 
     async def open(self, backend: Backend) -> BackendConnection:
+        """Return a new connection to `backend`.  Raises OSError."""
         shared = self.frontend.shared
-        connection = (FastBackendConnection if shared.fast_paths else BackendConnection)(shared, backend)
+        connection_type = FastBackendConnection if shared.fast_paths else BackendConnection
+        connection = connection_type(shared, backend)
         version = self.settings.send_proxy
         preface = proxy_protocol.encode(version, self._exchange.caller.endpoints) if version else b""
         await connection.connect(*backend.address, preface, self.settings.tls)
@@ -96,11 +99,15 @@ class Forward(Dispatch[BackendConnection]):
 
     def connected(self, connection: BackendConnection, now: float) -> None:
         """Send the request on `connection`."""
-        exchange, sessions = self._exchange, self.pool.sessions
-        self._connection, self.sent = connection, True
-        head, body = exchange.head, exchange.body
+        exchange = self._exchange
+        sessions = self.pool.sessions
+        self._connection = connection
+        self.sent = True
+        head = exchange.head
+        body = exchange.body
         if head.block is None and logs_in_on_connection(head.values):  # a usual head has no such credentials
-            connection.owner, exchange.caller.logged_in = exchange.caller, True
+            connection.owner = exchange.caller
+            exchange.caller.logged_in = True
         if type(sessions) is CookieSessions:
             connection.request_head(self, head, without_cookie(exchange.fields, sessions.source.name), body, now)
         elif exchange.block:  # a fast path has the lines of the fields ready
@@ -174,7 +181,8 @@ class Forward(Dispatch[BackendConnection]):
             self.asker.pause_request()
             self.seek(now)
         else:
-            self.repeatable, self._kept = False, b""  # what the client has got cannot be taken back
+            self.repeatable = False  # what the client has got cannot be taken back
+            self._kept = b""
             self.asker.answer_head(head, body)
 
     def answer_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
@@ -207,6 +215,7 @@ class Forward(Dispatch[BackendConnection]):
             self.asker.answer_abort(failure)
 
     def _attempt_succeeded(self) -> None:
+        """End the attempt, and reset the backend's count of consecutive failures."""
         assert self.backend is not None
         self.backend.ejection.failures = 0
         self._connection = None

@@ -51,14 +51,18 @@ class Caller:
         return str(Address(*self.endpoints[1])).encode()
 
     def block(self, head: RequestHead, frontend: Frontend) -> bytes:
-        """Return the lines that describe this peer, for a request that does not claim who the client is."""
+        """Return X-Forwarded-For and the other header lines that describe this peer.  They are cached for each connection."""
         if frontend is not self._frontend or head.authority != self._authority:
-            self._frontend, self._authority = frontend, head.authority
-            if (proxies := frontend.settings.trusted_proxies) or self._trusted:
+            self._frontend = frontend
+            self._authority = head.authority
+            proxies = frontend.settings.trusted_proxies
+            if proxies or self._trusted:
                 self._trusted = is_among(self.endpoints[0][0], proxies)
-            scheme, host = b"https" if self.secure else b"http", head.authority or self.own_authority
+            scheme = b"https" if self.secure else b"http"
+            host = head.authority or self.own_authority
             node = self.address if ":" not in self.endpoints[0][0] else b'"[%b]"' % self.address
-            self._block, self._fields = LINES % (self.address, scheme, host, node, scheme, host, head.version), ()
+            self._block = LINES % (self.address, scheme, host, node, scheme, host, head.version)
+            self._fields = ()
         return self._block
 
     def forwarding(self, head: RequestHead, frontend: Frontend) -> tuple[bytes, Fields]:

@@ -30,12 +30,14 @@ def candidates(listener: ListenerSettings, head: RequestHead) -> Sequence[Route]
     """Return the routes that a request may match, in their order."""
     if len(listener.routes) <= FEW_ROUTES:
         return listener.routes
-    return [listener.routes[each] for each in listener.route_numbers_for(host_of(head).decode().lower(), path_of(head))]
+    host = host_of(head).decode().lower()
+    return [listener.routes[number] for number in listener.route_numbers_for(host, path_of(head))]
 
 
 def is_ambiguous(routes: Sequence[Route], head: RequestHead, value_of: ValueOf, chosen: Route | None) -> bool:
     """Return whether another reading of the request's path leads to another route than `chosen`."""
-    if not (target := ambiguous_target(head)):
+    target = ambiguous_target(head)
+    if not target:
         return False
     return any(
         _first_match(routes, head, path, value_of) is not chosen for path, *_ in readings(path_of(head), "", target)
@@ -48,7 +50,9 @@ def ambiguous_target(head: RequestHead) -> str:
 
 
 def _first_match(routes: Sequence[Route], head: RequestHead, path: str, value_of: ValueOf) -> Route | None:
-    host, method = host_of(head).decode().lower(), head.method.decode()
+    """Return the first route that matches the request if its path is read as `path`, or None."""
+    host = host_of(head).decode().lower()
+    method = head.method.decode()
     for route in routes:
         url_fits = (not route.host or host_matches(route.host, host)) and route.where.matches(method, path)
         if url_fits and all(_value_matches(value_of(source), wanted) for source, wanted in route.wanted):
@@ -76,7 +80,9 @@ def host_of(head: RequestHead) -> bytes:
 
 def path_of(head: RequestHead) -> str:
     """Return the path of a request, decoded and in its normal form.  An escaped question mark stays escaped."""
-    return normal_path(unquote_to_bytes(head.target.partition(b"?")[0]).replace(b"?", b"%3F").decode(errors="replace"))
+    escaped = head.target.partition(b"?")[0]
+    path = unquote_to_bytes(escaped).replace(b"?", b"%3F")
+    return normal_path(path.decode(errors="replace"))
 
 
 def value_in(head: RequestHead, source: KeySource) -> bytes | None:

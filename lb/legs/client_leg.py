@@ -97,6 +97,7 @@ class ClientLeg(Leg):
             self.refuse_connection("PROXY header", "the peer is not in accept_proxy")
 
     def data_received(self, data: bytes) -> None:
+        """Pass the client's bytes to a handshake that is under way, to the protocol, or to the other end of a tunnel."""
         if self._step is not None:
             self._step(data)
         elif self.partner is None:

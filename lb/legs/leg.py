@@ -87,8 +87,9 @@ class Leg(Connection):
 
     async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
         """Open the connection as `dial` does.  With the port 0, `host` is the path of a Unix socket.  Raises OSError."""
+        address = Address(host, port) if port else UnixAddress(host, port)
         try:
-            await dial(self, (Address if port else UnixAddress)(host, port), preface, tls)
+            await dial(self, address, preface, tls)
         except asyncio.CancelledError:
             self.connection_lost(None)  # uvloop closes a connection that was just made, and does not say so
             raise

@@ -41,14 +41,17 @@ class ExerciseSupervisor(Supervisor):
     file: Path
 
     def farewell(self) -> str:
-        real, rows = load(self.exercise).real, self.lab.rows()
+        """Return the text that tells the learner what to try, once the servers run."""
+        real = load(self.exercise).real
+        rows = self.lab.rows()
         node = next(row for row in rows if row["server"] == real.server)
         to_try = real.to_try.format(port=node["port"], **node["other_ports"]).splitlines()
+        suggestions = [f"  {as_typed(line)}" for line in to_try] or commands(rows)
         lines = [
             f"\n{real.server} runs on your rule in {self.file}.",
             "A node reads that file again when it starts.  Try this in a second terminal:\n",
             f"  export MINI_DATA={shlex.quote(str(self.data))}",
-            *([f"  {as_typed(line)}" for line in to_try] or commands(rows)),
+            *suggestions,
             f"  {mini()} ps",
             f"  {mini()} restart {node['name']}",
             "\nCtrl-C stops the servers, and deletes their data and logs.",
@@ -56,7 +59,9 @@ class ExerciseSupervisor(Supervisor):
         return "\n".join(lines) + announcement(self.data)
 
     async def act(self, action: str, name: str, **details: Any) -> Answer:
-        answer, calls = await super().act(action, name, **details), calls_in(folder_beside(self.data))
+        """Run a command of the lab, and add the exercise and the calls of its rule to the answer."""
+        answer = await super().act(action, name, **details)
+        calls = calls_in(folder_beside(self.data))
         return answer | {"exercise": {"name": self.exercise, "file": str(self.file), "calls": calls}}
 
 
@@ -65,7 +70,8 @@ def throw_away_lab(name: str, file: Path, say: Callable[[str], None], page: bool
     """Yield a supervisor, not yet running, whose servers use the rule in `file`.  Delete its folder afterwards."""
     real = load(name).real
     with TemporaryDirectory(prefix="mini-exercise-") as folder:
-        data, project = Path(folder, "data"), Path(folder, "mini.toml")
+        data = Path(folder, "data")
+        project = Path(folder, "mini.toml")
         data.mkdir()
         folder_beside(data).mkdir()
         project.write_text(real.project, encoding="utf-8")
@@ -78,7 +84,8 @@ def throw_away_lab(name: str, file: Path, say: Callable[[str], None], page: bool
         ]
         ports = {"page": 0} | {server.name: 0 for server in servers}
         supervisor = ExerciseSupervisor(data, servers, ports, say, page=page)
-        supervisor.exercise, supervisor.file = name, file
+        supervisor.exercise = name
+        supervisor.file = file
         yield supervisor
 
 
@@ -95,24 +102,29 @@ def _on_the_rule(server: Server, name: str, file: Path, calls: Path) -> Server:
 
 async def real_stage(name: str, file: Path) -> str:
     """Run the traffic and the exercise's fault on real processes.  Raises Failed or Mistake, or returns what has passed."""
-    story, said = Story(), list[str]()
+    story = Story()
+    said: list[str] = []
     with throw_away_lab(name, file, said.append) as supervisor:
-        lab, calls = RealLab(supervisor, load(name).real.server, story.say), folder_beside(supervisor.data)
-        running, playing = asyncio.create_task(supervisor.run()), asyncio.create_task(_play(name, lab))
+        lab = RealLab(supervisor, load(name).real.server, story.say)
+        calls = folder_beside(supervisor.data)
+        running = asyncio.create_task(supervisor.run())
+        playing = asyncio.create_task(_play(name, lab))
         while not (running.done() or playing.done() or supervisor.lab.ending.is_set() or mistake_in(calls)):
             await asyncio.wait([running, playing], timeout=0.1)
         is_over = playing.done()
         playing.cancel()
         await asyncio.wait([playing])
-        for _ in range(2):  # the second call kills the servers, whose data nobody needs
-            supervisor.end()
+        supervisor.end()
+        supervisor.end()  # the second call kills the servers, whose data nobody needs
         exit_code = await running
 
-        if mistake := mistake_in(calls):
+        mistake = mistake_in(calls)
+        if mistake:
             raise Mistake(mistake)
         if exit_code:
             raise Failed("\n".join(["The servers did not start.", *said]))
-        if ended := [text for text in said if "ended by itself" in text]:
+        ended = [text for text in said if "ended by itself" in text]
+        if ended:
             raise Failed(ended[0].rpartition("\n")[0])
         if not is_over:
             raise KeyboardInterrupt
@@ -128,7 +140,9 @@ def run_real_stage(name: str, file: Path) -> str:
 
 
 async def _play(name: str, lab: RealLab) -> str:
-    real, supervisor = load(name).real, lab.supervisor
+    """Inject the exercise's fault under traffic, and return a summary.  Raises Violated."""
+    real = load(name).real
+    supervisor = lab.supervisor
     while not (await supervisor.act("ps", ""))["started"]:  # noqa: ASYNC110  the supervisor has its own deadline
         await asyncio.sleep(0.05)
     await supervisor.traffic.act("start")
@@ -141,7 +155,8 @@ async def _play(name: str, lab: RealLab) -> str:
     if any(row["cut"] or row["slow_ms"] for row in rows):
         await lab.do("heal")
     for action, state in (("resume", "paused"), ("start", "stopped")):
-        if names := [row["name"] for row in rows if row["state"] == state]:
+        names = [row["name"] for row in rows if row["state"] == state]
+        if names:
             await lab.do(action, " ".join(names))
     await lab.served()
     lost = await _lost(lab)
@@ -149,8 +164,12 @@ async def _play(name: str, lab: RealLab) -> str:
         raise Violated(f"{lost:,} {'write was' if lost == 1 else 'writes were'} acknowledged, and then lost.")
     if not lab.calls():
         raise Violated("The servers have never called your function, so this run proves nothing.")
-    outcome = "" if lost is None else f", {lost or 'none'} lost{', as this fault allows' * bool(lost)}"
-    return f"{lab.traffic()['acknowledged']:,} requests served{outcome}; {count_of(lab.calls(), 'calls')} of your function."
+    outcome = f"{lab.traffic()['acknowledged']:,} requests served"
+    if lost == 0:
+        outcome += ", none lost"
+    elif lost is not None:
+        outcome += f", {lost} lost, as this fault allows"
+    return f"{outcome}; {count_of(lab.calls(), 'calls')} of your function."
 
 
 async def _lost(lab: RealLab) -> int | None:

@@ -170,6 +170,7 @@ class PartitionRegistration(NamedTuple):
         return tuple(replica for replica in self.replicas if replica not in self.removing)
 
     def directory_of(self, broker_id: int) -> bytes:
+        """Return the id of the log directory that holds this broker's replica."""
         if broker_id in self.replicas:
             return self.directories[self.replicas.index(broker_id)]
         return UNASSIGNED_DIRECTORY
@@ -247,6 +248,7 @@ class MetadataImage:
     similar_names: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False)  # of topics, by `folded`
 
     def topic(self, name: str) -> Topic | None:
+        """Return the topic with this name, or None."""
         topic_id = self.topic_ids.get(name)
         return None if topic_id is None else self.topics[topic_id]
 
@@ -293,7 +295,8 @@ class MetadataImage:
             follow = APPLY.get(type(record))
             if follow is not None:  # Kafka's other records (quotas, ACLs) are ignored
                 follow(self, record, offset, delta)
-        self.offset, self.epoch = offset, epoch
+        self.offset = offset
+        self.epoch = epoch
         return delta
 
     def records(self) -> Iterator[MetadataRecord]:

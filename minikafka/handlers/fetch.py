@@ -265,6 +265,11 @@ def add_current_leader(broker: Broker, topic_id: bytes, answer: Answer) -> int |
     return known.leader
 
 
+def _is_urgent(responses: list[tuple[bytes, Answer]]) -> bool:
+    """Return whether a follower must get these responses at once, because one has an error or a diverging log."""
+    return any(response.error_code or response.diverging_epoch is not None for _, response in responses)
+
+
 def fetch_as_follower(broker: Broker, request: FetchRequest, reply: Reply) -> None:
     """Answer a follower's fetch.  Its offsets are noted first, which may raise high watermarks and answer producers."""
     state = request.replica_state
@@ -294,7 +299,8 @@ class FollowerFetch:
         if self.attempt(new_session or bool(errors) or self.request.max_wait_ms <= 0):
             return
         self.session.attempt = self.attempt
-        now_ms, wait_ms = self.broker.now_ms(), self.request.max_wait_ms
+        now_ms = self.broker.now_ms()
+        wait_ms = self.request.max_wait_ms
         if self.session.withheld:
             wait_ms = min(wait_ms, self.session.throttle.wait_ms(now_ms))
         self.deadline = self.broker.deadlines.add(now_ms + wait_ms, self.last_chance)
@@ -309,10 +315,8 @@ class FollowerFetch:
         counted = throttle.total
         responses, total = self.session.read_news(self.request.max_bytes, self.broker.now_ms())
         last = last or throttle.total > counted  # records that have used up the throttle must be sent
-        worth = total >= min(self.request.min_bytes, self.request.max_bytes) or any(
-            response.error_code for _, response in responses
-        )
-        if not (last or worth or any(response.diverging_epoch is not None for _, response in responses)):
+        has_enough = total >= min(self.request.min_bytes, self.request.max_bytes)
+        if not (last or has_enough or _is_urgent(responses)):
             self.session.keep(responses)
             return False
         if self.session.attempt is not None:

@@ -43,18 +43,20 @@ def metadata(
     """Answer with the brokers and the requested topics."""
     image = broker.image
     # List the brokers that the client can reach through its listener.
+    brokers = []
+    for node in image.brokers.values():
+        endpoint = node.endpoint(context.listener)
+        if endpoint is not None and not node.fenced:
+            brokers.append(
+                MetadataResponse.Broker(node_id=node.id, host=endpoint.host, port=endpoint.port, rack=node.rack)
+            )
+    cluster_operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_ASKED
     response = MetadataResponse(
-        brokers=[
-            MetadataResponse.Broker(node_id=each.id, host=endpoint.host, port=endpoint.port, rack=each.rack)
-            for each in image.brokers.values()
-            if not each.fenced and (endpoint := each.endpoint(context.listener)) is not None
-        ],
+        brokers=brokers,
         cluster_id=image.cluster_id,
         controller_id=broker.any_live_broker(),
         topics=[],
-        cluster_authorized_operations=CLUSTER_OPERATIONS
-        if request.include_cluster_authorized_operations
-        else NOT_ASKED,
+        cluster_authorized_operations=cluster_operations,
     )
     operations = TOPIC_OPERATIONS if request.include_topic_authorized_operations else NOT_ASKED
     asked = request.topics
@@ -64,7 +66,8 @@ def metadata(
         reply(response)
         return
     # The refusal of a whole request lists no brokers, as in Kafka.
-    if (refused := ill_asked(asked, context.api_version)) is not None:
+    refused = ill_asked(asked, context.api_version)
+    if refused is not None:
         reply(
             MetadataResponse(
                 brokers=[],
@@ -111,7 +114,10 @@ def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | N
 def asked_once(asked: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic]:
     """Return the topics without duplicates.  If any is requested by id, those requested by name are ignored."""
     by_id = {each.topic_id: each for each in asked if each.topic_id != ZERO_UUID}
-    return list(by_id.values()) or list({each.name: each for each in asked}.values())
+    if by_id:
+        return list(by_id.values())
+    by_name = {each.name: each for each in asked}
+    return list(by_name.values())
 
 
 def absent(name: str | None, error: ErrorCode, topic_id: bytes = ZERO_UUID) -> Topic:
@@ -149,7 +155,8 @@ def describe_partition(
     Version 0 has no field for offline replicas.  It lists the other replicas, with the error REPLICA_NOT_AVAILABLE.
     """
     error = leader_error(image, registration.leader, context)
-    replicas, isr = list(registration.replicas), list(registration.isr)
+    replicas = list(registration.replicas)
+    isr = list(registration.isr)
     offline = [replica for replica in replicas if is_offline(image, registration, replica, context.listener)]
     if context.api_version == 0 and offline:
         replicas = [replica for replica in replicas if replica not in offline]

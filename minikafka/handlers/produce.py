@@ -90,7 +90,8 @@ class PendingProduce:
 
     def append(self, topic_id: bytes | None, topic: str, asked: Asked.Partition) -> Answer:
         """Append the batch for one partition, and return its part of the response.  A refusal affects no other part."""
-        broker, records = self.broker, asked.records or b""
+        broker = self.broker
+        records = asked.records or b""
         partition = None if topic_id is None else broker.partitions.get((topic_id, asked.index))
         is_reserved = topic in INTERNAL and self.context.client_id != ADMIN_CLIENT  # the brokers' own topics
         try:
@@ -140,6 +141,7 @@ class PendingProduce:
             self._send_when_committed(timeout_ms)
 
     def _send_when_committed(self, timeout_ms: int) -> None:
+        """Send the response now, or with acks=all when the in-sync replicas have all its batches."""
         if self.waiting is None:
             self._send()
         else:

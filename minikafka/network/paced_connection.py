@@ -21,7 +21,7 @@ from serving.open_connections import OpenConnections
 from serving.reply_order import Piece, size_of
 
 UNREAD = "too much output is withheld"
-NEXT_BYTES = 1024
+NEXT_BYTES = 1024  # how much the transport gets while the socket is full
 LOOK_SECONDS = 1.0  # how often the files of waiting views are checked
 
 
@@ -34,16 +34,19 @@ class PacedConnection(FrameConnection):
 
     def __init__(self, connections: OpenConnections, limits: Limits) -> None:
         super().__init__(connections, limits)
-        self.sends_views = self.zero_copy = False
+        self.sends_views = False
+        self.zero_copy = False
         self._usual_limits = limits
         self._withheld: list[Piece] = []
-        self._next_look: asyncio.TimerHandle | None = None
+        self._check_timer: asyncio.TimerHandle | None = None
 
     @property
     def unread_bytes(self) -> int:
+        """The size of all output that waits in this process, including the withheld pieces."""
         return super().unread_bytes + size_of(self._withheld)
 
     def flush(self) -> None:
+        """Send as much output as the socket takes, and withhold the rest."""
         if not (self.sends_views and self._has_views()):
             super().flush()
             return
@@ -62,19 +65,23 @@ class PacedConnection(FrameConnection):
         """Return whether the output has views that a transport would keep, or must wait behind such views."""
         if self.transport.is_closing():
             return False
-        return bool(self._withheld) or (any(map(mapping_of, self._queued)) and plain_fd(self.transport) >= 0)
+        if self._withheld:
+            return True
+        return any(map(mapping_of, self._queued)) and plain_fd(self.transport) >= 0
 
     def _withhold_queued(self) -> None:
         """Put the queued output behind the withheld.  Small responses are joined there, so that the list stays short."""
-        pieces, self._queued = self._queued, []
+        pieces = self._queued
+        self._queued = []
         self._update_write_path()
         if not self._withheld:
             self._withheld = pieces
             return
         for piece in pieces:
+            last = self._withheld[-1]
             if mapping_of(piece):
                 self._withheld.append(piece)
-            elif isinstance(last := self._withheld[-1], bytearray):
+            elif isinstance(last, bytearray):
                 last += piece
             else:
                 self._withheld.append(bytearray(piece))
@@ -82,31 +89,41 @@ class PacedConnection(FrameConnection):
     # Waiting for the peer
 
     def _wait_if_needed(self) -> None:
-        """Begin or end the wait for room in the socket.  With a limit of one byte, `relieved` follows the last byte."""
-        if self._withheld and self._next_look is None:
-            self._next_look = self.loop.call_later(LOOK_SECONDS, self._let_deleted_files_go)
-            self.use_limits(replace(self._usual_limits, crowded_bytes=1))
-        elif not self._withheld and self._next_look is not None:
-            self._stop_looking()
+        """Begin or end the wait for room in the socket.  Read no requests while too much output is withheld."""
+        is_waiting = self._check_timer is not None
+        if self._withheld and not is_waiting:
+            self._begin_waiting()
+        elif is_waiting and not self._withheld:
+            self._cancel_check()
             self.use_limits(self._usual_limits)
         if self.unread_bytes >= self.limits.slow_reader_bytes and self._withheld:
-            self.hold(UNREAD, deaf=True)
+            self.hold(UNREAD, deaf=True)  # this also pauses reading from the socket
         else:
             self.resume(UNREAD)
 
+    def _begin_waiting(self) -> None:
+        """Let backpressure pause writing at one buffered byte.  Writing then resumes when the transport is empty."""
+        self._check_timer = self.loop.call_later(LOOK_SECONDS, self._release_deleted_files)
+        pause_at_one_byte = replace(self._usual_limits, crowded_bytes=1)
+        self.use_limits(pause_at_one_byte)
+
     def relieved(self) -> None:
+        """Send more of the withheld output.  The base class calls this when writing resumes after backpressure."""
         self.loop.call_soon(self.flush)
 
-    def _let_deleted_files_go(self) -> None:
-        self._next_look = self.loop.call_later(LOOK_SECONDS, self._let_deleted_files_go)
+    def _release_deleted_files(self) -> None:
+        """Replace each waiting view of a deleted file with a copy, so that the file's disk space is freed."""
+        self._check_timer = self.loop.call_later(LOOK_SECONDS, self._release_deleted_files)
         for index, piece in enumerate(self._withheld):
-            if (file := mapping_of(piece)) and file.has_lost_its_name():
+            file = mapping_of(piece)
+            if file and file.is_unlinked():
                 self._withheld[index] = self._copy(piece)
 
-    def _stop_looking(self) -> None:
-        if self._next_look is not None:
-            self._next_look.cancel()
-            self._next_look = None
+    def _cancel_check(self) -> None:
+        """Stop checking for deleted files."""
+        if self._check_timer is not None:
+            self._check_timer.cancel()
+            self._check_timer = None
 
     def _copy(self, piece: Piece) -> bytes:
         """Return the bytes of `piece`.  If another program has truncated its file, end the connection."""
@@ -121,14 +138,17 @@ class PacedConnection(FrameConnection):
     def hand_over(self) -> None:
         """Give all output to the transport, which is about to close.  It gets copies, unless the server is stopping."""
         if self._has_views():
-            pieces, self._withheld = self._withheld + self._queued, []
+            pieces = self._withheld + self._queued
+            self._withheld = []
             self._queued = pieces if self.connections.stopping else [self._copy(piece) for piece in pieces]
             super().flush()
 
     def close(self, why: str = "closed by the server", seconds: float | None = None) -> None:
+        """Close the connection after all output, including the withheld pieces."""
         self.hand_over()
         super().close(why, seconds)
 
     def lost(self, why: Exception | str | None) -> None:
-        self._stop_looking()
+        """Drop the withheld output, since the connection has ended."""
+        self._cancel_check()
         self._withheld = []

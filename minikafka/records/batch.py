@@ -126,11 +126,11 @@ def walk(data: Buffer, position: int = 0) -> Iterator[tuple[int, Batch]]:
     end = len(data)
     while end - position >= HEADER_SIZE:
         batch = read_header(data, position)
-        behind = position + batch.size
-        if behind > end:
+        batch_end = position + batch.size
+        if batch_end > end:
             return
         yield position, batch
-        position = behind
+        position = batch_end
 
 
 def checksum_holds(data: Buffer, position: int, batch: Batch) -> bool:

@@ -153,7 +153,8 @@ class Fetcher:
         """Return the next fetch, or None if there is nothing to copy."""
         if not self.partitions:
             return None
-        for key in [key for key in self._backing_off if self.partitions[key].resting_until_ms <= now_ms]:
+        due_again = [key for key in self._backing_off if self.partitions[key].resting_until_ms <= now_ms]
+        for key in due_again:
             del self._backing_off[key]
             self._changed[key] = None
         settings = self.settings
@@ -164,7 +165,9 @@ class Fetcher:
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
         for key in self._changed:
             if key not in self._backing_off:
-                asked.setdefault(key[0], []).append(self._partition_request(key, self.partitions[key]))
+                topic_id, _ = key
+                request = self._partition_request(key, self.partitions[key])
+                asked.setdefault(topic_id, []).append(request)
         self._changed.clear()
         forgotten: dict[bytes, list[int]] = {}
         for topic_id, index in self._forgotten:
@@ -205,6 +208,7 @@ class Fetcher:
         return self.throttle.covers(copied.partition.settings.throttled_followers, copied.partition.index, self.me)
 
     def _partition_request(self, key: Key, copied: Copied) -> FetchRequest.Topic.Partition:
+        """Return one partition's part of a fetch.  Its offset also tells the leader how much this replica has."""
         max_bytes = self.settings.partition_max_bytes
         if key in self._throttled:
             max_bytes = min(max_bytes, max(1, self.throttle.portion() // len(self._throttled)))
@@ -226,7 +230,7 @@ class Fetcher:
             pass
 
     def receive_in_steps(self, response: FetchResponse, now_ms: int, wall_ms: int) -> Iterator[None]:
-        """Do what `receive` does, and yield before each partition.  To give up the rest, call `restart_session`."""
+        """Apply the leader's response, and yield before each partition.  To give up the rest, call `restart_session`."""
         if response.error_code in RESTARTS_SESSION:
             self.restart_session()
             return
@@ -269,7 +273,8 @@ class Fetcher:
             if response.diverging_epoch is not None:
                 partition.diverged(response.diverging_epoch.epoch, response.diverging_epoch.end_offset)
                 self.truncated(partition)
-                if (end := partition.log.log_end_offset) < copied.asked[1]:
+                end = partition.log.log_end_offset
+                if end < copied.asked[1]:
                     self._shortened.append(f"{partition.topic}-{partition.index} (from offset {end})")
                 self._changed[key] = None
                 return

@@ -117,7 +117,8 @@ class LeaderLink:
         self._timer = None
         if self._asked or self._applying or self._flushing or self.link is None or self._stopped:
             return
-        if self.owner.flush_counts and (unflushed := self.fetcher.unflushed()):
+        unflushed = self.fetcher.unflushed() if self.owner.flush_counts else None
+        if unflushed:
             self._flushing = True
             self.owner.flush(unflushed, self._flushed)
             return
@@ -155,6 +156,7 @@ class LeaderLink:
                 self.link.abort("no answer to a fetch")
 
     def _answered(self, response: FetchResponse | None) -> None:
+        """Take the leader's response to a fetch.  It is None if the connection was lost."""
         self._asked = False
         if response is not None:
             steps = self.fetcher.receive_in_steps(response, self.owner.now_ms(), self.owner.wall_ms())
@@ -167,7 +169,8 @@ class LeaderLink:
             if count == PARTITIONS_IN_A_TURN:
                 self._applying = self._loop.call_soon(self._apply, steps, bytes_before)
                 return
-        self._empty_responses += self.fetcher.bytes_in == bytes_before
+        if self.fetcher.bytes_in == bytes_before:
+            self._empty_responses += 1
         self.fetch()
 
 

@@ -178,6 +178,7 @@ class Partition:
         return True
 
     def _notify_committed(self) -> None:
+        """Tell the waiting fetches, and `on_commit`, that the high watermark has risen."""
         if self.watchers:
             for watcher in list(self.watchers):
                 watcher.committed(self)
@@ -262,7 +263,8 @@ class Partition:
 
     def _set_isr(self, isr: Iterable[int]) -> None:
         """Store the controller's in-sync set.  `under_min_isr` is computed here, because every produce reads it."""
-        before, self.isr = self.isr, tuple(isr)
+        before = self.isr
+        self.isr = tuple(isr)
         self.under_min_isr = len(self.isr) < self.min_isr_in_effect
         if self.leading:
             self.isr_shrinks += len(self.isr) < len(before)
@@ -326,15 +328,18 @@ class Partition:
         if registration.partition_epoch < self.partition_epoch:
             return
         new_epoch = registration.leader_epoch > self.leader_epoch
-        self.leader, self.leader_epoch = registration.leader, registration.leader_epoch
-        self.replicas, self.adding = tuple(registration.replicas), registration.adding
+        self.leader = registration.leader
+        self.leader_epoch = registration.leader_epoch
+        self.replicas = tuple(registration.replicas)
+        self.adding = registration.adding
         self._set_isr(registration.isr)
         moved_on = registration.partition_epoch > self.partition_epoch
         self.partition_epoch = registration.partition_epoch
         if moved_on:
             self.proposal = None  # it was accepted, or is outdated
         if self.leader != self.me:
-            self.leading, self.acknowledged_end = False, 0
+            self.leading = False
+            self.acknowledged_end = 0
             self.followers.clear()
         elif new_epoch or not self.leading:
             self._begin_leader_epoch(now_ms)
@@ -384,7 +389,8 @@ class Partition:
         self._fail_waiting(ErrorCode.KAFKA_STORAGE_ERROR)
 
     def _fail_waiting(self, error: ErrorCode) -> None:
-        waiting, self.waiting_produces = self.waiting_produces, deque()
+        waiting = self.waiting_produces
+        self.waiting_produces = deque()
         for _, tell in waiting:
             tell(error)
         for watcher in list(self.watchers):

@@ -46,7 +46,8 @@ def find_divergence(partition: Partition, fetch_offset: int, last_fetched_epoch:
     If the follower's epoch is above all of ours (only after an unclean election), return our last epoch and log end.
     """
     log = partition.log
-    epochs, log_end = log.epochs, log.log_end_offset
+    epochs = log.epochs
+    log_end = log.log_end_offset
     if epochs.entries and not rules.has_diverged(epochs.entries, log_end, last_fetched_epoch, fetch_offset):
         return None
     epoch, end_offset = epochs.end_offset_for(last_fetched_epoch, log_end)
@@ -108,7 +109,8 @@ def read(
                 if fetch_offset < log.log_start_offset or (last_fetched_epoch > log.epochs.latest and not follower):
                     raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
                 response = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
-                response.high_watermark, response.last_stable_offset = log.high_watermark, log.last_stable_offset
+                response.high_watermark = log.high_watermark
+                response.last_stable_offset = log.last_stable_offset
                 response.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
                 return response
         # Read as far as this kind of reader may.

@@ -55,8 +55,11 @@ class Followed:
         self.max_bytes = 0
 
     def ask(self, asked: FetchRequest.Topic.Partition) -> None:
-        self.offset, self.log_start = asked.fetch_offset, asked.log_start_offset
-        self.epoch, self.last_epoch = asked.current_leader_epoch, asked.last_fetched_epoch
+        """Remember what the follower has requested of this partition.  Later fetches name it only if that changes."""
+        self.offset = asked.fetch_offset
+        self.log_start = asked.log_start_offset
+        self.epoch = asked.current_leader_epoch
+        self.last_epoch = asked.last_fetched_epoch
         self.max_bytes = asked.partition_max_bytes
 
 
@@ -99,7 +102,8 @@ class Session:
         for forgotten in request.forgotten_topics_data:
             for index in forgotten.partitions:
                 self._forget((forgotten.topic_id, index))
-                if (partition := find(forgotten.topic_id, index)) is not None:
+                partition = find(forgotten.topic_id, index)
+                if partition is not None:
                     partition.follower_paused(self.broker, now_ms)  # it may be waiting for its own throttle
         for topic in request.topics:
             for asked in topic.partitions:
@@ -160,7 +164,9 @@ class Session:
         """
         responses: list[tuple[bytes, Answer]] = []
         total = 0
-        waiting, self.news, self.withheld = self.news, {}, False
+        waiting = self.news
+        self.news = {}
+        self.withheld = False
         for key in waiting:
             if total >= max_bytes:
                 self.news[key] = None
@@ -168,10 +174,12 @@ class Session:
             followed = self.partitions.get(key)
             if followed is None:
                 continue
+            room = max_bytes - total
+            is_first = total == 0  # the first batch is sent even if it exceeds the limit
             if self.throttle.rate is not None and self._is_throttled(followed.partition, now_ms):
-                response = self._read_throttled(key, followed, max_bytes - total, not total, now_ms)
+                response = self._read_throttled(key, followed, room, is_first, now_ms)
             else:
-                response = self._read(key, followed, max_bytes - total, not total)
+                response = self._read(key, followed, room, is_first)
             size = len(response.records or b"")
             if not size and self._has_unsent_records(followed, response):
                 self.news[key] = None
@@ -213,7 +221,8 @@ class Session:
         """Remember the high watermarks and log starts in `answers` as sent to the follower."""
         for topic_id, response in answers:
             followed = self.partitions[topic_id, response.partition_index]
-            followed.told_watermark, followed.told_log_start = response.high_watermark, response.log_start_offset
+            followed.told_watermark = response.high_watermark
+            followed.told_log_start = response.log_start_offset
 
     def keep(self, answers: list[tuple[bytes, Answer]]) -> None:
         """Put the partitions of `answers` back on the list of changed partitions, because the responses were not sent."""
@@ -222,11 +231,13 @@ class Session:
 
     @staticmethod
     def _has_changed(followed: Followed, response: Answer) -> bool:
+        """Return whether the response has a high watermark or a log start that the follower does not know yet."""
         return (
             response.high_watermark != followed.told_watermark or response.log_start_offset != followed.told_log_start
         )
 
     def _read(self, key: Key, followed: Followed, room: int, at_least_one: bool) -> Answer:
+        """Read one partition from the follower's offset.  `room` is the bytes that are left in the response."""
         if followed.partition is None:
             return failed(key[1], ErrorCode.UNKNOWN_TOPIC_ID)
         return read(

@@ -105,6 +105,7 @@ class WaitingProduce:
         """Make `part` wait until `partition` is committed up to `end_offset`.  Return False if it is already."""
 
         def on_outcome(error: ErrorCode) -> None:
+            """Record that the partition is committed or has failed.  The last outcome ends the wait."""
             if self._pending.pop(id(part), None) is None:
                 return  # timed out before
             if error is ErrorCode.NONE and partition.under_min_isr:
@@ -136,6 +137,7 @@ class WaitingProduce:
         self._finish()
 
     def _end(self) -> None:
+        """Cancel the timeout and send the response.  If `begin` has not run yet, it will send it."""
         if self._deadline is not None:
             self._deadlines.cancel(self._deadline)
             self._finish()

@@ -25,8 +25,10 @@ class Answer:
 
     def finish(self, value: Any = None) -> None:
         """Set the value, and call those who wait for it."""
-        self.done, self.value = True, value
-        callbacks, self._callbacks = self._callbacks, []
+        self.done = True
+        self.value = value
+        callbacks = self._callbacks
+        self._callbacks = []
         for callback in callbacks:
             callback()
 
@@ -46,9 +48,11 @@ class Answer:
 
 def all_of(answers: Sequence[Answer]) -> Answer:
     """Return an answer that is done when all of these are.  Its value says whether each of their values is True."""
-    whole, missing = Answer(), len(answers) + 1
+    whole = Answer()
+    missing = len(answers) + 1  # the extra one is counted below, so an empty list is done too
 
     def count() -> None:
+        """Count one answer, and finish the whole after the last."""
         nonlocal missing
         missing -= 1
         if not missing:

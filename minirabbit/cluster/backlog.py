@@ -35,9 +35,11 @@ class Backlog:
         self._measured_at = -1
 
     def add(self, headers: Sequence[bytes], bodies: Sequence[bytes], copies: int) -> None:
-        """Count messages that were published to so many queues."""
+        """Add the size of newly published messages to the backlog.  Each of them went to `copies` queues."""
         header_bytes = sum(map(len, headers))
-        self.added_bytes += (header_bytes + sum(map(len, bodies)) + len(bodies) * ENTRY_OCTETS) * copies
+        body_bytes = sum(map(len, bodies))
+        overhead_bytes = len(bodies) * ENTRY_OCTETS
+        self.added_bytes += (header_bytes + body_bytes + overhead_bytes) * copies
         if header_bytes > len(headers) * SMALL_HEADER_BYTES:
             self._new_header_bytes += header_bytes * copies
 
@@ -49,12 +51,16 @@ class Backlog:
         queues = holders(replica.queues.values())
         size_bytes = sum(queue.memory_bytes for queue in queues)
         count = sum(queue.ready + queue.unacked for queue in queues)
+        # Measuring the headers visits every message.  So do it only if they decide about the limit, or have grown much.
         is_decisive = size_bytes < limit <= size_bytes + count * self._header_bytes
         if is_decisive or self._new_header_bytes > limit / 16:
             channels = (channel for node in replica.incarnations.values() for channel in node.channels.values())
             entries = chain(*(queue.in_memory() for queue in queues), *(each.unacked.values() for each in channels))
-            average = sum(map(len, map(attrgetter("message.header"), entries))) / max(count, 1)
-            self._header_bytes, self._new_header_bytes = max(0, average - SMALL_HEADER_BYTES), 0
-        self.size_bytes, self.added_bytes = size_bytes + int(count * self._header_bytes), 0
+            headers = map(attrgetter("message.header"), entries)
+            average = sum(map(len, headers)) / max(count, 1)
+            self._header_bytes = max(0, average - SMALL_HEADER_BYTES)
+            self._new_header_bytes = 0
+        self.size_bytes = size_bytes + int(count * self._header_bytes)
+        self.added_bytes = 0
         self._measured_at = replica.applied
         return self.size_bytes

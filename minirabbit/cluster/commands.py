@@ -91,6 +91,7 @@ def batches(items: Iterable[Command]) -> Iterator[bytes]:
         size += len(piece)
         if size >= BATCH_BYTES:
             yield b"".join([_packer.pack_array_header(len(pieces)), *pieces])
-            pieces, size = [], 0
+            pieces = []
+            size = 0
     if pieces:
         yield b"".join([_packer.pack_array_header(len(pieces)), *pieces])

@@ -174,6 +174,7 @@ class Consensus:
             self._append(entry)
 
     def _append(self, entry: bytes) -> None:
+        """Stamp an entry with the time, and append it to the Raft log.  If that fails, its proposer sends it again."""
         if self.driver is not None:
             with suppress(Refused, OutcomeUnknown):
                 self.driver.append(TIME.pack(self._member.log_time.now_ms()) + entry)
@@ -205,12 +206,13 @@ class Consensus:
             self.driver.forget_progress(node)
 
     def receive(self, payload: bytes) -> None:
-        """Handle a payload that begins with RAFT or PROPOSAL."""
+        """Handle a peer's payload: a message of Raft, or an entry that a follower proposes to the leader."""
         if payload.startswith(PROPOSAL):
             self._append(payload[1:])
         elif self.driver is not None:
             try:
-                self.driver.step(decode(payload[1:])[1])
+                _, message = decode(payload[1:])
+                self.driver.step(message)
             except UnknownEntry as error:  # the leader would repeat it forever
                 self.driver.stop()
                 self._on_failed(error)
@@ -224,34 +226,43 @@ class Consensus:
                 if self._holding is None:
                     self._holding = asyncio.get_running_loop().call_later(HOLD_SECONDS, self._stop_holding)
                 return
-        elif isinstance(message, InstallSnapshot) and self._member.network.unsent_bytes(message.to) > len(
-            message.chunk
-        ):
-            return  # Raft repeats a chunk after each heartbeat, and on a slow link the copies would pile up
+        elif isinstance(message, InstallSnapshot):
+            unsent_bytes = self._member.network.unsent_bytes(message.to)
+            if unsent_bytes > len(message.chunk):
+                return  # Raft repeats a chunk after each heartbeat, and on a slow link the copies would pile up
         self._member.network.send(message.to, RAFT + encode(0, message))
         if isinstance(message, AppendEntries):  # the follower should write while this node does
             self._member.network.flush(message.to)
 
     def _send_held(self, nodes: Iterable[int]) -> None:
+        """Send these nodes the new commit index, if `_send` has held it back."""
         for node in nodes:
-            if (message := self._held.pop(node, None)) is not None:
+            message = self._held.pop(node, None)
+            if message is not None:
                 self._member.network.send(node, RAFT + encode(0, message))
 
     def _stop_holding(self) -> None:
+        """Send the commit index to all peers that still lack it, since no new entry has carried it."""
         self._holding = None
         self._send_held(self._member.peers)
 
     # -- what the driver calls (raft.driver.StateMachine) -------------------------------------------------------------
 
     def apply(self, index: int, data: bytes) -> None:
-        """Apply one committed entry."""
+        """Apply one committed entry to this node's replica.  Raft calls this on every node, in the order of the log."""
         self._begin_turn()
-        member, replica, clock = self._member, self._member.replica, self._member.broker.clock
+        member = self._member
+        replica = member.replica
+        clock = member.broker.clock
         # Applying takes a while.  The proposer and the nodes with consumers need the commit now, and a leader our reply.
         proposer = data[TIME.size]
         if self._held:
-            self._send_held([proposer, *(node for node, each in replica.incarnations.items() if each.channels)])
-        member.network.flush(proposer if member.leader == member.id else member.leader or 0)
+            with_channels = [node for node, each in replica.incarnations.items() if each.channels]
+            self._send_held([proposer, *with_channels])
+        if member.leader == member.id:
+            member.network.flush(proposer)
+        else:
+            member.network.flush(member.leader or 0)
         began_us = clock.spent_us()
         replica.apply(index, data)
         self._applying_us += clock.spent_us() - began_us

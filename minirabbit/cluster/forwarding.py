@@ -85,17 +85,21 @@ class Forwarder:
     ) -> None:
         """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if it must wait."""
         for queue in queues:
-            if (room := queue.outbox.wait_for_room()) is not None:
+            room = queue.outbox.wait_for_room()
+            if room is not None:
                 channel.session.awaited = room
                 room.then(partial(channel.session.stop_waiting, room))
                 raise Postponed
         if len(queues) > 1:
             channel.session.share.spend(ROUTE_WORK * len(queues))
         on_answer = None
-        if (confirms := channel.confirms) is not None:
-            on_answer = partial(confirms.finish, confirms.begin())
+        confirms = channel.confirms
+        if confirms is not None:
+            tag = confirms.begin()
+            on_answer = partial(confirms.finish, tag)
             self.member.broker.counts.received_confirm += 1
         if len(queues) == 1:
+            queue = queues[0]
             queue.outbox.publish((queue.number,), message, on_answer)
         else:
             self.send(channel, message, properties, queues, mandatory, on_answer)
@@ -156,9 +160,11 @@ class Forwarder:
         ended = Answer()
 
         def close(_: object) -> None:
+            """Send `close` to each queue server that knows one of the channels."""
             answers = []
             for outbox in self.outboxes.values():
-                if numbers := [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]:
+                numbers = [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]
+                if numbers:
                     answers.append(outbox.ask("close", numbers))
             all_of(answers).then(ended.finish)
 
@@ -168,7 +174,8 @@ class Forwarder:
     def end_connection(self, session: Session) -> Answer:
         """Delete the exclusive queues of a session.  The answer also waits for the end of its channels."""
         answers = [] if session.released is None else [session.released]
-        if number := self._connections.pop(session, 0):
+        number = self._connections.pop(session, 0)
+        if number:
             answers.append(self.member.everywhere(self.outboxes[LOG].ask("disconnect", number)))
         return all_of(answers)
 

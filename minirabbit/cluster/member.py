@@ -339,7 +339,8 @@ class Member:
 
     def receive(self, node: int, payload: bytes) -> None:
         """Handle a status, commands or events from another member."""
-        peer, kind = self.peers[node], payload[:1]
+        peer = self.peers[node]
+        kind = payload[:1]
         if kind == STATUS:
             peer.term, peer.applied, peer.alarms, peer.may_vote = unpack(payload[1:])
         elif kind == COMMANDS:
@@ -358,7 +359,7 @@ class Member:
         return self.forwarder.outboxes[node].ask("question", question)
 
     def tick(self) -> None:
-        """Do the regular work, twice a second."""
+        """Renew the lease, repeat lost proposals, and look for silent peers.  This runs twice a second."""
         now_ms = self.running_ms
         self._renew_lease()
         self._proposals.tick(self.now_ms)
@@ -370,7 +371,8 @@ class Member:
                 self._declare_down_if_lost(node, peer, now_ms)
             if peer.is_linked and now_ms - peer.heard_ms > self.settings.cluster_pause_after:
                 self.network.drop(node)
-        this_tick, self.next_tick = self.next_tick, Answer()
+        this_tick = self.next_tick
+        self.next_tick = Answer()
         this_tick.finish()
 
     def _declare_down_if_lost(self, node: int, peer: Peer, now_ms: int) -> None:
@@ -448,17 +450,19 @@ class Member:
 
     def exchange(self) -> bool:
         """Hand out this turn's events, and send its commands.  Return whether some are left for another turn."""
-        outboxes, own_events = self.forwarder.outboxes, self.home.origins[self.id].events
+        outboxes = self.forwarder.outboxes
+        own_events = self.home.origins[self.id].events
         # Events and answers let the sessions go on, which may add commands.
-        for outbox, events in (outboxes[LOG], self._log_events), (outboxes[self.id], own_events):
-            if events:
-                outbox.receive(_drain(events))
+        if self._log_events:
+            outboxes[LOG].receive(_drain(self._log_events))
+        if own_events:
+            outboxes[self.id].receive(_drain(own_events))
         self._note_changes()
         while self._spreading and self._is_applied_everywhere(*self._spreading[0][:2]):
             _, _, answer, value = self._spreading.popleft()
             answer.finish(value)
         self.forwarder.send_confirms()
-        has_letters = self.transit.forward()
+        has_dead_letters = self.transit.forward()
         # Send the commands for the log.
         if self.has_joined:
             now_ms = self.now_ms
@@ -473,17 +477,19 @@ class Member:
             if outboxes[node].commands:
                 for batch in batches(outboxes[node].take()):
                     self.network.send(node, COMMANDS + self.replica.last_queue.to_bytes(8) + batch)
-            if events := self.home.origins[node].events:
+            events = self.home.origins[node].events
+            if events:
                 for batch in batches(_drain(events)):
                     self.network.send(node, EVENTS + batch)
         return (
-            has_letters
+            has_dead_letters
             or any(outboxes[node].commands for node in self.names)
             or bool(self.home.origins[self.id].events)
         )
 
 
 def _drain(events: deque[Event]) -> list[Event]:
+    """Remove and return all events."""
     taken = list(events)
     events.clear()
     return taken

@@ -91,16 +91,28 @@ class Outbox:
             if on_answer is not None:
                 on_answer(False)
             return
-        last: Command = self.commands[-1] if self.commands else ("",)
-        if last[0] != "publish" or last[2] != queues or (on_answer is None) != (last[1] == 0):
-            ticket, self._publishers = 0, []
+        # A command is ("publish", ticket, queues, messages).  The ticket 0 asks for no answer.
+        messages = None
+        if self.commands and self.commands[-1][0] == "publish":
+            _, ticket, last_queues, last_messages = self.commands[-1]
+            wants_answer = on_answer is not None
+            gets_answer = ticket != 0
+            if last_queues == queues and wants_answer == gets_answer:
+                messages = last_messages
+        if messages is None:
+            messages = []
+            ticket = 0
+            self._publishers = []
             if on_answer is not None:
-                self._tickets[ticket := next(self.numbers)] = partial(_answer_each, self._publishers)
-            self.commands.append(last := ("publish", ticket, queues, []))
-        header, body = message.header, message.body
-        last[3].append((message.address, header, body, message.persistent))
+                ticket = next(self.numbers)
+                self._tickets[ticket] = partial(_answer_each, self._publishers)
+            self.commands.append(("publish", ticket, queues, messages))
+        header = message.header
+        body = message.body
+        messages.append((message.address, header, body, message.persistent))
         if on_answer is not None:
             self._publishers.append(on_answer)
+        # Backpressure: closing no channel changes nothing, but its answer shows that the bytes before it were handled.
         self._unmarked_bytes += len(header) + (len(body) + ENTRY_OCTETS) * len(queues)
         if self._unmarked_bytes >= MARK_BYTES:
             self._marks.append((self._unmarked_bytes, self.ask("close", ())))
@@ -141,8 +153,11 @@ class Outbox:
 
     def take(self) -> list[Command]:
         """Remove and return the commands that have gathered, up to the first END_OF_BATCH."""
-        count = self.commands.index(END_OF_BATCH) + 1 if END_OF_BATCH in self.commands else len(self.commands)
-        commands, self.commands = self.commands[:count], self.commands[count:]
+        count = len(self.commands)
+        if END_OF_BATCH in self.commands:
+            count = self.commands.index(END_OF_BATCH) + 1
+        commands = self.commands[:count]
+        self.commands = self.commands[count:]
         return commands
 
     # -- events -----------------------------------------------------------------------------------------------------
@@ -150,21 +165,30 @@ class Outbox:
     def receive(self, events: Iterable[Event]) -> None:
         """Hand events to those who wait for them.  A delivery for a channel that has ended is dropped."""
         for event in events:
-            name, number = event[0], event[1]
+            name = event[0]
+            number = event[1]
             if name == "deliver":
-                if (consumer := self.consumers.get(number)) is not None:
+                consumer = self.consumers.get(number)
+                if consumer is not None:
                     consumer.receive(event)
             elif name == "answer":
-                if (on_answer := self._tickets.pop(number, None)) is not None:
+                on_answer = self._tickets.pop(number, None)
+                if on_answer is not None:
                     on_answer(event[2])
-            elif (consumer := self.consumers.pop(number, None)) is not None:
-                consumer.cancelled()
+            else:
+                consumer = self.consumers.pop(number, None)
+                if consumer is not None:
+                    consumer.cancelled()
 
     def close(self, error: AmqpError) -> None:
         """End all that was expected of the other side, which is lost.  Open commands get `error` as their answer."""
-        tickets, consumers = self._tickets, self.consumers
+        tickets = self._tickets
+        consumers = self.consumers
         self.is_open = False
-        self.commands, self.channels, self.consumers, self._tickets = [], {}, {}, {}
+        self.commands = []
+        self.channels = {}
+        self.consumers = {}
+        self._tickets = {}
         for on_answer in tickets.values():
             on_answer(error)
         for consumer in consumers.values():
@@ -173,7 +197,6 @@ class Outbox:
 
 def _answer_each(publishers: list[OnAnswer], answer: Any) -> None:
     """Tell each publisher whether its message was accepted.  An error in place of the answers goes to all."""
-    for on_answer, accepted in zip(
-        publishers, repeat(answer) if isinstance(answer, Exception) else answer, strict=False
-    ):
+    answers = repeat(answer) if isinstance(answer, Exception) else answer
+    for on_answer, accepted in zip(publishers, answers, strict=False):
         on_answer(accepted)

@@ -46,7 +46,7 @@ class Proposals:
             self._send(entry)
 
     def on_applied(self, number: int, now_ms: int) -> None:
-        """Forget the entries up to this number."""
+        """Forget the entries up to this number.  They are applied, so they need not be sent again."""
         while self._entries and self._entries[0][0] <= number:
             self._entries.popleft()
             self._progress_ms = now_ms

@@ -165,7 +165,10 @@ class RemoteConfirms(Confirms):
     def finish(self, tag: int, answer: object) -> None:
         """Record the answer to a publish.  Anything but True is a nack."""
         del self._open[tag]
-        (self._safe if answer is True else self._refused).append(tag)
+        if answer is True:
+            self._safe.append(tag)
+        else:
+            self._refused.append(tag)
         self._due[self._channel] = None
 
     def _smallest_open(self) -> int:

@@ -10,6 +10,10 @@ without gaps.  A node sends an entry again until it sees it applied, and `apply`
 keeps the order and removes duplicates.  An entry of the node 0 comes from the leader itself: it names the incarnations that
 are down, or it is empty and only lets time pass.  With the number CLOCK it holds `ahead_ms`.
 
+A publish reaches its queue through three layers, which is why its call stack is deep.  Raft's driver hands over a committed
+entry, and knows nothing of queues.  This module and queue_server.py turn the entry into commands.  The queue is the same
+class as on a single server, and knows nothing of Raft.
+
 `apply` is deterministic.  It uses the time in the entry, the settings that the proposing node gave when it joined, and no
 random numbers.  An entry that fails is refused, because an exception would stop every node at every start.  But an entry
 of an unknown kind stops this node, since a later release would apply it (log_format.py).
@@ -122,12 +126,14 @@ class Replica(QueueServer):
         self.applied = index
         self.work += len(data) + ENTRY_OCTETS
         try:
-            services.now_ms = max(services.now_ms, *TIME.unpack_from(data))
+            (entry_ms,) = TIME.unpack_from(data)
+            services.now_ms = max(services.now_ms, entry_ms)
             self.member.log_time.on_applied()
             services.timers.work_left = TURN_WORK
             services.timers.run_due(services.now_ms)
             self.proposer, incarnation, number = SENDER.unpack_from(data, TIME.size)
-            self._apply_batch(incarnation, number, unpack(memoryview(data)[TIME.size + SENDER.size :]))
+            batch = unpack(memoryview(data)[TIME.size + SENDER.size :])
+            self._apply_batch(incarnation, number, batch)
         except UnknownEntry as unknown:
             self.applied = index - 1  # the next start must not take this entry's dead letters for sent
             raise UnknownEntry(f"entry {index} of the log has {unknown}, which is unknown.  {NEWER}") from None
@@ -145,6 +151,10 @@ class Replica(QueueServer):
                 logger.exception("A dead letter of entry %d failed", index)
 
     def _apply_batch(self, incarnation: int, number: int, batch: Any) -> None:
+        """Run an entry's commands if it is the next one of its proposer, so that a repeated entry has no effect.
+
+        The other kinds of entry correct the log's clock, declare nodes down, or let a node join.
+        """
         known = self.incarnations.get(self.proposer)
         if self.proposer == LEADER and number == CLOCK:
             self.ahead_ms = batch

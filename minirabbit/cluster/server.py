@@ -257,6 +257,7 @@ class ClusterServer(Server):
                 self._member.check_lease()
 
     def _end_broker_turn(self) -> None:
+        """End a turn of the event loop: write the log, send what has gathered for other nodes, and update the alarms."""
         member = self._member
         if member is None:
             return
@@ -293,14 +294,19 @@ class ClusterServer(Server):
             self.broker.cluster.let_time_pass()
 
     def _check_regularly(self) -> None:
+        """Do the checks of a single server and of the cluster.  If this node cannot serve, log what it waits for."""
         super()._check_regularly()
         member = self.broker.cluster
         member.tick()
         if member.serving or member.is_stopping:
-            self._waiting_checks, self._waits_for = 0, ""
+            self._waiting_checks = 0
+            self._waits_for = ""
             return
         self._waiting_checks += 1
-        if self._waiting_checks % WAITING_CHECKS == 0 and (reason := waits_for(member)) != self._waits_for:
+        if self._waiting_checks % WAITING_CHECKS != 0:
+            return
+        reason = waits_for(member)
+        if reason != self._waits_for:
             self._waits_for = reason
             logger.warning("%s", reason)
 

@@ -124,7 +124,8 @@ class Channel:
             tag, multiple = read_ack(payload)
         except struct.error:  # the size is wrong: let the decoder raise the proper error
             method = BasicAck.decode(payload)
-            tag, multiple = method.delivery_tag, method.multiple
+            tag = method.delivery_tag
+            multiple = method.multiple
         if multiple or self.transaction is not None:
             self.session.share.spend(ACK_WORK)
             self.settle(self.take_unacked(tag, bool(multiple)), Outcome.ACK)
@@ -290,7 +291,8 @@ class Channel:
         if confirms is not None:
             before = confirms.answered
             for accepted, tag, multiple in confirms.take():
-                self.session.send((ack if accepted else nack)(self.number, tag, multiple))
+                encode = ack if accepted else nack
+                self.session.send(encode(self.number, tag, multiple))
             self.session.broker.counts.confirmed += confirms.answered - before
 
     # -- the end ------------------------------------------------------------------------------------------------------

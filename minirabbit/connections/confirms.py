@@ -79,7 +79,8 @@ class Confirms:
 
     def wait_for(self, batch: int) -> bool:
         """Record that the next publish waits until this batch is durable.  Return whether it is the first to wait for it."""
-        self.last_tag = tag = self.last_tag + 1
+        tag = self.last_tag + 1
+        self.last_tag = tag
         waiting = self._waiting
         if waiting:
             run = waiting[-1]
@@ -121,8 +122,10 @@ class Confirms:
 
     def take(self) -> list[Answer]:
         """Return the acks and nacks for all that was decided since the last call."""
-        safe, refused = self._safe, self._refused
-        self._safe, self._refused = [], []
+        safe = self._safe
+        refused = self._refused
+        self._safe = []
+        self._refused = []
         self.answered += len(safe) + len(refused)
         refused.sort()
         confirms = [Answer(False, tag, False) for tag in refused]

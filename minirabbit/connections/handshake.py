@@ -120,7 +120,8 @@ def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
     A maximum of 0 means "no limit", and so counts as higher than ours.  Raises NotAllowed.
     """
     for name, least in (("channel_max", 0), ("frame_max", session.broker.version.frame_max_least)):
-        ours, wanted = getattr(session, name), getattr(given, name)
+        ours = getattr(session, name)
+        wanted = getattr(given, name)
         if wanted and wanted < least:
             raise NotAllowed(f"negotiated {name} = {wanted} is lower than the minimum allowed value ({least})")
         if ours and not 0 < wanted <= ours:
@@ -133,20 +134,22 @@ def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
 
 def open_virtual_host(session: Session, given: ConnectionOpen) -> ConnectionOpenOk:
     """Open the virtual host that the client chose, if its rights and the limits allow that.  Raises NotAllowed."""
-    name, user = given.virtual_host, session.user
+    name = given.virtual_host
+    user = session.user
     assert user is not None
     vhost = session.broker.virtual_hosts.get(name)
     if vhost is None:
         raise NotAllowed(f"vhost {name} not found")
     if name not in user.permissions:
         raise NotAllowed(f"access to vhost '{name}' refused for user '{user.name}'")
-    sessions, most = session.broker.sessions, session.broker.settings.connection_max
-    if len(sessions) > most and sum(other.vhost is not None for other in sessions) >= most:
-        raise NotAllowed(f"connection refused: node connection limit ({most}) is reached")
-    most = vhost.limits.get("max-connections", -1)  # a negative number is no limit
-    if 0 <= most <= sum(other.vhost is vhost for other in sessions):
+    sessions = session.broker.sessions
+    limit = session.broker.settings.connection_max
+    if len(sessions) > limit and sum(other.vhost is not None for other in sessions) >= limit:
+        raise NotAllowed(f"connection refused: node connection limit ({limit}) is reached")
+    limit = vhost.limits.get("max-connections", -1)  # a negative number is no limit
+    if 0 <= limit <= sum(other.vhost is vhost for other in sessions):
         raise NotAllowed(
-            f"access to vhost '{name}' refused for user '{user.name}': connection limit ({most}) is reached"
+            f"access to vhost '{name}' refused for user '{user.name}': connection limit ({limit}) is reached"
         )
     if user.limits:
         user.check_connections(sum(other.user is user for other in sessions if other.vhost is not None))
@@ -193,7 +196,8 @@ class Handshake:
         self._header += data
         if len(self._header) < len(PROTOCOL_HEADER):
             return None, b""
-        header, rest = self._header[: len(PROTOCOL_HEADER)], self._header[len(PROTOCOL_HEADER) :]
+        header = self._header[: len(PROTOCOL_HEADER)]
+        rest = self._header[len(PROTOCOL_HEADER) :]
         self._header = b""
         self.state = STARTING
         return header in HEADERS, rest

@@ -61,7 +61,8 @@ class Subscription(Consumer):
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
         """Write one message to the client.  The channel remembers `entry`, if there is one, until the client settles it."""
         channel = self.channel
-        channel.last_delivery_tag = tag = channel.last_delivery_tag + 1
+        tag = channel.last_delivery_tag + 1
+        channel.last_delivery_tag = tag
         if entry is not None:
             channel.unacked[tag] = entry
         session = channel.session
@@ -70,7 +71,8 @@ class Subscription(Consumer):
         if not out:  # as `Session.send` does it, without the call
             session.broker.to_flush[session] = None
         out.append(frames)
-        session.unsent_bytes = unsent_bytes = session.unsent_bytes + len(frames)
+        unsent_bytes = session.unsent_bytes + len(frames)
+        session.unsent_bytes = unsent_bytes
         # Pause this client's deliveries if it has had enough for one turn.
         queue = self.queue
         if unsent_bytes > TURN_BYTES or (

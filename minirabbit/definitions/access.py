@@ -150,7 +150,8 @@ class User:
         permission = self.permissions.get(vhost)
         if permission is None:
             return False
-        return matches(getattr(permission, right) or "^$", without_line_ends(name) or "amq.default")
+        pattern = getattr(permission, right) or "^$"  # an empty pattern allows nothing
+        return matches(pattern, without_line_ends(name) or "amq.default")
 
     def may_use_key(self, right: str, vhost: str, exchange: str, key: str) -> bool:
         """Whether the user may publish (write) or bind (read) with this routing key, if the exchange is a topic exchange."""
@@ -168,7 +169,8 @@ class User:
             kept = b64decode(self.password_hash, validate=True)
         except binascii.Error:
             kept = b""
-        salt, digest = kept[:SALT_OCTETS], kept[SALT_OCTETS:]
+        salt = kept[:SALT_OCTETS]
+        digest = kept[SALT_OCTETS:]
         return hmac.compare_digest(digest_of(password, salt, self.hashing), digest)
 
     def check_connections(self, others: int) -> None:
@@ -194,8 +196,11 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
     if getattr(method, "passive", False) or needs_no_right(method):
         return
     for right, field in NEEDS[method.NAME]:
-        kind = "queue" if field == "queue" else "exchange"
-        check_right(user, right, vhost, kind, getattr(method, field) or (queue if kind == "queue" else ""))
+        name = getattr(method, field)
+        if field == "queue":
+            check_right(user, right, vhost, "queue", name or queue)
+        else:
+            check_right(user, right, vhost, "exchange", name or "")
     if method.NAME in NEEDS_BY_ARGUMENT:
         field, argument = NEEDS_BY_ARGUMENT[method.NAME]
         target = getattr(method, "arguments", {}).get(argument)

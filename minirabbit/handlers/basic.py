@@ -52,9 +52,8 @@ def qos(channel: Channel, asked: BasicQos) -> BasicQosOk:
         raise NotImplemented_(f"prefetch_size!=0 ({asked.prefetch_size})")
     broker = channel.session.broker
     is_global = asked.global_ and not is_denied(broker.settings, GLOBAL_QOS)
-    if (
-        asked.global_ and not is_global and not broker.has_told_of_global_qos
-    ):  # the client is told nothing, as in RabbitMQ
+    # If `global_` is denied, only the log says so, as in RabbitMQ.
+    if asked.global_ and not is_global and not broker.has_told_of_global_qos:
         broker.has_told_of_global_qos = True
         logger.warning("%s: %s", channel.session.name, refusal_of(GLOBAL_QOS).replace("\n", "  "))
     if is_global:
@@ -78,7 +77,8 @@ def consume(channel: Channel, asked: BasicConsume) -> BasicConsumeOk:
     else:
         queue = channel.vhost.queue(channel.session, asked.queue)
         subscription.priority = check_consumer(queue.name, channel.vhost.name, queue.kind, asked.arguments)
-        subscription.exclusive &= queue.kind != QUORUM  # RabbitMQ ignores the flag there too
+        if queue.kind == QUORUM:
+            subscription.exclusive = False  # RabbitMQ ignores the flag there too
         queue.add_consumer(subscription)
     channel.subscriptions[tag] = subscription
     return BasicConsumeOk(tag)

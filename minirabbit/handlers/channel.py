@@ -25,10 +25,12 @@ class ChannelNumbers(ChannelHost, Protocol):
 def open_channel(session: ChannelNumbers, vhost: VirtualHost, number: int) -> None:
     """Open a channel under a number that is free.  Raises NotAllowed if the user or the connection has too many."""
     session.closed_channels.pop(number, None)
-    count, most = len(session.channels) + len(session.closed_channels), session.channel_max
+    count = len(session.channels) + len(session.closed_channels)
+    most = session.channel_max
     if most and count >= most:
         raise NotAllowed(f"number of channels opened ({count}) has reached the negotiated channel_max ({most})")
-    user, sessions = session.user, session.broker.sessions
+    user = session.user
+    sessions = session.broker.sessions
     if user is not None and user.limits:
         user.check_channels(sum(len(other.channels) for other in sessions if other.user is user))
     session.channels[number] = Channel(session, vhost, number)

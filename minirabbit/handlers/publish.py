@@ -92,11 +92,14 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     A publisher that uses each routing key once still names the same exchange.  So the exchange is remembered by itself, and
     such a method is parsed by hand, which is faster than `BasicPublish.decode`.
     """
-    destinations, vhost = channel.session.destinations, channel.vhost
-    size, bits = len(payload), payload[-1]
+    destinations = channel.session.destinations
+    vhost = channel.vhost
+    size = len(payload)
+    bits = payload[-1]
     name_end = 7 + payload[6] if size > 6 else size
     exchange = destinations.exchanges.get(payload[6:name_end])
-    is_regular = name_end < size == name_end + payload[name_end] + 2 and payload.startswith(BasicPublish.ID)
+    has_right_size = name_end < size and size == name_end + payload[name_end] + 2
+    is_regular = has_right_size and payload.startswith(BasicPublish.ID)
     if exchange is None or not is_regular or bits & IMMEDIATE:
         exchange = find_exchange(channel, payload)
         destinations.exchanges[payload[6:name_end]] = exchange
@@ -105,9 +108,9 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     if user is not None and user.topic_permissions:
         check_keys(user, "write", vhost, exchange.name, key)
     route = vhost.routing.route(exchange, key, properties_of(EMPTY))
-    destination = Destination(
-        payload[6:-1], exchange, key, bool(bits & MANDATORY), route.queues if route.by_key else None
-    )
+    address = payload[6:-1]  # the exchange and the routing key, as a delivery repeats them
+    queues = route.queues if route.by_key else None  # a route that depends on headers cannot be cached
+    destination = Destination(address, exchange, key, bool(bits & MANDATORY), queues)
     if len(destinations) >= DESTINATIONS_MAX:
         destinations.clear()
     if not key.startswith(PREFIX):  # direct reply names are short-lived, so they are not cached
@@ -122,7 +125,8 @@ def find_exchange(channel: Channel, payload: bytes) -> Exchange:
     asked = BasicPublish.decode(payload)
     if asked.immediate:
         raise NotImplemented_("immediate=true")
-    vhost, user = channel.vhost, channel.session.user
+    vhost = channel.vhost
+    user = channel.session.user
     assert user is not None
     check(user, vhost.name, asked)
     exchange = vhost.exchange(asked.exchange)

@@ -71,11 +71,12 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     method: Any = handler.method.decode(payload)
     if handler.last_queue and not method.queue:
         method.queue = channel.name_of_last_queue()
-        if not getattr(method, "routing_key", "-"):
+        if getattr(method, "routing_key", None) == "":
             method.routing_key = method.queue
     session = channel.session
     assert session.user is not None
-    new_name = "" if getattr(method, "queue", "-") else session.broker.make_name("amq.gen")
+    needs_name = getattr(method, "queue", None) == ""
+    new_name = session.broker.make_name("amq.gen") if needs_name else ""
     check(session.user, channel.vhost.name, method, new_name)
     check_binding(session.user, channel.vhost, method)
     if channel.forwarder is not None and channel.forwarder.carry_out(channel, method):

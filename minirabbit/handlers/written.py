@@ -41,7 +41,10 @@ def check_written(channel: Channel, method: Any) -> None:
     if isinstance(method, QueuePurge):
         if channel.vhost.queue(channel.session, method.queue).durable:
             error = _write(broker)
-    elif definitions.waiting and (record := _record_of(channel, method)) and definitions.is_waiting(record):
+    elif definitions.waiting:
+        record = _record_of(channel, method)
+        if not record or not definitions.is_waiting(record):
+            return
         error = _write(broker)
         if not definitions.is_waiting(record):
             return  # the disk may have refused messages, but it took the declarations

@@ -238,9 +238,9 @@ def _check(table: tuple[Argument, ...], queue: str, arguments: Mapping[str, Any]
                 fault = "routing_key_but_no_dlx_defined"
             if fault is not None:
                 raise PreconditionFailed(f"invalid arg '{argument.name}' for {queue}: {fault}")
-    strange = {argument.name for argument in table if kind not in argument.known_to}
+    unsupported = {argument.name for argument in table if kind not in argument.known_to}
     for name in arguments:
-        if name in strange:
+        if name in unsupported:
             raise PreconditionFailed(f"invalid arg '{name}' for {queue} of queue type rabbit_{kind}_queue")
 
 

@@ -132,7 +132,7 @@ class Subscribers:
         return len(self.consumers) == 1 and next(iter(self.consumers)).exclusive
 
     def add(self, consumer: Consumer) -> None:
-        """Add a consumer."""
+        """Add a consumer.  With a single active consumer, it gets messages only if no other one is active."""
         self.consumers[consumer] = None
         if not self.single_active:
             self.join(consumer)

@@ -118,12 +118,18 @@ class Line:
         self.far = FarNumbers()
 
     def add(self, entry: Entry) -> None:
-        """Put a message at the end: as an object, or as a number if the line is long or memory is short."""
-        near, far, queue = len(self.near), self.far, self._queue
+        """Put a message at the end of the queue.
+
+        It stays in memory (`near`), unless the queue is long or memory is short.  Then it may be paged out: only its
+        number in the log is kept (`far`).
+        """
+        near = len(self.near)
+        far = self.far
+        queue = self._queue
         is_long = near >= NEAR_MAX or queue.ready_bytes - queue.far_bytes > NEAR_BYTES_MAX
         # Memory use changes slowly, so a short line checks it only every ASK_EVERY messages.
-        asks = is_long or near % ASK_EVERY == ASK_EVERY - 1
-        if far.count or (asks and queue.host.memory_is_short):
+        checks_memory = is_long or near % ASK_EVERY == ASK_EVERY - 1
+        if far.count or (checks_memory and queue.host.memory_is_short):
             # Once messages wait in `far`, every later one must go there too, or it would overtake them.
             if not entry.number:
                 queue.log(entry)

@@ -77,8 +77,8 @@ class Timers:
         due: list[tuple[int, int, Key]] = []
         while (when := self.next_at) is not None and when <= now_ms:
             due.append(heappop(self._heap))
-        for *ticket, key in due:
-            if self._tickets.get(key) == tuple(ticket):  # an earlier callback may have cancelled or moved it
+        for at_ms, serial, key in due:
+            if self._tickets.get(key) == (at_ms, serial):  # an earlier callback may have cancelled or moved it
                 del self._tickets[key]
                 owner, callback = key
                 callback(owner)

@@ -189,7 +189,8 @@ class Routing(Generic[Q]):
         keys = (key, *extra_keys)
         by_key = not extra_keys
         queues: dict[Q, None] = {}
-        waiting, seen = [exchange], {exchange}
+        waiting = [exchange]
+        seen = {exchange}
         for here in waiting:  # the list grows meanwhile
             matcher = self._matchers[here]
             by_key = by_key and matcher.by_key

@@ -96,7 +96,7 @@ EMPTY_HEADER = bytes(HEADER.size)
 def encode_batch(
     number: int, durable: int, first: int, rows: list[bytes], notes: list[bytes], data: Iterable[bytes]
 ) -> bytearray:
-    """The bytes of one batch."""
+    """Return one batch as it is stored: a header with a checksum, then the rows, the notes and the messages' data."""
     whole = bytearray().join((EMPTY_HEADER, *rows, *notes, *data))
     notes_size = sum(map(len, notes)) if notes else 0
     HEADER.pack_into(whole, 0, MAGIC, 0, len(whole), number, durable, first, len(rows), notes_size)

@@ -124,7 +124,8 @@ class Gathering:
         for queue, below in self.emptied.items():
             notes.append(encode_note(EMPTIED, array("Q", (below,)), queue))
         for queue, values in self.returned.items():
-            if values := self._live_delivery_notes(values, queue, first):
+            values = self._live_delivery_notes(values, queue, first)
+            if values:
                 notes.append(encode_note(RETURNED, values, queue))
         if not self.kept:
             return encode_batch(number, promise, first, [], notes, ())
@@ -132,12 +133,15 @@ class Gathering:
         # Each pair of a message and a queue gets a row.
         rows: list[bytes] = []
         data: list[bytes] = []
-        groups = self.groups = {}
+        self.groups = {}
+        groups = self.groups
         self.letters = []
         written: dict[int, int] = {}  # number of a message here -> number of the message whose body it shares, or 0
         sharable: set[int] | None = None
         for (message_number, queue), (message, expires_at_ms, priority) in self.kept.items():
-            address, header, body = message.address, message.header, message.body
+            address = message.address
+            header = message.header
+            body = message.body
             size = len(body)
             flags = PERSISTENT if message.persistent else 0
             if message.dead_letter:
@@ -161,8 +165,9 @@ class Gathering:
             rows.append(
                 pack_row(message_number, queue, len(address) + len(header), size, expires_at_ms, priority, flags)
             )
-            # The ledger counts the messages by queue and priority.
-            group = queue, priority if flags & PERSISTENT else -1
+            # The ledger counts the messages by queue and priority.  Transient messages have the priority -1 there.
+            group_priority = priority if flags & PERSISTENT else -1
+            group = (queue, group_priority)
             if group in groups:
                 groups[group].extend((message_number, size))
             else:
@@ -171,7 +176,8 @@ class Gathering:
         # A start reads only persistent messages, so only their queues need an owner.
         self.owners = {}
         for queue, priority in groups:
-            if priority >= 0 and (owner := new_owner(queue)) is not None and queue not in self.owners:
+            owner = new_owner(queue) if priority >= 0 else None
+            if owner is not None and queue not in self.owners:
                 self.owners[queue] = owner
                 notes.append(encode_note(OWNER, array("Q", (owner,)), queue))
         return encode_batch(number, promise, first, rows, notes, data)

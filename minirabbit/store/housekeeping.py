@@ -61,7 +61,8 @@ class Housekeeping:
             if any(map(self._may_delete, unneeded)):
                 self._start(self._delete_unneeded(), "delete segments of the message log")
         while self._to_shrink and self._task is None:
-            if (segment := self._to_shrink.pop()) in self._log.segments:
+            segment = self._to_shrink.pop()
+            if segment in self._log.segments:
                 self._start(self._copy([segment]), "shrink a segment of the message log")
 
     def look(self, is_low: bool = False) -> None:

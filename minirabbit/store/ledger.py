@@ -82,10 +82,13 @@ class Ledger:
         first, end  the numbers of its messages lie between them, `end` excluded
         place       its offset in the file, which has `size` bytes now
         """
-        current, contents = self.segments[-1], self.contents
-        current.last_batch = current.touched_by = batch
+        current = self.segments[-1]
+        contents = self.contents
+        current.last_batch = batch
+        current.touched_by = batch
         current.size = size
-        current.end = contents.end = end
+        current.end = end
+        contents.end = end
         if place >= contents.indexed:
             contents.add_place(first, place)
         for queue, below in gathered.emptied.items():  # before the queue gets the messages of this batch
@@ -111,7 +114,9 @@ class Ledger:
             current.about.update(segment for segment, _ in self.segments.shares(values[::2]) if segment is not current)
 
     def _add_messages(self, gathered: Gathering) -> None:
-        current, contents = self.segments[-1], self.contents
+        """Count a batch's messages as live in the last segment, which must stay until they are settled."""
+        current = self.segments[-1]
+        contents = self.contents
         current.messages += gathered.messages
         contents.messages += gathered.messages
         contents.owners.update(gathered.owners)

@@ -111,14 +111,17 @@ class LogEnd:
     def _advance(self, _: int = 0) -> None:
         """Advance `durable_batch` as far as all files are durable, and report it."""
         reached = 0
-        marks, defined = self._marks, self._definitions.durable
+        marks = self._marks
+        defined = self._definitions.durable
         while marks:
             appender, offset, definitions, batch, written = marks[0]
             if appender.durable < offset or defined < definitions:
                 break
             marks.popleft()
-            reached, self.promise = batch, written
-        for appender in [each for each in self._left if each.durable == each.written]:
+            reached = batch
+            self.promise = written
+        finished = [each for each in self._left if each.durable == each.written]  # the files of earlier segments
+        for appender in finished:
             self._left.remove(appender)
             appender.close()
         if reached:

@@ -145,14 +145,15 @@ class MessageLog:
         """
         number = message.number
         if number < self._first:
-            number = message.number = self._next_number
+            number = self._next_number
+            message.number = number
             self._next_number = number + 1
         self._gathered.kept[number, queue] = message, expires_at_ms, priority
 
     def settle(self, number: int, queue: int) -> None:
         """Record that the queue no longer holds the message."""
-        if self.deliveries and (returned := self.deliveries.get(queue)):
-            returned.pop(number, None)
+        if self.deliveries and queue in self.deliveries:
+            self.deliveries[queue].pop(number, None)
         if number >= self._first:
             self._gathered.kept.pop((number, queue), None)
             return
@@ -303,6 +304,7 @@ class MessageLog:
             self.reserve.make()
 
     def _on_sync_timer(self) -> None:
+        """Start an fsync for the batches that no confirm waits for."""
         self._sync_timer = None
         self._end.sync()
 
@@ -311,7 +313,8 @@ class MessageLog:
         end = self._end
         offset = end.size
         is_useless = self._leaves_segment or (self.refusing is not None and not self.segments[-1].alive)
-        if (offset >= self.segment_bytes or (is_useless and offset > self.reserve.size)) and end.can_turn_over:
+        wants_new_segment = offset >= self.segment_bytes or (is_useless and offset > self.reserve.size)
+        if wants_new_segment and end.can_turn_over:
             try:
                 self._roll_segment()
             except OSError:  # the batch may fit although the table does not, and its notes may make the table shorter
@@ -319,7 +322,9 @@ class MessageLog:
                     raise
             offset = end.size
         gathered = self._gathered
-        notes = [] if self._ledger.contents.index else [encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))]
+        notes = []
+        if not self._ledger.contents.index:  # this is the segment's first batch
+            notes.append(encode_note(DOUBTFUL, array("Q", (self.doubtful_below,))))
         if self._ledger.contents.identity != self.identity:
             notes.append(encode_note(IDENTITY, array("Q", (self.identity,))))
         data = gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go, self._new_owner)
@@ -338,6 +343,7 @@ class MessageLog:
         return None if queue in self._ledger.contents.owners else self._definitions.owners.get(queue, 0)
 
     def _count_batch(self, offset: int, gathered: Gathering) -> None:
+        """Enter the written batch into the ledger, which knows the segments that still have live messages."""
         self._ledger.add_batch(self.batch, self._first, self._next_number, offset, self._end.size, gathered)
         self.last_written = self.batch
 
@@ -376,6 +382,7 @@ class MessageLog:
         return not (self._is_broken or self._queue_dropped or has_refused_notes)
 
     def _durable(self, batch: int) -> None:
+        """Report that an fsync has made the log durable up to `batch`, so that its confirms can be sent."""
         self._housekeeping.wake()
         self.on_durable(batch)
 

@@ -189,7 +189,8 @@ class Segments(list[Segment]):
         """Yield each segment with its share of these message numbers.  Numbers of deleted segments are left out."""
         if not numbers:
             return
-        low, high = min(numbers), max(numbers)
+        low = min(numbers)
+        high = max(numbers)
         last = self[-1]
         if last.first <= low and high < last.end:
             yield last, numbers
@@ -201,7 +202,8 @@ class Segments(list[Segment]):
         ordered = array("Q", sorted(numbers))
         while ordered and index >= 0:
             segment = self[index]
-            start, end = bisect_left(ordered, segment.first), bisect_left(ordered, segment.end)
+            start = bisect_left(ordered, segment.first)
+            end = bisect_left(ordered, segment.end)
             if start < end:
                 yield segment, ordered[start:end]
             del ordered[start:]

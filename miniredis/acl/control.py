@@ -91,12 +91,14 @@ class AccessControl:
     def check(self, session: Session, command: Command, request: Request) -> None:
         """Raise RedisError, and note it in the log, if the user of `session` may not run `request`."""
         user = session.account
-        if (denial := user.check(command, request)) is None:
+        denial = user.check(command, request)
+        if denial is None:
             return
         self.log.add(session, denial, user.name)
         if session.in_exec:
             raise RedisError(CHANGED_SINCE_QUEUED + FORBIDDEN_IN_EXEC[denial.reason])
-        raise RedisError((b"ERR ACL failure in script: " if session.in_script else b"NOPERM ") + user.explain(denial))
+        prefix = b"ERR ACL failure in script: " if session.in_script else b"NOPERM "
+        raise RedisError(prefix + user.explain(denial))
 
     # -- changing -------------------------------------------------------------------------------------------------
 

@@ -96,11 +96,16 @@ class Selector:
         """Apply one rule.  Raises ValueError with the reason if it is not valid."""
         word = ALIASES.get(rule.lower(), rule.lower())
         if word in (b"~*", b"resetkeys"):
-            self.all_keys, self.keys = word == b"~*", {}
+            self.all_keys = word == b"~*"
+            self.keys = {}
         elif word in (b"&*", b"resetchannels"):
-            self.all_channels, self.channels = word == b"&*", {}
+            self.all_channels = word == b"&*"
+            self.channels = {}
         elif word in (b"+@all", b"-@all"):
-            self.all_commands, self.commands, self.first_arguments, self.command_rules = word == b"+@all", {}, {}, []
+            self.all_commands = word == b"+@all"
+            self.commands = {}
+            self.first_arguments = {}
+            self.command_rules = []
         elif rule.startswith((b"~", b"%")):
             self._allow_keys(rule)
         elif rule.startswith(b"&"):
@@ -162,10 +167,10 @@ class Selector:
 
     def check(self, command: Command, request: Request) -> Denial | None:
         """Return the first thing in `request` that this selector does not allow, or None if it allows everything."""
-        if not self._allows_command(command) and not (
-            len(request) > 1 and request[1].lower() in self.first_arguments.get(command.name, ())
-        ):
-            return Denial(Reason.COMMAND, 0, command.name.encode())
+        if not self._allows_command(command):
+            allowed_arguments = self.first_arguments.get(command.name, ())
+            if len(request) < 2 or request[1].lower() not in allowed_arguments:
+                return Denial(Reason.COMMAND, 0, command.name.encode())
         if not self.all_keys and names_keys(command):
             for position, (key, flags) in enumerate(keys_and_flags(command, request)):
                 if not self._allows_key(key, _access_of(flags)):

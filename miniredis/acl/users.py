@@ -70,22 +70,28 @@ class User:
         elif word in (b"sanitize-payload", b"skip-sanitize-payload"):
             self.payload_rule = word
         elif word in (b"nopass", b"resetpass"):
-            self.no_password, self.passwords = word == b"nopass", []
+            self.no_password = word == b"nopass"
+            self.passwords = []
         elif word == b"clearselectors":
             del self.selectors[1:]
         elif word == b"reset":
-            self.enabled, self.no_password, self.passwords = False, False, []
+            self.enabled = False
+            self.no_password = False
+            self.passwords = []
             self.payload_rule, self.selectors = b"sanitize-payload", [Selector(all_channels)]
         elif rule.startswith((b">", b"#")):
             self.no_password = False
-            if (digest := _hash_in(rule)) not in self.passwords:
+            digest = _hash_in(rule)
+            if digest not in self.passwords:
                 self.passwords.append(digest)
         elif rule.startswith((b"<", b"!")):
-            if (digest := _hash_in(rule)) not in self.passwords:
+            digest = _hash_in(rule)
+            if digest not in self.passwords:
                 raise ValueError("The password you are trying to remove from the user does not exist")
             self.passwords.remove(digest)
         elif rule.startswith(b"("):
-            if (inner_rules := split_words(rule[1:-1])) is None:
+            inner_rules = split_words(rule[1:-1])
+            if inner_rules is None:
                 raise ValueError(SYNTAX_ERROR)
             self.selectors.append(Selector(all_channels))
             for inner in inner_rules:
@@ -123,7 +129,8 @@ class User:
         """Return None if a selector allows `request`, and otherwise the denial of the selector that came closest."""
         denials = []
         for selector in self.selectors:
-            if (denial := selector.check(command, request)) is None:
+            denial = selector.check(command, request)
+            if denial is None:
                 return None
             denials.append(denial)
         return max(denials)
@@ -155,7 +162,8 @@ def _join_selectors(words: Iterable[bytes]) -> list[bytes]:
     for first in remaining:
         parts = [first]
         while first.startswith(b"(") and not parts[-1].endswith(b")"):
-            if (word := next(remaining, None)) is None:
+            word = next(remaining, None)
+            if word is None:
                 raise UnmatchedParenthesis(first, "Unmatched parenthesis in selector definition")
             parts.append(word)
         rules.append(b" ".join(parts))

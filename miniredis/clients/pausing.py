@@ -86,7 +86,7 @@ class Pause:
         session.block()
 
     def holds(self, session: Session, command: Command, request: Request = ()) -> bool:
-        """Return whether `command` of `session` has to wait."""
+        """Return whether `command` must wait, because of CLIENT PAUSE or because its keys are being migrated."""
         engine = self.engine
         if engine.keys_in_flight and engine.migration and engine.migration.holds(session, command, request):
             return True

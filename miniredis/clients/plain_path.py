@@ -3,6 +3,13 @@
 The checks are in Redis's order (`server.c`, processCommand), because the order decides which error the client sees.
 This path is right for every request.  fast.py skips it if no check can fail.
 
+Several calls stand between the socket and a command's function, because other callers enter on the way:
+
+    Session.run         takes one client's requests in order
+    run_checked         checks one request
+    Session.carry_out   times and counts a command; EXEC and scripts enter here
+    Engine.call         calls its function, and queues its changes for the log and the replicas
+
 Next: `Engine.call` in engine.py.
 """
 
@@ -128,7 +135,8 @@ def _check_permission(session: Session, command: Command, request: Request) -> N
 
 def _check_state(session: Session, command: Command) -> None:
     """Raise RedisError if the present state of the server or of the session forbids `command`.  This may evict keys."""
-    engine, flags = session.engine, command.flags
+    engine = session.engine
+    flags = command.flags
     if engine.guards:
         engine.check_memory_and_disk(session, command)
     if engine.replication.may_refuse:

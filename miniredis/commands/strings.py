@@ -62,11 +62,13 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         elif word == b"KEEPTTL" and expiry is None:
             keep_ttl = True
         elif word in EXPIRY_UNITS and expiry in (None, word) and not keep_ttl:
-            expiry, at_text = word, next(remaining, None)
+            expiry = word
+            at_text = next(remaining, None)
             if at_text is None:
                 raise SyntaxFault
         elif word in COMPARISONS and comparison in (None, word) and condition is None:
-            comparison, operand = word, next(remaining, None)
+            comparison = word
+            operand = next(remaining, None)
             if operand is None:
                 raise SyntaxFault
         else:
@@ -75,13 +77,16 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
     old = db.string(key) if want_old else None
     exists = db.find_to_write(key) is not None
     # Store nothing if NX finds the key, or if XX does not.
-    if exists if condition == b"NX" else condition == b"XX" and not exists:
+    if (condition == b"NX" and exists) or (condition == b"XX" and not exists):
         return old
-    if comparison and operand is not None and not _holds(comparison, operand, db.string(key) if exists else None):
-        return old
+    if comparison and operand is not None:
+        current = db.string(key) if exists else None
+        if not _holds(comparison, operand, current):
+            return old
     _put(db, key, value, at_ms, keep_ttl=keep_ttl)
     if comparison and at_ms is None:  # older servers do not know the comparisons
-        db.engine.propagate_instead(db.index, (b"SET", key, value, *([b"KEEPTTL"] if keep_ttl else [])))
+        kept_options = [b"KEEPTTL"] if keep_ttl else []
+        db.engine.propagate_instead(db.index, (b"SET", key, value, *kept_options))
         return old if want_old else OK
     if not want_old:
         return OK

@@ -2,17 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from mini_former import keep_former_names
 from miniredis.wire.quoting import quoted
 from miniredis.wire.requests import Request
 
-if TYPE_CHECKING:
-    from miniredis.session import Session
+
+class _Database(Protocol):
+    index: int
 
 
-def monitor_line(now_us: int, session: Session, request: Request) -> str:
+class _Sender(Protocol):
+    """What MONITOR needs of the session that sent a command."""
+
+    in_script: bool
+    address: str
+
+    @property
+    def database(self) -> _Database: ...
+
+
+def monitor_line(now_us: int, session: _Sender, request: Request) -> str:
     """Return a line for MONITOR, such as `1339518083.107412 [0 127.0.0.1:60866] "keys" "*"`."""
     words = " ".join(quoted(word) for word in request)
     source = "lua" if session.in_script else session.address

@@ -74,6 +74,7 @@ def encode(request: Request) -> bytes:
 
 
 def select(database: int) -> bytes:
+    """Return an encoded SELECT, which tells a reader of the log the database of the next commands."""
     return encode((b"SELECT", b"%d" % database))
 
 
@@ -136,11 +137,16 @@ class Log:
     # -- commands in ----------------------------------------------------------------------------------------------
 
     def append(self, unit: Unit) -> None:
-        """Queue a unit.  The next `flush` writes it."""
+        """Queue the changes of one command, script or transaction.  The next `flush` writes them.
+
+        Several changes are wrapped in MULTI and EXEC, so that a restart replays all of them or none.
+        """
         pieces: list[bytes] = []
-        if self.settings.aof_timestamp_enabled and (second := self.clock.now_ms() // 1000) > self._second:
-            self._second = second
-            pieces.append(b"#TS:%d\r\n" % second)
+        if self.settings.aof_timestamp_enabled:
+            second = self.clock.now_ms() // 1000
+            if second > self._second:
+                self._second = second
+                pieces.append(b"#TS:%d\r\n" % second)
         if len(unit) == 1:
             database, request = unit[0]
             if database != self._database:
@@ -257,6 +263,7 @@ class Log:
     # -- the disk reports -----------------------------------------------------------------------------------------
 
     def _advance_durable(self, appender: Appender, offset: int) -> None:
+        """Record that an fsync has made the log durable up to `offset`, and report that."""
         if appender is self._appender and not self.incomplete and offset > self.durable_offset:
             self.durable_offset = offset
             self._on_durable()

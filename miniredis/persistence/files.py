@@ -243,9 +243,12 @@ class FilePersistence:
             insort(self._waiting, (offset, callback), key=lambda waiting: waiting[0])
 
     def _durable_advanced(self) -> None:
-        waiting, durable = self._waiting, self.log.durable_offset
+        """Call those who waited for this fsync, and then the server, which sends the waiting replies."""
+        waiting = self._waiting
+        durable = self.log.durable_offset
         while waiting and waiting[0][0] <= durable:
-            waiting.popleft()[1]()
+            _, callback = waiting.popleft()
+            callback()
         self._on_durable()
 
     def _log_failed(self, error: OSError | None) -> None:
@@ -284,7 +287,8 @@ class FilePersistence:
         self._update_write_error()
 
     def _tick_log(self) -> None:
-        log, policy = self.log, self.settings.appendfsync
+        log = self.log
+        policy = self.settings.appendfsync
         if log.buffered or policy == "always":
             log.flush(sync=policy == "always" and self._may_sync)
         if policy == "everysec" and self._may_sync:

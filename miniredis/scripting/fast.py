@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from miniredis.command import CommandTable, Flag
 from miniredis.errors import RedisError
@@ -24,7 +24,8 @@ from miniredis.wire.replies import OK
 from miniredis.wire.requests import Request
 from serving.clock import SystemClock
 
-Scripts = Any  # of scripts.py, whose import would put this module into the engine's import cycle
+if TYPE_CHECKING:
+    from miniredis.scripting.scripts import Scripts
 
 OK_FIELDS = {b"ok": b"OK"}
 
@@ -33,7 +34,9 @@ class FastCalls:
     """Serves the usual calls of one server's scripts, and passes the others to `plain_call`."""
 
     def __init__(self, scripts: Scripts, plain_call: Callable[..., Any]) -> None:
-        self.scripts, self.engine, self.plain_call = scripts, scripts.engine, plain_call
+        self.scripts = scripts
+        self.engine = scripts.engine
+        self.plain_call = plain_call
         rows = self.engine.commands.values()
         self.ordinary = {row for row in rows if not (row.takes_session or row.flags & (Flag.NOSCRIPT | Flag.BLOCKING))}
         self.reading = {row for row in self.ordinary if not row.flags & (Flag.WRITE | Flag.MAY_REPLICATE)}
@@ -47,7 +50,8 @@ class FastCalls:
 
     def begin(self) -> None:
         """Decide which commands of the script that begins need no check."""
-        scripts, engine = self.scripts, self.engine
+        scripts = self.scripts
+        engine = self.engine
         may_refuse = scripts.memory_full or engine.write_error or engine.replication.may_refuse or engine.cluster
         if not (may_refuse or engine.loading or engine.obeying or engine.monitors or engine.tracked):
             self.permitted = engine.acl.unchecked_commands(scripts.session.account)
@@ -74,8 +78,11 @@ class FastCalls:
                 break
 
         # Run the command.  CPython calls a function much faster if the arguments are spelled out.
-        scripts, engine, now_ns = self.scripts, self.engine, self.now_ns
-        database, dirty = scripts.session.database, engine.dirty
+        scripts = self.scripts
+        engine = self.engine
+        now_ns = self.now_ns
+        database = scripts.session.database
+        dirty = engine.dirty
         handler: Any = command.handler
         started = now_ns()
         try:

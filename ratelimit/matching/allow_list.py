@@ -23,7 +23,7 @@ class AllowList:
     _addresses: dict[str, bool] = field(default_factory=dict, repr=False)
 
     def lets(self, request: Request) -> bool:
-        """Return whether `request` is on the list."""
+        """Return whether `request` is on the allow list, and so is not limited."""
         if self.networks:
             known = self._addresses.get(request.client)
             if known or (known is None and self._has(request.client)):

@@ -119,10 +119,12 @@ class Prefixes:
         if network is None:
             if len(self._known) >= CACHE_MOST:
                 self._known.clear()
-            network = self._known[address] = self._prefix_of(address)
+            network = self._prefix_of(address)
+            self._known[address] = network
         return network
 
     def _prefix_of(self, address: str) -> str:
+        """Return the network of `address`, by setting the bits behind the prefix length to zero."""
         packed = pack(address)
         if packed is None:
             return address
@@ -130,7 +132,9 @@ class Prefixes:
         length = self.ipv4 if bits == 32 else self.ipv6
         if length == bits:
             return unpack(packed)
-        kept = int.from_bytes(packed, "big") >> (bits - length) << (bits - length)
+        host_bits = bits - length
+        network_number = int.from_bytes(packed, "big") >> host_bits
+        kept = network_number << host_bits
         return f"{unpack(kept.to_bytes(len(packed), 'big'))}/{length}"
 
 
@@ -159,7 +163,8 @@ class Proxies:
         asked = peer, chain, believe_peer
         client = self._known.get(asked)
         if client is None:
-            client = self._walk(peer, chain) if believe_peer or not peer or self._trusts(peer) else peer
+            is_trusted = believe_peer or not peer or self._trusts(peer)
+            client = self._walk(peer, chain) if is_trusted else peer
             if len(chain) <= CHAIN_KNOWN_MOST:
                 if len(self._known) >= CACHE_MOST:
                     self._known.clear()

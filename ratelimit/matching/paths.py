@@ -63,7 +63,10 @@ class Where:
             return True
         for patterns, expression, longest in self._groups:
             for path in spellings:
-                if expression.fullmatch(path) if len(path) <= longest else any(fits(each, path) for each in patterns):
+                if len(path) <= longest:
+                    if expression.fullmatch(path):
+                        return True
+                elif any(fits(each, path) for each in patterns):  # the expression could be too slow on a long path
                     return True
         return False
 
@@ -116,6 +119,7 @@ def normal_path(path: str) -> str:
 
 
 def _resolved(segments: Iterable[str]) -> str:
+    """Return the path of these segments, without the empty ones, and with `.` and `..` resolved."""
     kept: list[str] = []
     for segment in segments:
         if segment == "..":
@@ -161,6 +165,7 @@ def spellings(path: str, root: str = "") -> Sequence[str]:
 
 
 def _with_and_without(normal: str, root: str) -> Sequence[str]:
+    """Return a normalised path, and its other spelling if the application is mounted under the prefix `root`."""
     prefix = normal_path(root) if root else "/"
     if prefix == "/":
         return (normal,)

@@ -170,22 +170,24 @@ class RuleSet:
         """Return what to ask the store about `request`.  `cost` multiplies the rules' own cost."""
         if self.allow is not None and self.allow.lets(request):
             return NOTHING
-        # The key is (method, path, root, target).
-        rows = self._rows.get((request[0], request[1], request[5], request[6]))
+        rows = self._rows.get((request.method, request.path, request.root, request.target))
         if rows is None:
             rows = self._rows_of(request.method, request.path, request.root, request.target)
         policies: list[Policy] = []
         asks: list[Ask] = []
         shadows: list[tuple[Sequence[Policy], list[Ask]]] = []
-        silent: tuple[str, ...] = ()
+        not_counted: tuple[str, ...] = ()
         for rule, its_policies, key_end, its_cost in rows:
             if rule.allow is not None and rule.allow.lets(request):
                 continue
-            if (who := rule.who.of(request)) is None:
+            who = rule.who.of(request)
+            if who is None:
                 if rule.who.absent != "skip":
-                    silent = (*silent, rule.name)
+                    not_counted = (*not_counted, rule.name)
                 continue
-            key = "{" + who + key_end
+            key = (
+                "{" + who + key_end
+            )  # "{caller}:rule": the hash tag keeps a caller's keys in one slot of Redis Cluster
             its_asks = [Ask(policy.limit, key, its_cost * cost) for policy in its_policies]
             if rule.shadow:  # it must not refuse a request with CostTooHigh either
                 its_asks = [Ask(limit, key, min(spent, limit.capacity or spent)) for limit, _, spent in its_asks]
@@ -193,7 +195,7 @@ class RuleSet:
                 continue
             policies += its_policies
             asks += its_asks
-        return Asked(policies, asks, shadows, silent)
+        return Asked(policies, asks, shadows, not_counted)
 
     def _rows_of(self, method: str, path: str, root: str, target: str) -> tuple[Row, ...]:
         """Return the rows of all readings of a path, and remember them.  If two rows share a key, the higher cost counts."""
@@ -285,12 +287,15 @@ class RuleSet:
         """Ask an asynchronous store, and combine its decisions into a verdict."""
         if not asked.asks:
             verdict = PASS
-        elif isinstance(store, GuardedStore):
-            verdict = self.verdict(asked.policies, await store.hit(asked.asks, None, asked.on_failure))
         else:
-            verdict = self.verdict(asked.policies, await store.hit(asked.asks))
+            if isinstance(store, GuardedStore):
+                decisions = await store.hit(asked.asks, None, asked.on_failure)
+            else:
+                decisions = await store.hit(asked.asks)
+            verdict = self.verdict(asked.policies, decisions)
         if asked.shadows and verdict.allowed:
-            verdict = _with_shadows(verdict, asked, [await store.hit(asks) for _, asks in asked.shadows])
+            shadow_decisions = [await store.hit(asks) for _, asks in asked.shadows]
+            verdict = _with_shadows(verdict, asked, shadow_decisions)
         return verdict
 
     def fields(self, verdict: Verdict, now_ms: Callable[[], int]) -> list[tuple[bytes, bytes]]:
@@ -298,7 +303,8 @@ class RuleSet:
 
         The wall clock is read only for legacy fields.
         """
-        policy, decision = verdict.policy, verdict.decision
+        policy = verdict.policy
+        decision = verdict.decision
         if policy is None or decision is None or isinstance(decision, Blind):
             return []
         epoch_ms = now_ms() if self.headers.legacy == "x-ratelimit" else 0
@@ -310,8 +316,10 @@ class RuleSet:
 
 
 def _with_shadows(verdict: Verdict, asked: Asked, results: Sequence[Sequence[Decision]]) -> Verdict:
-    pairs = [pair for (policies, _), result in zip(asked.shadows, results, strict=True)
-             for pair in zip(policies, result, strict=True)]  # fmt: skip
+    """Return `verdict` with the decisions of the shadow rules, which are reported but deny nothing."""
+    pairs: list[tuple[Policy, Decision]] = []
+    for (policies, _), decisions in zip(asked.shadows, results, strict=True):
+        pairs += zip(policies, decisions, strict=True)
     return verdict._replace(shadows=pairs)
 
 

@@ -103,7 +103,7 @@ def window_ms(limit: Limit, decision: Decision) -> int:
     if limit.algorithm not in BUCKETS:
         return reset_ms
     if remaining:
-        return -(-remaining * limit.per_ms // limit.rate)
+        return (remaining * limit.per_ms + limit.rate - 1) // limit.rate  # rounded up
     return max(0, reset_ms - (limit.capacity - 1) * limit.per_ms // limit.rate)
 
 
@@ -139,7 +139,8 @@ class HeaderWriter:
                 members = tuple([one.policy_item for one in spoken])
             policy = self._policies.get(members)
             if policy is None:
-                policy = self._policies[members] = ", ".join(members).encode("ascii")
+                policy = ", ".join(members).encode("ascii")
+                self._policies[members] = policy
             fields = [(b"ratelimit-policy", policy), (b"ratelimit", limit.encode("ascii"))]
             if self.legacy != "none":
                 fields += self._legacy_fields(strictest, epoch_ms)
@@ -148,9 +149,10 @@ class HeaderWriter:
         return fields
 
     def _limit_item(self, prefix: str, limit: Limit, decision: Decision) -> str:
-        """Return one member of RateLimit."""
-        available = min(decision[1], LARGEST_INTEGER)
-        window = min(-(-window_ms(limit, decision) // 1000), LARGEST_INTEGER)
+        """Return one policy's part of the RateLimit header: the quota that is left, and its window in seconds."""
+        available = min(decision.remaining, LARGEST_INTEGER)
+        seconds = (window_ms(limit, decision) + 999) // 1000  # rounded up
+        window = min(seconds, LARGEST_INTEGER)
         if self.draft == 12:
             return f"{prefix[:-2]}a={available};w={window}"
         return f"{prefix}{available};t={window}"

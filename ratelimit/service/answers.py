@@ -33,6 +33,7 @@ def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
 
 
 def _numbers(decision: Decision) -> dict[str, int]:
+    """Return the numbers of a decision under their names in JSON."""
     return {
         "remaining": decision.remaining,
         "retry_after_ms": decision.retry_after_ms,

@@ -36,12 +36,17 @@ class Counters:
         self.hits: dict[str, list[int]] = {}  # [passed, denied] for each key
 
     def count(self, key: str, allowed: bool) -> None:
+        """Count a hit of `key` as allowed or denied.  If the table is full, rare keys make room first."""
         counter = self.hits.get(key)
         if counter is None:
             if len(self.hits) >= self.most:
                 self._lower()
-            counter = self.hits[key] = [0, 0]
-        counter[not allowed] += 1
+            counter = [0, 0]  # allowed, denied
+            self.hits[key] = counter
+        if allowed:
+            counter[0] += 1
+        else:
+            counter[1] += 1
 
     def _lower(self) -> None:
         median = sorted(map(sum, self.hits.values()))[len(self.hits) // 2]
@@ -68,14 +73,17 @@ class Busiest:
         self._whole_before = False
 
     def count(self, key: str, allowed: bool, now_ms: int) -> None:
+        """Count a hit for the list of the busiest keys.  This is only for reports, and decides nothing."""
         if now_ms - self._began_ms >= self.interval_ms:
             self._rotate_interval(now_ms)
         self._now.count(key, allowed)
 
     def _rotate_interval(self, now_ms: int) -> None:
+        """Begin a new interval, and keep the counts of the one just before it."""
         silent = now_ms - self._began_ms >= 2 * self.interval_ms
         self._before = Counters(self.most) if silent else self._now
-        self._now, self._whole_before = Counters(self.most), True
+        self._now = Counters(self.most)
+        self._whole_before = True
         self._began_ms = now_ms - (now_ms - self._began_ms) % self.interval_ms
 
     def top(self, count: int, now_ms: int) -> list[Busy]:

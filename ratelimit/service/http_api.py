@@ -127,8 +127,10 @@ class HttpApi:
         return bytes(body)
 
     async def _post_check(self, request: web.Request) -> web.Response:
+        """Serve POST /check: find the rules for the described request, ask the store, and answer 200, 429 or 503."""
         rules = self._server.rules_file.rules
-        asked = questions.asked_by(rules, questions.json_of(await self._body_of(request)))
+        body = await self._body_of(request)
+        asked = questions.asked_by(rules, questions.json_of(body))
         verdict = await self._server.decide(rules, asked)
         details = described(verdict, asked.silent)
         if not verdict.allowed:
@@ -249,7 +251,8 @@ def as_response(denial: Denial) -> web.Response:
     """Convert a response to aiohttp's type."""
     headers = {"Cache-Control": "no-store"}
     for name, value in denial.fields:
-        headers[FIELD_NAMES.get(name) or name.decode().title()] = value.decode()
+        spelling = FIELD_NAMES.get(name) or name.decode().title()
+        headers[spelling] = value.decode()
     return web.Response(status=denial.status, body=denial.body, headers=headers)
 
 

@@ -35,6 +35,7 @@ class BadQuestion(ValueError):
 
 
 def _text(name: str, value: Any) -> str:
+    """Return `value` if it is valid text.  Raises BadQuestion."""
     if not isinstance(value, str):
         raise BadQuestion(f"{name}: expected text")
     if not value.isascii() and any("\ud800" <= letter <= "\udfff" for letter in value):
@@ -116,10 +117,12 @@ def asked_by(rules: RuleSet, value: Any) -> Asked:
 
 
 def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any]]) -> dict[str, Any]:
+    """Return the members of a JSON object, each checked by its function in `known`.  Raises BadQuestion."""
     for name in value:
         if name not in known:
             near = get_close_matches(name, list(known), 1)
-            raise BadQuestion(f"{name}: unknown" + (f"; do you mean {near[0]}?" if near else ""))
+            hint = f"; do you mean {near[0]}?" if near else ""
+            raise BadQuestion(f"{name}: unknown{hint}")
     return {name: known[name](name, one) for name, one in value.items()}
 
 

@@ -100,7 +100,7 @@ BUGS = [
         Change(Transfer._on_push, "self._replica.store.when_durable(partial(reply, None))", "reply(None)"),
         verdict="push before", needs=under("crash", rounds=1), seed=1),
     Bug("delete-leaves-no-tombstone", "A delete removes the key, and leaves no tombstone.",
-        Change(Replica._put, "TOMBSTONE if copy else DROPPED", "DROPPED"),
+        Change(Replica._put, "kind = TOMBSTONE", "kind = DROPPED"),
         verdict="revived", needs=scenes.missed_delete, seed=1),
     Bug("tombstone-dropped-early", "A tombstone is dropped without asking whether all members have it.",
         Change(Tombstones.round, "ring = self._view, self._view.ring",
@@ -123,7 +123,7 @@ BUGS = [
                "else: self.peers.call(name, PUT,"),
         verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
     Bug("death-not-refuted", "A member that hears of its own death does not refute it with a higher incarnation.",
-        Change(Membership.hear, "rumour[0] + 1", "rumour[0]"),
+        Change(Membership.hear, "heard.incarnation + 1", "heard.incarnation"),
         verdict="not settled .*'up'", needs=under("crash", rounds=1), seed=1),
 ]
 # fmt: on

@@ -38,7 +38,7 @@ def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
 BUGS = [
     # Retries
     Bug("retry-after-first-byte", "A request is retried although the client has got a part of the response.",
-        Change(Forward.answer_head, 'self.repeatable, self._kept = False, b""', 'self._kept = b""'),
+        Change(Forward.answer_head, "self.repeatable = False", "pass"),
         verdict="a client got (a corrupt body|malformed bytes)", needs=under("break_off"), seed=1),
     Bug("post-retried", "A POST is retried although a backend may have executed it.",
         Change(is_repeatable, "method in IDEMPOTENT and ", ""),

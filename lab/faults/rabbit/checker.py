@@ -18,6 +18,7 @@ certain only when the server has replied to a later request.  Even then a crash 
 their messages are delivered again.  `Windows` says how recent they must be for that.
 
 The server's *incarnation* is the number of its restarts so far.  The attributes that hold it are called `life`.
+A cluster has no single incarnation, so its scenario stores the number of the client's node there.
 
 Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter Exchanges",
 "Reliability Guide".
@@ -156,7 +157,7 @@ class Strike:
 class History:
     """All that the clients saw.
 
-    stays   for each message and queue, all deliveries of that message from that queue
+    deliveries   for each message and queue, all deliveries of that message from that queue
     """
 
     queues, routes = QUEUES, ROUTES  # the cluster's scenario has other tables
@@ -165,7 +166,7 @@ class History:
     def __init__(self, windows: Windows) -> None:
         self.windows = windows
         self.messages: dict[bytes, Message] = {}
-        self.stays: dict[tuple[bytes, str], list[Delivery]] = {}
+        self.deliveries: dict[tuple[bytes, str], list[Delivery]] = {}
         self.readers: list[Reader] = []
         self.strikes: list[Strike] = []  # the end of each incarnation, by its number
         self.disk_failed = False  # if so, a nack may mean that the server does not know if it kept the message
@@ -195,7 +196,7 @@ class History:
     def deliver(self, delivery: Delivery) -> None:
         """Check and record a delivery to a consumer.  Raises Violated."""
         message, queue = delivery.message, delivery.queue
-        deliveries = self.stays.setdefault((message.name, queue.name), [])
+        deliveries = self.deliveries.setdefault((message.name, queue.name), [])
         try:
             self._check_routing(delivery)
             self._check_settled(delivery, deliveries)
@@ -214,7 +215,7 @@ class History:
         """Raise Violated if the message must not be in this queue at all."""
         message, queue = delivery.message, delivery.queue
         sources = [self.queues[name] for name in message.route.queues]
-        if queue not in sources and not any(queue.name in source.heirs for source in sources):
+        if queue not in sources and not any(queue.name in source.dead_letter_queues for source in sources):
             raise Violated("no route leads there")
         if message.answer == "nack" and queue.refuses and not self.disk_failed:
             raise Violated("the queue had refused it")
@@ -234,8 +235,8 @@ class History:
                 raise Violated(f"it had been settled there ({earlier.settled}) {delivery.at - at:.3f} s before")
         if not self.windows.deaths and self.unclean(delivery.message.life, incarnation):
             return
-        for target in delivery.queue.heirs:
-            for later in self.stays.get((delivery.message.name, target), ()):
+        for target in delivery.queue.dead_letter_queues:
+            for later in self.deliveries.get((delivery.message.name, target), ()):
                 if self.outlasts(later.at, later.reader.life, incarnation):
                     raise Violated(f"its dead letter had been delivered from {target!r} before: it is in two places")
 
@@ -267,7 +268,7 @@ class History:
         return max(incarnations, default=None)
 
     def _rejects(self, message: Message, queue: str) -> list[Delivery]:
-        return [each for each in self.stays.get((message.name, queue), ()) if each.settled == "reject"]
+        return [each for each in self.deliveries.get((message.name, queue), ()) if each.settled == "reject"]
 
     def _clock_error_s(self, message: Message) -> float:
         """Return how much too early or too late a message may expire."""
@@ -290,7 +291,9 @@ class History:
                 raise Violated(f"it was published there, and its history says that it has died: {death}")
             return
         source = next(
-            self.queues[name] for name in message.route.queues if delivery.queue.name in self.queues[name].heirs
+            self.queues[name]
+            for name in message.route.queues
+            if delivery.queue.name in self.queues[name].dead_letter_queues
         )
         if death == "expired":
             ttl_s = least(message.ttl_s, source.ttl_s)
@@ -310,7 +313,7 @@ class History:
 
         A consumer that lost its connection may have been sent the message without getting it, so each of them counts once.
         """
-        seen = len(self.stays.get((message.name, source.name), ()))
+        seen = len(self.deliveries.get((message.name, source.name), ()))
         unseen = sum(reader.queue is source and not reader.clean for reader in self.readers)
         if source.limit is None or seen + unseen <= source.limit:
             raise Violated(
@@ -360,7 +363,7 @@ class History:
                 and other.answered_at < delivery.asked_at
                 and queue.name in other.route.queues
                 and (other.persistent or other.life == delivery.reader.life)
-                and (other.name, queue.name) not in self.stays
+                and (other.name, queue.name) not in self.deliveries
             ):
                 raise Violated(f"{other.name!r} waits, and has priority {other.priority} over {message.priority}")
 
@@ -411,14 +414,14 @@ class History:
         if queue.name not in message.route.queues and not self.windows.deaths and self.unclean(message.life, self.life):
             return True
         # Without acknowledgements, a message in flight to a consumer that disconnects is lost.
-        return queue.readers == "gifts" and any(
+        return queue.has_auto_ack and any(
             reader.queue is queue and not reader.clean and (reader.ended_at or 0) + _HANG_UP_LAG_S >= message.sent_at
             for reader in self.readers
         )
 
     def _loss_in(self, message: Message, queue: Queue, excused: bool) -> str:
         """Return how the queue has lost the message, or "" if it has not.  If `excused`, an allowed loss is none."""
-        deliveries = self.stays.get((message.name, queue.name), [])
+        deliveries = self.deliveries.get((message.name, queue.name), [])
         if any(each.settled in ("ack", NO_ACK) for each in deliveries) or (excused and self._may_lose(message, queue)):
             return ""
         direct = queue.name in message.route.queues
@@ -426,7 +429,9 @@ class History:
         rejected = any(each.settled == "reject" for each in deliveries)
         expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
         if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
-            missing = [target for target in queue.heirs if self._loss_in(message, self.queues[target], excused)]
+            missing = [
+                target for target in queue.dead_letter_queues if self._loss_in(message, self.queues[target], excused)
+            ]
             return f"it came neither from {queue.name!r} nor, as a dead letter, from {missing}" if missing else ""
         return f"it was never settled in {queue.name!r}" if deliveries else f"it never came from {queue.name!r}"
 
@@ -440,13 +445,23 @@ class History:
             lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
         events = [
             (each.at, f"{self.life_means} {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
-            for (name, _), deliveries in self.stays.items()
+            for (name, _), deliveries in self.deliveries.items()
             if name == message.name
             for each in deliveries
         ]
         events += [(stop.at, stop.how) for stop in self.strikes if stop.at >= message.sent_at]
         lines += [f"{at:.3f} {what}" for at, what in sorted(events)]
         return "".join(f"\n    {line}" for line in lines)
+
+    # Former names
+
+    @property
+    def stays(self) -> dict[tuple[bytes, str], list[Delivery]]:
+        return self.deliveries
+
+    @stays.setter
+    def stays(self, deliveries: dict[tuple[bytes, str], list[Delivery]]) -> None:
+        self.deliveries = deliveries
 
 
 def told(delivery: Delivery) -> str:

@@ -234,7 +234,7 @@ class Consumer:
         chance = random.random()
         if chance < pace.returns:
             how = "requeue"
-        elif chance < pace.returns + pace.rejects and self.queue.heirs:
+        elif chance < pace.returns + pace.rejects and self.queue.dead_letter_queues:
             how = "reject"
         else:
             how = "ack"
@@ -257,7 +257,7 @@ class Subscription:
         self, place: Place, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
     ) -> None:
         self.place, self.client, self.queue = place, client, queue
-        self.gifts = queue.readers == "gifts" and not last
+        self.gifts = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")
         self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())

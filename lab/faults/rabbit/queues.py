@@ -62,6 +62,16 @@ class Queue:
     def quorum(self) -> bool:
         return self.arguments.get("x-queue-type") == "quorum"
 
+    @property
+    def dead_letter_queues(self) -> tuple[str, ...]:
+        """The names of the queues that get this queue's dead letters."""
+        return self.heirs
+
+    @property
+    def has_auto_ack(self) -> bool:
+        """Whether the queue's consumers use `no-ack`, so that a message is settled as soon as it is sent."""
+        return self.readers == "gifts"
+
 
 DEAD_LETTERING: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
 """The arguments of a queue that dead-letters to GRAVES."""
@@ -154,7 +164,7 @@ def reachable(
 ) -> list[Queue]:
     """Return the queues that messages of these routes can reach.  Dead-letter queues come last."""
     names = dict.fromkeys(queue for route in routes for queue in all_routes[route].queues)
-    names |= dict.fromkeys(target for name in names for target in all_queues[name].heirs)
+    names |= dict.fromkeys(target for name in names for target in all_queues[name].dead_letter_queues)
     return [all_queues[name] for name in names]
 
 

@@ -134,13 +134,15 @@ class Report(frame.Report):
     def tally(self, history: History) -> None:
         """Count the messages and the deliveries of a run."""
         confirms = [message.answer for message in history.messages.values()]
-        deliveries = [each for of_message in history.stays.values() for each in of_message]
+        deliveries = [each for of_message in history.deliveries.values() for each in of_message]
         self.published, self.confirmed = len(confirms), confirms.count("ack")
         self.refused, self.unknown = confirms.count("nack"), confirms.count("")
         self.delivered = len(deliveries)
         self.redelivered = sum(each.flagged for each in deliveries)
         self.died = sum(bool(each.death) for each in deliveries)
-        again = (each for of_message in history.stays.values() for each in of_message[:-1] if each.settled == "ack")
+        again = (
+            each for of_message in history.deliveries.values() for each in of_message[:-1] if each.settled == "ack"
+        )
         self.lost, self.doubled = len(history.lost), len({each.message for each in again})
         recording.lost(history.lost)
 

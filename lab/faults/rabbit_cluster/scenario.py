@@ -252,7 +252,7 @@ class Run(Workload):
         async with self._client_of(survivors[0].node, None) as client:
             subscription = Subscription(self, client, survivors[0].node, QUEUES[PULSE], prefetch=50)
             await subscription.open()
-            while any(self.history.stays[each.message.name, PULSE][-1] is each for each in held):
+            while any(self.history.deliveries[each.message.name, PULSE][-1] is each for each in held):
                 if self.now() > began + self.calm_s:
                     raise Violated("the deliveries of a node that is down do not come again")
                 if await subscription.take(1.0):

@@ -118,7 +118,7 @@ BUGS = [
     # What a client is told
     Bug("result-by-index-alone", "A client gets the result at its index, although another leader's entry is there.",
         Change(Driver._apply, "if term == entry.term:", "if True:"),
-        Change(Driver._report_leadership, "if now.role is not Role.LEADER:", "if False:"),
+        Change(Driver._report_leadership, "proposals = self._proposals\n        self._proposals = {}", "proposals = {}"),
         verdict="no order explains", needs=any_faults, seed=3),
     Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
         Change(Driver.read, "self._asked.append(future)",

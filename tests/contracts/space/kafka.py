@@ -160,6 +160,6 @@ SHRINKING = {
 }
 PLANTED_BUGS = {
     "BACKLOGS": ("deleted topics", Change(Remover.delete, "log.size + log.deleted_bytes", "0")),
-    "SLOW_PEERS": ("a deleted topic", Change(MappedFile.has_lost_its_name, "return True", "return False")),
+    "SLOW_PEERS": ("a deleted topic", Change(MappedFile.is_unlinked, "return True", "return False")),
     "SHRINKING": ("deleted records", Change(Remover._sweep, "self._sweep_segments()", "()")),
 }

@@ -97,7 +97,7 @@ def test_the_views_of_a_file_that_stays_are_not_copied(run, path):
     async def scenario():
         async with connected() as (connection, _):
             send_file(connection, path)
-            connection._let_deleted_files_go()
+            connection._release_deleted_files()
             assert [type(piece.obj).__name__ for piece in connection._withheld] == ["MappedFile"]
 
     run(scenario())
