@@ -130,7 +130,7 @@ class Replica:
         entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
         if not entry:
             return 0
-        _, _, _, _, digest = unpack_entry(entry)
+        digest: int = unpack_entry(entry)[-1]
         return digest
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
