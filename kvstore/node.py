@@ -110,7 +110,9 @@ class Node:
 
     def _load_data_files(self, disk: Disk) -> Bitcask:
         """Return the store.  Raises UnusableFolder if records are lost that no other node has."""
-        settings, view, folder = self.settings, self.view, f"{self.settings.dir}/bitcask"
+        settings = self.settings
+        view = self.view
+        folder = f"{self.settings.dir}/bitcask"
         refuses_loss = view.is_alone and not settings.accept_data_loss
         had_data_files = bool(view.ring.version)
         if had_data_files and not (disk.exists(folder) and disk.listdir(folder)):
@@ -126,7 +128,8 @@ class Node:
 
     def _compare_store_with_view(self) -> None:
         """Notice if the data files have more or less than node.state says.  Raises UnusableFolder."""
-        store, view = self.store, self.view
+        store = self.store
+        view = self.view
         if len(store) and not view.ring.version:
             raise UnusableFolder(
                 f"{self.settings.dir} has data but no node.state: restore that, or use an empty folder"
@@ -139,7 +142,8 @@ class Node:
 
     def _withhold_old_copies(self) -> None:
         """Hide the copies from before a loss, since the lost records may have deleted them.  See repair/withheld.py."""
-        store, view = self.store, self.view
+        store = self.store
+        view = self.view
         if view.is_alone or self.settings.accept_data_loss:
             view.trust_all_files()
         elif view.trusted_from:
@@ -147,9 +151,11 @@ class Node:
             logger.warning("Withholding %d copies until the other members have confirmed them", len(store.withheld))
 
     def _save_inventory(self, stopped: bool = False) -> None:
+        """Save the list of the data files, by which the next start notices a lost or shortened file."""
         view = self.view
         with suppress(OSError):  # the former inventory is still true
-            view.inventory, view.stopped = self.store.inventory(), stopped
+            view.inventory = self.store.inventory()
+            view.stopped = stopped
             if view.ring.version:
                 view.save()
                 if not view.unsaved:
@@ -227,6 +233,7 @@ class Node:
     # Background work
 
     async def _repeat(self, seconds: float, work: Callable[[], Awaitable[object]]) -> None:
+        """Run `work` about every `seconds`, until this task is cancelled."""
         while True:
             await asyncio.sleep(seconds * self.random.uniform(0.8, 1.0))  # so that the nodes do not work in step
             await work()
@@ -263,6 +270,7 @@ class Node:
                 await self._ask_seeds()
 
     async def _ask_seeds(self) -> None:
+        """Greet the seeds, and stop this node if it must not enter their cluster."""
         try:
             await ask_seeds(self.peers, self.settings)
         except Conflict as error:

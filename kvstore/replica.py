@@ -103,11 +103,15 @@ class Replica:
             self._load_keys(partition, keys, list(islice(entries_left, LOAD_KEYS)))
 
     def _load_keys(self, partition: int, keys: list[bytes], entries: list[bytes]) -> None:
+        """Enter some stored keys of a partition into their Merkle trees, and note the tombstones among them."""
         joined = b"".join(entries)
         n_values = list(map(self._n_of, keys))
-        for n in (distinct := sorted(set(n_values))):
-            copies = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
-            self.trees[partition, n].add_all(compress(copies, map(n.__eq__, n_values)) if len(distinct) > 1 else copies)
+        distinct = sorted(set(n_values))
+        for n in distinct:
+            copies: Iterator[tuple[int, int]] = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
+            if len(distinct) > 1:
+                copies = compress(copies, [each == n for each in n_values])
+            self.trees[partition, n].add_all(copies)
         if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
             pairs = zip(keys, entries, strict=True)
             self.tombstones |= {key: digest_in(entry) for key, entry in pairs if entry[0] == TOMBSTONE}
@@ -135,7 +139,8 @@ class Replica:
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
-        entries, n_of = self.store.keydir[partition], self._n_in[partition]
+        entries = self.store.keydir[partition]
+        n_of = self._n_in[partition]
         return ((key, digest_in(entry)) for key, entry in entries.items() if n_of(key) == n)
 
     def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:

@@ -113,11 +113,13 @@ class Server:
         await self._to_stop.aclose()
 
     def _lock(self) -> None:
+        """Create the data folder, and lock it against a second node."""
         with self._using_folder() as folder:
             self._disk.mkdir(folder)
             self._to_stop.callback(self._disk.lock(f"{folder}/lock").close)
 
     def _load(self) -> None:
+        """Build the node from its data folder."""
         with self._using_folder() as folder:
             self.node = self._make_node(self._location_of(folder))
         self._to_stop.push_async_callback(self.node.stop)
@@ -141,7 +143,9 @@ class Server:
         return Answering(self.node.peers) if self._answers_peers else HangUp()
 
     async def _open_ports(self) -> None:
-        settings, node = self._settings, self.node
+        """Find the cluster, and only then open the ports for clients."""
+        settings = self._settings
+        node = self.node
         # These imports are slow and block the loop, so they come before other nodes can forward a write.
         if settings.http or settings.admin_port:
             from .api import sites
@@ -164,6 +168,7 @@ class Server:
             await self._to_stop.enter_async_context(sites.admin_site(node, clients))
 
     async def _listen(self, name: str, address: Address, make_connection: Callable[[], asyncio.Protocol]) -> Listener:
+        """Open one port, and remember its address under `name`."""
         listener = Listener(make_connection)
         await listener.start([Tcp(*address)])
         self._to_stop.callback(listener.stop_accepting)

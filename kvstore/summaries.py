@@ -44,9 +44,12 @@ class Summaries:
 
         sentence    has the fields {node}, {count}, {s} for the plural, and one for each list of nodes in `names`
         """
-        if (series := self._series.get(sentence)) is None:
-            series = self._series[sentence] = Series(kind, logger.findCaller(stacklevel=2)[:2])
-        series.count, series.key = series.count + count, key
+        series = self._series.get(sentence)
+        if series is None:
+            series = Series(kind, logger.findCaller(stacklevel=2)[:2])
+            self._series[sentence] = series
+        series.count += count
+        series.key = key
         for role, nodes in names.items():
             series.names[role].update(nodes)
         if not series.lines:
@@ -62,15 +65,18 @@ class Summaries:
                 del self._series[sentence]
 
     def _log(self, sentence: str, series: Series) -> None:
+        """Log one line for the events of a series since its last line, and set when the next may follow."""
         names = {role: listed(nodes) for role, nodes in series.names.items()}
-        count, is_one = f"{series.count:,}{' more' if series.lines else ''}", series.count == 1
+        count = f"{series.count:,}{' more' if series.lines else ''}"
+        is_one = series.count == 1
         text = sentence.format(node=self._node, count=count, s="" if is_one else "s", **names)
         text += f" ({'' if is_one else 'such as '}{key_text(series.key)})"
         if logger.isEnabledFor(logging.INFO):
             extra = {"event": series.kind}
             logger.handle(logger.makeRecord(logger.name, logging.INFO, *series.source, text, (), None, extra=extra))
         series.due = self._now + PAUSES_S[min(series.lines, len(PAUSES_S) - 1)]
-        series.lines, series.count = series.lines + 1, 0
+        series.lines += 1
+        series.count = 0
         series.names.clear()
 
 

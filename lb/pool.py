@@ -228,7 +228,8 @@ class Pool:
 
     def checked(self, backend: Backend, trouble: str | None, now: float, began: float = inf) -> None:
         """Take the result of an active check that `began` then: None if it has passed, and otherwise the reason."""
-        check, ejection = self.settings.check, backend.ejection
+        check = self.settings.check
+        ejection = backend.ejection
         if check is None:
             return
 

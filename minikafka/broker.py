@@ -282,7 +282,7 @@ class Broker:
                 await turns.give()
         # Take the new role in each partition that has changed.
         moved: list[Partition] = []
-        for (topic_id, index), _ in list(delta.partitions.items()):
+        for topic_id, index in list(delta.partitions):
             topic = image.topics.get(topic_id)
             if topic is None or index >= len(topic.partitions):
                 continue
@@ -335,7 +335,7 @@ class Broker:
                 self.offline[key] = None
                 return None
             self.offline.pop(key, None)
-            partition = self.partitions[key] = Partition(
+            partition = Partition(
                 topic.name,
                 topic.id,
                 index,
@@ -347,6 +347,7 @@ class Broker:
                 settings=settings.of_partition(topic.name),
                 flush_counts=self.flush_counts,
             )
+            self.partitions[key] = partition
             partition.is_stopping = self._is_stopping
         # Take the role, and start or stop copying.
         epoch_before = partition.leader_epoch

@@ -202,7 +202,8 @@ class CoordinatorLogs(Generic[LogType]):
                 self._end(held)
                 held = None
             if held is None and partition.leading:
-                began = self.led[partition.index] = self._begin(partition)
+                began = self._begin(partition)
+                self.led[partition.index] = began
                 self.broker.background.start(began.load(), f"reading {self.topic}-{partition.index}")
 
     def _end(self, held: LogType) -> None:

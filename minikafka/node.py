@@ -317,6 +317,7 @@ class Node:
             raise StartError("the controller keeps this broker fenced")
 
     async def _follow_metadata(self, follower: MetadataFollower) -> None:
+        """Keep this broker's metadata up to date, and stop the node at a record that it does not know."""
         try:
             await follower.follow()
         except UnknownEntry as error:
@@ -324,12 +325,14 @@ class Node:
                 self._metadata_log_failed(error)
 
     async def _metadata_changed(self, image: MetadataImage, delta: Delta) -> None:
+        """Hand a change of the metadata to the broker, and notice whether this broker itself is fenced."""
         assert self.broker is not None and self.follower is not None and self.lifecycle is not None
         self.follower.epoch = self.lifecycle.epoch
         await self.broker.metadata_changed(image, delta)
         if delta.partitions and self.directory_reports is not None:
             self.directory_reports.changed.set()
-        if (own := image.brokers.get(self.me)) is not None:
+        own = image.brokers.get(self.me)
+        if own is not None:
             if not own.fenced:
                 self._listed.set()
             elif not self.lifecycle.wants_fence:

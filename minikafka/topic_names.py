@@ -38,5 +38,10 @@ def some_of(partitions: list[str]) -> str:
     """Return up to three partitions and the number of the others, for a line of the log.  Internal ones are only counted."""
     named = sorted(name for name in partitions if not name.startswith("__"))[:3]
     others = len(partitions) - len(named)
-    counted = f"{others} {'more' if named else 'internal'} partition{'s' * (others > 1)}"
-    return " and ".join(filter(None, [", ".join(named), counted if others else ""]))
+    listed = ", ".join(named)
+    if not others:
+        return listed
+    noun = "partition" if others == 1 else "partitions"
+    if not named:
+        return f"{others} internal {noun}"
+    return f"{listed} and {others} more {noun}"

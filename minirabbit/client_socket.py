@@ -147,7 +147,9 @@ class Client(Connection):
             self.session.resume_output()
 
     def lost(self, why: Exception | str | None) -> None:
-        server, session = self.server, self.session
+        """End the session of a closed socket.  Its unacknowledged deliveries go back to their queues."""
+        server = self.server
+        session = self.session
         server.begin_turn()
         session.lost()
         server.forget(session)

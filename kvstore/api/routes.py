@@ -138,10 +138,12 @@ async def answer(node: Node, request: web.BaseRequest) -> web.StreamResponse:
     try:
         path = request.rel_url.raw_path
         for pattern, handlers in _COMPILED:
-            if match := pattern.fullmatch(path):
+            match = pattern.fullmatch(path)
+            if match:
                 if method not in handlers:
                     return web.Response(status=405, headers={"Allow": ", ".join(handlers)}, text="method not allowed\n")
-                return await handlers[method](Call(node, request, match.groupdict()))
+                handler = handlers[method]
+                return await handler(Call(node, request, match.groupdict()))
         raise NotFound("no such path; a key is at /buckets/BUCKET/keys/KEY")
     except KvError as error:
         return web.Response(status=error.status, text=f"{error}\n", headers={"X-Content-Type-Options": "nosniff"})

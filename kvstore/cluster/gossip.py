@@ -29,8 +29,9 @@ class Gossip:
         peers.serve_in_task(PING_REQ, self.ping)
 
     def round(self) -> None:
-        """Begin one protocol period."""
-        if target := self._membership.next_round():
+        """Begin one period of the gossip protocol: probe the member whose turn it is."""
+        target = self._membership.next_round()
+        if target:
             self._peers.background.start(self._probe(target, self._membership.table[target].incarnation), "probe")
 
     async def ping(self, name: str, seconds: float = SLOW_AFTER_S) -> bool:
@@ -38,6 +39,7 @@ class Gossip:
         answered = asyncio.get_running_loop().create_future()
 
         def on_answer(_: str, result: Any) -> None:
+            """Merge what the member has told us, and end the wait for it."""
             if not isinstance(result, KvError):  # a late reply is merged too
                 rumours, news = result
                 if news:
@@ -69,8 +71,10 @@ class Gossip:
             self._log_suspicion(target, helpers)
 
     def _log_suspicion(self, target: str, helpers: Sequence[str]) -> None:
+        """Log that `target` has answered neither this node nor the `helpers`."""
         # A node that has left the ring gets no replies at all, so its suspicions are not worth a line.
-        if (me := self._view.name) in self._view.ring.after:
+        me = self._view.name
+        if me in self._view.ring.after:
             through = f", even via {listed(helpers)}" if helpers else ""
             logger.info("%s suspects %s: no reply%s", me, target, through, extra={"event": "suspected"})
 
@@ -91,5 +95,7 @@ class Gossip:
         return False
 
     def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], News | None]:
+        """Merge the sender's rumours, and return ours.  Add our ring and buckets if its fingerprint of them differs."""
         self._membership.hear(rumours, self._view.ring.members)
-        return self._membership.table, self._view.news() if fingerprint != self._view.fingerprint else None
+        news = self._view.news() if fingerprint != self._view.fingerprint else None
+        return self._membership.table, news

@@ -36,8 +36,12 @@ REPLACED = (
 
 def lineage_in(rows: Iterable[Row], name: str) -> Lineage:
     """Return the lineage of the member `name` in the rows of a catalog.  It is empty if the rows have none."""
-    wanted = member_prefix(name), "lineage"
-    return next((json.loads(row[3]) for row in rows if row[:2] == wanted), [])
+    wanted = member_prefix(name)
+    for prefix, field, _, text in rows:
+        if prefix == wanted and field == "lineage":
+            lineage: Lineage = json.loads(text)
+            return lineage
+    return []
 
 
 def next_lineage(rows: Iterable[Row], name: str, place: str) -> Row:

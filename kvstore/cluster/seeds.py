@@ -37,18 +37,25 @@ async def ask_seeds(peers: Peers, settings: KvSettings) -> None:
         return
 
     async def ask(address: Address) -> Greeting | None:
+        """Greet one seed, and enter its cluster if this node has none.  Return its greeting, or None if it is silent."""
         seed = await _greeting_at(peers, address)
-        (peers.seeds_up.add if seed else peers.seeds_up.discard)(address)
-        if seed is None and not view.ring.version:
-            peers.warn_once(f"Waiting for a peer port at {address[0]}:{address[1]}")
-        if seed and seed.process != peers.process and (ring := Ring(*seed.news[0])).version:
+        if seed is None:
+            peers.seeds_up.discard(address)
+            if not view.ring.version:
+                peers.warn_once(f"Waiting for a peer port at {address[0]}:{address[1]}")
+            return None
+        peers.seeds_up.add(address)
+        ring = Ring(*seed.news[0])
+        if seed.process != peers.process and ring.version:
             if view.is_unattached and ring.cluster != view.ring.cluster:
                 check_options(settings, ring)
                 await _check_name(peers, seed)
             if view.is_unattached and ring.cluster != view.ring.cluster:  # another seed may have been quicker
                 view.enter(seed.news)
-            elif rejection := await peers.meet(seed, is_named=True):
-                peers.warn_once(f"The seed at {address[0]}:{address[1]} is not used: {rejection}")
+            else:
+                rejection = await peers.meet(seed, is_named=True)
+                if rejection:
+                    peers.warn_once(f"The seed at {address[0]}:{address[1]} is not used: {rejection}")
         return seed
 
     seeds = await asyncio.gather(*map(ask, settings.join))

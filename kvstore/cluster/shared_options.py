@@ -24,10 +24,12 @@ def _own_values(settings: KvSettings) -> dict[str, Any]:
 
 def announcement(catalog: Catalog, settings: KvSettings) -> list[Row]:
     """Return the rows that tell the cluster this node's values, or none if the catalog has them already."""
-    prefix, values = member_prefix(settings.name), _own_values(settings)
+    prefix = member_prefix(settings.name)
+    values = _own_values(settings)
     if catalog.own(prefix).get("options") == values:
         return []
-    return [(prefix, "options", 1 + max((row[2] for row in catalog.rows()), default=0), json.dumps(values))]
+    latest = max((clock for _, _, clock, _ in catalog.rows()), default=0)
+    return [(prefix, "options", latest + 1, json.dumps(values))]
 
 
 def disagreements(catalog: Catalog, settings: KvSettings, others: Iterable[str]) -> Iterator[tuple[str, str]]:

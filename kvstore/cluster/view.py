@@ -194,7 +194,8 @@ class View:
         """Compute what follows from the ring and the catalog."""
         if self.ring.version:
             self.catalog.merge(announcement(self.catalog, self._settings))
-        self.version, self.is_alone = self.ring.version, self.ring.members == (self.name,)
+        self.version = self.ring.version
+        self.is_alone = self.ring.members == (self.name,)
         self.preference = cache(self.ring.preference)
         self._rows = self.catalog.rows()
         self.fingerprint = xxh3_64_intdigest(msgpack.packb((self.ring, self._rows)))
@@ -247,13 +248,16 @@ class View:
         body = msgpack.packb(state)
         try:
             replace_file(self._disk, self._path, crc32(body).to_bytes(4) + body)
-            self.unsaved = self._is_failing = False
+            self.unsaved = False
+            self._is_failing = False
         except OSError as error:
             if not self._is_failing:
                 logger.error("Cannot write %s: %s", self._path, error.strerror)
-            self.unsaved = self._is_failing = True
+            self.unsaved = True
+            self._is_failing = True
 
     def _load(self) -> None:
+        """Read the ring, the members and the buckets that this node has saved.  Raises UnusableFolder."""
         content = self._disk.read(self._path)
         if len(content) <= 4 or crc32(content[4:]).to_bytes(4) != content[:4]:
             raise UnusableFolder(f"{self._path} is damaged: restore it, or start with an empty folder and --join")
@@ -262,16 +266,21 @@ class View:
             raise UnusableFolder(f"{self._path} has format {state['format']}, and this version reads format {FORMAT}")
         if state["name"] != self.name:
             raise UnusableFolder(f"{self._settings.dir} belongs to the node {state['name']}, not to {self.name}")
-        self.ring, self.since = Ring(*state["ring"]), state["since"]
-        self.leaving, self.refilling = state["leaving"], state["refilling"]
+        self.ring = Ring(*state["ring"])
+        self.since = state["since"]
+        self.leaving = state["leaving"]
+        self.refilling = state["refilling"]
         self.catalog.merge(state["catalog"])
         self.membership.hear({name: (0, ALIVE, address) for name, address in state["addresses"].items()}, self.others)
-        if (address := state["addresses"][self.name])[1]:  # it has no port if the node has never listened
+        address = state["addresses"][self.name]
+        _, port = address
+        if port:  # it has none if the node has never listened
             self.last_address = address
             self.membership.listen_at(address)  # so that a save before the node listens does not forget it
 
         # An older version has not written the following fields.
-        self.generation, self.trusted_from = state.get("generation", 0), state.get("trusted_from", 0)
+        self.generation = state.get("generation", 0)
+        self.trusted_from = state.get("trusted_from", 0)
         self.inventory = tuple(Listed(*each) for each in state.get("inventory", ()))
         self.stopped = state.get("stopped", False)
         if "place" in state and state["place"].decode(errors="surrogateescape") != self._location:

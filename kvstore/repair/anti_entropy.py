@@ -41,7 +41,9 @@ class AntiEntropy:
     async def round(self) -> dict[str, int]:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
         async with self._one_round:
-            view, counts, differed = self._view, self._peers.counts, {}
+            view = self._view
+            counts = self._peers.counts
+            differed = {}
             began_with = view.fingerprint, counts["damaged_records"]
             withholds = bool(self._replica.store.withheld)
             for name in filter(view.membership.is_up, view.others):
@@ -73,7 +75,8 @@ class AntiEntropy:
                 to_list.append(branch)
             else:
                 to_descend.append(branch)
-        compared, unequal = len(ours.keys() | theirs.keys()), len(to_list) + len(to_descend)
+        compared = len(ours.keys() | theirs.keys())
+        unequal = len(to_list) + len(to_descend)
         logger.debug("%s and %s differ in %d of %d hashes at depth %d", self._view.name, name, unequal, compared, depth)
         differed = 0
         for branches in self._by_partitions(depth, to_list):
@@ -89,7 +92,8 @@ class AntiEntropy:
         while True:
             # An empty node cannot know how full the partitions are, so it begins with one.
             at_once = min(BRANCHES_AT_ONCE, store.partitions_per_turn()) if store.live_bytes else 1
-            if not (batch := [branch for group in islice(groups, at_once) for branch in group]):
+            batch = [branch for group in islice(groups, at_once) for branch in group]
+            if not batch:
                 return
             yield batch
 
@@ -114,17 +118,20 @@ class AntiEntropy:
 
     def _shared(self, name: str) -> dict[Range, Tree]:
         """Return the trees of the ranges that both this node and `name` must hold."""
-        preference, both = self._view.preference, {name, self._view.name}
+        preference = self._view.preference
+        both = {name, self._view.name}
         trees = self._replica.trees.items()
         return {
             key_range: tree for key_range, tree in trees if tree.keys and both.issubset(preference(*key_range).holders)
         }
 
     async def _on_hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
+        """Answer a request for hashes of the Merkle trees, once the trees are up to date."""
         await finish_regrouping(self._replica)
         return self._hashes(name, depth, parents)
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
+        """Return the hashes below `parents`, over the ranges that this node shares with `name`."""
         return hashes_at(self._shared(name), depth, parents)
 
     def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:

@@ -53,7 +53,9 @@ class Hints:
         # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
         offers = {each: (up, self._replica.trees[each].root) for each in ranges}
         to_offer = [each for each in ranges if up == owners or self._delivered.get(each) != offers[each]]
-        for digests in self._batches_of(to_offer if up else []):
+        if not up:
+            to_offer = []
+        for digests in self._batches_of(to_offer):
             for name in up:
                 if name not in failed and not await self._deliver(name, digests):
                     failed.add(name)
@@ -70,14 +72,18 @@ class Hints:
 
     def _batches_of(self, ranges: list[Range]) -> Iterator[dict[bytes, int]]:
         """Yield the keys of `ranges` with their digests, one batch at a time."""
-        for batch in batches(pair for key_range in ranges for pair in list(self._replica.digests_in(*key_range))):
+        digests = (pair for key_range in ranges for pair in list(self._replica.digests_in(*key_range)))
+        for batch in batches(digests):
             yield dict(batch)
 
     def _by_owners(self) -> dict[Names, list[Range]]:
         """Return the ranges in which this node holds hints, grouped by the nodes that must hold them."""
         grouped = defaultdict(list)
         for key_range, tree in self._replica.trees.items():
-            if tree.keys and self._view.name not in (holders := self._view.preference(*key_range).holders):
+            if not tree.keys:
+                continue
+            holders = self._view.preference(*key_range).holders
+            if self._view.name not in holders:
                 grouped[tuple(sorted(holders))].append(key_range)
         return grouped
 
@@ -85,16 +91,20 @@ class Hints:
         """Send an owner the copies that it lacks, and return whether it has all of them durably."""
         version = self._view.ring.version
         try:
-            await self._transfer.push(name, await self._peers.ask(name, OFFER, digests, version=version), version)
+            missing = await self._peers.ask(name, OFFER, digests, version=version)
+            await self._transfer.push(name, missing, version)
         except KvError:
             return False
         return True
 
     def _drop(self, digests: Mapping[bytes, int]) -> None:
+        """Delete the hints that all owners have now.  A key that was written again meanwhile stays."""
         with suppress(KvError):  # if the disk is full, the next round tries again
             for key, digest in digests.items():
-                self._peers.counts["hints_delivered"] += self._replica.drop(key, digest)
+                was_dropped = self._replica.drop(key, digest)
+                self._peers.counts["hints_delivered"] += int(was_dropped)
 
     def _on_offer(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
+        """Tell a fallback which of its hints we lack.  It will delete the others, so the reply waits for an fsync."""
         differing = [key for key, digest in digests.items() if self._replica.digest(key) != digest]
         self._replica.store.when_durable(partial(reply, differing))

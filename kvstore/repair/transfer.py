@@ -61,19 +61,23 @@ class Transfer:
 
     def _read_batch(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return the copies of the first keys, until BATCH_BYTES are reached."""
-        copies, size = {}, 0
+        copies = {}
+        size = 0
         for key in keys:
             copies[key] = self._replica.read(key)
-            if (size := size + len(copies[key])) >= BATCH_BYTES:
+            size += len(copies[key])
+            if size >= BATCH_BYTES:
                 break
         return copies
 
     def _merge(self, copies: Mapping[bytes, bytes]) -> None:
+        """Merge another node's copies into ours."""
         for key, copy in copies.items():
             if copy:
                 self._replica.merge(key, copy)
         self._peers.counts["copies_received"] += len(copies)
 
     def _on_push(self, reply: Reply, copies: Mapping[bytes, bytes]) -> None:
+        """Store the copies that another node has sent, and reply when they are durable."""
         self._merge(copies)
         self._replica.store.when_durable(partial(reply, None))

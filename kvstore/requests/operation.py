@@ -148,7 +148,11 @@ class Operation:
             reply(result)
 
     def _give_up(self, name: str) -> None:
-        if not self.is_over and (fallback := self.tally.give_up(name)):
+        """Stop counting on the node `name`, and ask the next fallback in its place (a sloppy quorum)."""
+        if self.is_over:
+            return
+        fallback = self.tally.give_up(name)
+        if fallback:
             self.coordinator.counts["fallback_requests"] += 1
             self.ask(fallback)
 

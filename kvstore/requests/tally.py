@@ -40,7 +40,8 @@ class Tally:
         is_new_owner = name in self.holders and name not in self.preference.owners
         if is_new_owner or not self.fallbacks:
             return None
-        fallback, self.fallbacks = self.fallbacks[0], self.fallbacks[1:]
+        fallback = self.fallbacks[0]
+        self.fallbacks = self.fallbacks[1:]
         self.waiting.add(fallback)
         return fallback
 

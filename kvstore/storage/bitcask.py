@@ -164,8 +164,10 @@ class Bitcask:
 
     def forget(self, partition: int, key: bytes) -> None:
         """Take a key out of the keydir, without writing anything."""
-        if entry := self.keydir[partition].pop(key, None):
-            self.live_bytes -= unpack_entry(entry)[3]
+        entry = self.keydir[partition].pop(key, None)
+        if entry:
+            _, _, _, size, _ = unpack_entry(entry)
+            self.live_bytes -= size
 
     @property
     def write_error(self) -> OSError | None:
@@ -236,9 +238,11 @@ class Bitcask:
         self._appender.sync()
 
     def _on_durable(self, position: int) -> None:
+        """Schedule the callbacks that waited for the data file to be durable up to `position`."""
         while self._waiting and self._waiting[0][0] <= position:
+            _, callback = self._waiting.popleft()
             # This may be the middle of a `put` that begins the next file, and a callback may write.
-            asyncio.get_running_loop().call_soon(self._waiting.popleft()[1])
+            asyncio.get_running_loop().call_soon(callback)
 
     def close(self) -> None:
         """Make everything durable and close the files.  A failure is reported to `on_broken`."""
@@ -320,8 +324,10 @@ class Bitcask:
                 self._disk.unlink(self._path(number, "merged"))
 
     def _numbers(self, pattern: re.Pattern[str]) -> list[int]:
+        """Return the sorted numbers of the files whose names match `pattern`."""
         names = self._disk.listdir(self._folder) if self._disk.exists(self._folder) else []
-        return sorted(int(match[1]) for name in names if (match := pattern.fullmatch(name)))
+        matches = [pattern.fullmatch(name) for name in names]
+        return sorted(int(match[1]) for match in matches if match)
 
     def _load_files(self) -> None:
         """Load all data files.  After a loss, writes go to a new file, and the corrupt ones stay as they are."""
@@ -331,7 +337,9 @@ class Bitcask:
         for number, what in differences(self._listed, self.files, self._numbers(MERGED_FILE)):
             self._report_loss(number, what)
         for count, number in enumerate(numbers, 1):
-            if number == numbers[-1] and number >= self.trusted_from and (index := self._scan_newest(number)):
+            may_continue = number == numbers[-1] and number >= self.trusted_from
+            index = self._scan_newest(number) if may_continue else None
+            if index:
                 self.files.pop(number).close()
                 self._activate(number, index)
                 return
@@ -356,6 +364,7 @@ class Bitcask:
         return None
 
     def _load(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
+        """Enter the records of a data file into the keydir.  A later record of a key replaces an earlier one."""
         for key, entry in entries:
             keys = self.keydir[position_of(key) >> PARTITION_SHIFT]
             if entry[0] < DROPPED:

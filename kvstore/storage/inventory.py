@@ -53,7 +53,8 @@ def differences(
     """
     later = range(max(inventory, default=min(files, default=0)) + 1, max(files, default=0))
     for number in (*inventory, *later):
-        file, listed = files.get(number), inventory.get(number)
+        file = files.get(number)
+        listed = inventory.get(number)
         if file is None:
             if number not in merged:
                 yield number, "is missing"

@@ -50,11 +50,14 @@ class Health:
 
     def record(self, passed: bool, check: Check) -> bool:
         """Take the result of one probe, and return whether `up` or `is_new` has changed."""
-        self.results = [*self.results, passed][-max(RESULTS_KEPT, check.fall, check.rise) :]
+        kept = max(RESULTS_KEPT, check.fall, check.rise)
+        self.results = [*self.results, passed][-kept:]
         if passed and self.is_new:
-            self.up, self.is_new = True, False
+            self.up = True
+            self.is_new = False
             return True
-        was_up, self.up = self.up, is_up(self.up, self.results, check.fall, check.rise)
+        was_up = self.up
+        self.up = is_up(self.up, self.results, check.fall, check.rise)
         return self.up != was_up
 
     def interval(self, check: Check, random: Random) -> float:

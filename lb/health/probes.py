@@ -43,11 +43,21 @@ async def probe(backend: Backend, check: Check, send_proxy: str | None, tls: Bac
 
     Raises OSError if the balancer is out of files or memory.
     """
-    address, preface = backend.address, proxy_protocol.encode(send_proxy, None) if send_proxy else b""
+    address = backend.address
+    preface = proxy_protocol.encode(send_proxy, None) if send_proxy else b""
     if check.port:  # another port is another service, which gets neither a PROXY header nor TLS
-        address, preface, tls = Address(address.host_name, check.port), b"", None
-    host = (tls and tls.server_name) or (address.host_name if isinstance(address, UnixAddress) else backend.name)
-    protocol = asyncio.StreamReaderProtocol(stream := asyncio.StreamReader())
+        address = Address(address.host_name, check.port)
+        preface = b""
+        tls = None
+    if tls and tls.server_name:
+        host = tls.server_name
+    elif isinstance(address, UnixAddress):
+        host = address.host_name
+    else:
+        host = backend.name
+    # Connect.  That is all of a TCP check, and an HTTP check also sends a request.
+    stream = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(stream)
     try:
         with PauseAwareTimeout(check.timeout):
             transport = await dial(protocol, address, preface, tls)

@@ -337,7 +337,8 @@ class Exchange:
         shared.log.add(
             (self.client, self.head.line, status, self._sent, self._began, shared.now(), tried, self._id, error)
         )
-        self._next = self._forward = None
+        self._next = None
+        self._forward = None
 
     # For fast/shortcut.py
 

@@ -71,7 +71,8 @@ class DirectoryReports:
         while True:
             await self.changed.wait()
             self.changed.clear()
-            if (request := self._request(self.unknown())) is None:
+            request = self._request(self.unknown())
+            if request is None:
                 self._all_reported = len(self.broker.folders.folders) == 1 and not self.broker.folders.damaged
             else:
                 await self._send(request)
@@ -96,7 +97,8 @@ class DirectoryReports:
         """Return the request for the next REPLICAS_MAX of `replicas`, or None if there are none."""
         directories: dict[bytes, dict[bytes, list[int]]] = {}
         for directory, topic_id, index in islice(replicas, REPLICAS_MAX):
-            directories.setdefault(directory, {}).setdefault(topic_id, []).append(index)
+            by_topic = directories.setdefault(directory, {})
+            by_topic.setdefault(topic_id, []).append(index)
         if not directories:
             return None
         Topic = Directory.Topic

@@ -82,7 +82,8 @@ class MetadataFollower:
         turns = Turns()
         if response.snapshot:
             image = await read_snapshot(response.snapshot, response.snapshot_offset, response.snapshot_epoch, turns)
-            before, self.image = self.image, image
+            before = self.image
+            self.image = image
             yield changes(before, image)
         for entry in response.entries:
             records = []

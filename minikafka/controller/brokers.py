@@ -243,10 +243,12 @@ def fence_silent(state: ControllerState, now_ms: int) -> list[MetadataRecord]:
 
     Only one is fenced at a time, because its partitions may move to the broker that is fenced next.
     """
-    for broker in state.sessions.silent(state.image.brokers.values(), now_ms):
-        state.sessions.forget(broker.id)
-        return fence(state, broker)
-    return []
+    silent = state.sessions.silent(state.image.brokers.values(), now_ms)
+    broker = next(iter(silent), None)
+    if broker is None:
+        return []
+    state.sessions.forget(broker.id)
+    return fence(state, broker)
 
 
 def unregister(state: ControllerState, request: UnregisterBrokerRequest, now_ms: int) -> Decision:

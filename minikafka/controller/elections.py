@@ -58,6 +58,7 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
     """Choose the leader for `partition`, which must already have its new ISR and ELR."""
 
     def is_safe(replica: int) -> bool:
+        """Return whether a replica may lead, and is known to have all committed records."""
         eligible = partition.isr or partition.elr
         return replica in eligible and may_lead(replica)
 
@@ -165,6 +166,7 @@ def difference(
     """
 
     def changed(old: tuple[Any, ...], new: tuple[Any, ...]) -> list[Any] | None:
+        """Return the new value, or None, which in a record means no change."""
         return None if new == old else list(new)
 
     same_epoch = after.leader == before.leader and set(before.replicas) <= set(after.replicas)
@@ -206,6 +208,7 @@ def can_lead(
     """
 
     def may_lead(replica: int) -> bool:
+        """Return whether the replica's broker is active, and its log directory works."""
         broker = image.brokers.get(replica)
         if broker is None or not (broker.active or replica == coming):
             return False

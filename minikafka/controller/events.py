@@ -44,13 +44,18 @@ def tell(delta: Delta, image: MetadataImage) -> None:
             tell_of_broker(before, image.brokers[broker])
 
     # Sort the partitions by what has happened to them, and by the broker that it concerns.
-    elected, left, joined = (defaultdict[int, list[str]](list) for _ in range(3))
-    leaderless, began, ended = [], [], []
+    elected: dict[int, list[str]] = defaultdict(list)
+    left: dict[int, list[str]] = defaultdict(list)
+    joined: dict[int, list[str]] = defaultdict(list)
+    leaderless = []
+    began = []
+    ended = []
     for (topic_id, index), old in delta.partitions.items():
         if old is None:
             continue
         topic = image.topics[topic_id]
-        new, name = topic.partitions[index], f"{topic.name}-{index}"
+        new = topic.partitions[index]
+        name = f"{topic.name}-{index}"
         if new.leader != old.leader and new.leader == NO_LEADER:
             leaderless.append(name)
         elif new.leader != old.leader:
@@ -60,8 +65,10 @@ def tell(delta: Delta, image: MetadataImage) -> None:
         elif not new.moving and (old.moving or new.replicas != old.replicas):
             ended.append(f"{name} (on {list(new.replicas)})")
         for broker in new.replicas:
-            if (broker in old.isr) != (broker in new.isr):
-                (left if broker in old.isr else joined)[broker].append(name)
+            if broker in old.isr and broker not in new.isr:
+                left[broker].append(name)
+            elif broker in new.isr and broker not in old.isr:
+                joined[broker].append(name)
 
     if began:
         logger.info("A move has begun for %s", some_of(began), extra=_event("move began"))

@@ -184,6 +184,7 @@ class PartitionRegistration(NamedTuple):
         """Return this partition after `change`.  None, NO_LEADER_CHANGE and NO_RECOVERY_CHANGE keep the old value."""
 
         def after(now: tuple[Any, ...], new: Sequence[Any] | None) -> tuple[Any, ...]:
+            """Return the new value if the record has one, and otherwise the present one."""
             return now if new is None else tuple(new)
 
         same_leader = change.leader == NO_LEADER_CHANGE
@@ -257,6 +258,7 @@ class MetadataImage:
         return self.similar_names.get(folded(name), ())
 
     def partition(self, topic_id: bytes, index: int) -> PartitionRegistration | None:
+        """Return the leader, the replicas and the ISR of a partition, or None if it does not exist."""
         topic = self.topics.get(topic_id)
         if topic is None or not 0 <= index < len(topic.partitions):
             return None
@@ -292,9 +294,9 @@ class MetadataImage:
         """Apply the records of one decision, written at `offset` in Raft term `epoch`, and return what changed."""
         delta = Delta()
         for record in records:
-            follow = APPLY.get(type(record))
-            if follow is not None:  # Kafka's other records (quotas, ACLs) are ignored
-                follow(self, record, offset, delta)
+            apply_record = APPLY.get(type(record))
+            if apply_record is not None:  # Kafka's other records (quotas, ACLs) are ignored
+                apply_record(self, record, offset, delta)
         self.offset = offset
         self.epoch = epoch
         return delta
@@ -409,6 +411,7 @@ def register_broker(image: MetadataImage, record: RegisterBrokerRecord, offset: 
 def change_registration(
     image: MetadataImage, record: BrokerRegistrationChangeRecord, offset: int, delta: Delta
 ) -> None:
+    """Apply a record that fences or unfences a broker, begins its shutdown, or changes its log directories."""
     broker = image.brokers[record.broker_id]
     if record.fenced:  # 1 fence, -1 unfence, 0 as it is
         broker = replace(broker, fenced=record.fenced > 0)
@@ -432,6 +435,7 @@ def unregister_broker(image: MetadataImage, record: UnregisterBrokerRecord, offs
 
 
 def _set_broker(image: MetadataImage, broker: Broker, delta: Delta) -> None:
+    """Put a broker's new registration into the image, and keep its old one in `delta`."""
     delta.brokers.setdefault(broker.id, image.brokers.get(broker.id))
     image.brokers[broker.id] = broker
 
@@ -465,6 +469,7 @@ def create_partition(image: MetadataImage, record: PartitionRecord, offset: int,
 
 
 def change_partition(image: MetadataImage, record: PartitionChangeRecord, offset: int, delta: Delta) -> None:
+    """Apply a record that changes a partition's leader, replicas or ISR, and keep the old state in `delta`."""
     partitions = image.topics[record.topic_id].partitions
     before = partitions[record.partition_id]
     partitions[record.partition_id] = before.merge(record)

@@ -42,10 +42,12 @@ def setting(state: ControllerState, topic_name: str, name: str, in_the_file: str
 
 
 def min_isr(state: ControllerState, topic_name: str) -> int:
+    """Return the topic's `min.insync.replicas`."""
     return int(setting(state, topic_name, "min.insync.replicas", str(state.settings.min_insync_replicas)))
 
 
 def unclean_allowed(state: ControllerState, topic_name: str) -> bool:
+    """Return whether the topic may elect a leader that could lack committed records."""
     in_the_file = str(state.settings.unclean_leader_election_enable)
     return bool(setting(state, topic_name, "unclean.leader.election.enable", in_the_file))
 
@@ -58,6 +60,7 @@ class Rules(NamedTuple):
 
 
 def rules_of(state: ControllerState, topic: Topic) -> Rules:
+    """Return the two settings of a topic that an election depends on."""
     return Rules(min_isr(state, topic.name), unclean_allowed(state, topic.name))
 
 
@@ -92,13 +95,15 @@ def change_partition(
     # If only a replica without a log is left, it gets a log directory in which its broker creates an empty one.
     if election is Election.UNCLEAN and partition.leader == NO_LEADER:
         before = reassigned or partition
-        if (empty := empty_replica(state, before, coming, is_requested)) is not None:
+        empty = empty_replica(state, before, coming, is_requested)
+        if empty is not None:
             reassigned = before.with_directory(empty.id, default_directory(empty))
             unclean_stopped = (*unclean_stopped, empty.id)
     # The image does not show this decision yet, so correct it for `coming` and `leaving`.
     in_image = can_lead(state.image, reassigned or partition, coming)
 
     def may_lead(replica: int) -> bool:
+        """Return whether a replica may lead once this decision is applied."""
         return replica != leaving and in_image(replica)
 
     return change(
@@ -173,14 +178,14 @@ def _without(
     where: Callable[[PartitionRegistration], bool],
     unclean_stopped: Iterable[int] = (),
 ) -> list[PartitionChangeRecord]:
+    """Return the records that take a broker out of the selected ISRs, with a new leader wherever it has led."""
     changes = []
     for topic, index, rules in _selected(state, where):
         isr = [replica for replica in topic.partitions[index].isr if replica != broker_id]
-        changes.append(
-            change_partition(
-                state, topic, index, isr=isr, leaving=broker_id, unclean_stopped=unclean_stopped, rules=rules
-            )
+        record = change_partition(
+            state, topic, index, isr=isr, leaving=broker_id, unclean_stopped=unclean_stopped, rules=rules
         )
+        changes.append(record)
     return [record for record in changes if record is not None]
 
 

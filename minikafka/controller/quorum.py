@@ -22,7 +22,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from random import Random
@@ -38,6 +38,7 @@ from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.known_records import known_records
 from minikafka.controller.sessions import Overheard
 from minikafka.controller.state import ControllerSettings, Decision
+from minikafka.records.metadata import MetadataRecord
 from minikafka.records.metadata_entries import encode_entry, encode_records
 from minikafka.security.initial_users import warn_of_missing_users
 from minikafka.settings.broker_options import BrokerOptions
@@ -221,8 +222,12 @@ class Quorum:
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed entry to the image, and answer the requests and fetches that wait for it."""
         epoch = int.from_bytes(data[:EPOCH_BYTES], "big")
-        records, waiting = data[EPOCH_BYTES:], self._responses.pop(index, [])
-        own = waiting[0][0].records if waiting else ()  # our own decision need not be decoded again
+        records = data[EPOCH_BYTES:]
+        waiting = self._responses.pop(index, [])
+        own: Sequence[MetadataRecord] = ()
+        if waiting:  # this node has made the decision, so its records need not be decoded again
+            decision, _ = waiting[0]
+            own = decision.records
         delta = self.image.apply(own or list(known_records(records)), index, epoch)
         if own:
             tell(delta, self.image)
@@ -344,12 +349,17 @@ class Quorum:
             respond(decision.answer(self.image.offset))
 
     def _tick(self) -> None:
+        """On the active controller, propose what is due by the clock, such as fencing a silent broker."""
         now_ms = self.now_ms()
-        late_ms, self._ticked_ms = now_ms - self._ticked_ms - int(TICK_S * 1000), now_ms
+        late_ms = now_ms - self._ticked_ms - int(TICK_S * 1000)
+        self._ticked_ms = now_ms
         if self.active is not None and late_ms > STOOD_STILL_MS:
             self.active.stood_still(late_ms, now_ms)
         # The clock is not read again, because a pause during this loop would count as silence.  The next tick excuses it.
-        while self.active is not None and (due := self.active.tick(now_ms)):
+        while self.active is not None:
+            due = self.active.tick(now_ms)
+            if not due:
+                break
             for decision in due:
                 self._propose(decision)
 
@@ -405,7 +415,8 @@ class MetadataFetch:
 
     def attempt(self, last: bool = False) -> None:
         """Answer if there are new records, or if the wait is over (`last`)."""
-        quorum, request = self.quorum, self.request
+        quorum = self.quorum
+        request = self.request
         if self._preparing:
             return
         is_starting = request.offset < 0
@@ -436,7 +447,9 @@ class MetadataFetch:
             self._end(response)
 
     def _respond(self, response: MetadataFetchResponse) -> None:
-        quorum, request = self.quorum, self.request
+        """Fill `response` with the entries that the broker lacks, up to its limit of bytes."""
+        quorum = self.quorum
+        request = self.request
         size = 0
         # Search from the end, because a broker usually lacks only the last entry.
         missing = list(takewhile(lambda written: written.offset > request.offset, reversed(quorum.recent)))

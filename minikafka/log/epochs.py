@@ -50,7 +50,7 @@ class LeaderEpochs:
         """Record that `epoch` begins at `start_offset`, the log's end.  Do nothing if it is the latest epoch."""
         if epoch == self.latest or epoch < 0:
             return
-        kept = [entry for entry in self.entries if entry[0] < epoch and entry[1] < start_offset]
+        kept = [(earlier, start) for earlier, start in self.entries if earlier < epoch and start < start_offset]
         self._set([*kept, (epoch, start_offset)])
         self.write()
 
@@ -115,6 +115,7 @@ class LeaderEpochs:
         self.make_durable()
 
     def _set(self, entries: list[tuple[int, int]]) -> None:
+        """Replace the list of epochs and their first offsets, in memory."""
         self.entries = entries
         self.latest = entries[-1][0] if entries else UNKNOWN
 
@@ -151,6 +152,7 @@ class LeaderEpochs:
 
 
 def encode(entries: list[tuple[int, int]]) -> bytes:
+    """Return the text of the checkpoint file: its version, the number of epochs, and a line for each."""
     lines = ["0", str(len(entries)), *(f"{epoch} {start}" for epoch, start in entries)]
     return "".join(f"{line}\n" for line in lines).encode()
 

@@ -26,9 +26,11 @@ class OpenFiles:
         """Return the file at `path`, and create it if needed.  It is valid until the next call.  Raises OSError."""
         file = self._open.get(path)
         if file is None:
-            file = self._open[path] = self.disk.open(path, "a")
+            file = self.disk.open(path, "a")
+            self._open[path] = file
             if len(self._open) > self.limit:
-                self._open.popitem(last=False)[1].close()
+                _, least_used = self._open.popitem(last=False)
+                least_used.close()
         else:
             self._open.move_to_end(path)
         return file

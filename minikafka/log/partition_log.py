@@ -119,9 +119,9 @@ class PartitionLog(SegmentedLog):
         if not producers.open and not producers.ended:
             return self.high_watermark
         unstable = producers.first_unstable_offset(self.high_watermark)
-        return (
-            self.high_watermark if unstable is None else min(max(unstable, self.log_start_offset), self.high_watermark)
-        )
+        if unstable is None:
+            return self.high_watermark
+        return min(max(unstable, self.log_start_offset), self.high_watermark)
 
     # -- appending ----------------------------------------------------------------------------------------------
 
@@ -149,7 +149,8 @@ class PartitionLog(SegmentedLog):
 
     def _write(self, records: Buffer, batch: Batch, leader_epoch: int, now_ms: int) -> Appended:
         """Stamp a checked batch with the next offset and the leader epoch, and write it at the end of the log."""
-        base_offset, size = self.log_end_offset, len(records)
+        base_offset = self.log_end_offset
+        size = len(records)
         last_offset = base_offset + batch.last_offset_delta
         STAMP.pack_into(records, 0, base_offset, batch.length, leader_epoch)
         try:
@@ -173,7 +174,8 @@ class PartitionLog(SegmentedLog):
         Raises KafkaError: CORRUPT_MESSAGE; UNKNOWN_SERVER_ERROR for offsets that the log has already.
         """
         self._check_online()
-        batches, next_offset = [], self.log_end_offset
+        batches = []
+        next_offset = self.log_end_offset
         try:
             for position, batch in walk(records):
                 if leader_epoch is not None and batch.leader_epoch > leader_epoch:
@@ -202,21 +204,26 @@ class PartitionLog(SegmentedLog):
     def _runs(self, batches: Sequence[tuple[int, Batch]]) -> Iterator[Sequence[tuple[int, Batch]]]:
         """Split `batches` where a segment would become too large.  Each run is one write; usually there is one."""
         room = self.settings.segment_bytes - self.active.size
-        start = used = 0
+        start = 0
+        used = 0
         for index, (_, batch) in enumerate(batches):
             if used + batch.size > room and index > start:
                 yield batches[start:index]
-                room, start, used = self.settings.segment_bytes, index, 0
+                room = self.settings.segment_bytes
+                start = index
+                used = 0
             used += batch.size
         if batches:
             yield batches[start:]
 
     def _append_run(self, records: memoryview, run: Sequence[tuple[int, Batch]], now_ms: int) -> int:
-        start, (last_position, last) = run[0][0], run[-1]
+        """Append neighbouring batches of the leader with one write, and return the number of their records."""
+        start, first = run[0]
+        last_position, last = run[-1]
         end = last_position + last.size
         newest = max(batch.max_timestamp for _, batch in run)
-        segment = self.segment_for(end - start, run[0][1].base_offset, last.last_offset, newest, now_ms)
-        shift = segment.size - start
+        segment = self.segment_for(end - start, first.base_offset, last.last_offset, newest, now_ms)
+        shift = segment.size - start  # from a position in `records` to its position in the file
         latest = self.epochs.latest
         for _, batch in run:
             if batch.leader_epoch > latest:
@@ -262,7 +269,8 @@ class PartitionLog(SegmentedLog):
             return
         self.producers.forget_ended(self.high_watermark)
         if ended.aborted and not indexed:
-            self.name_changes += not segment.transactions.read()  # the first entry creates the file
+            if not segment.transactions.read():  # the first entry creates the file
+                self.name_changes += 1
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)

@@ -155,7 +155,8 @@ class ProducerState:
             if expected is not None and batch.base_sequence > expected.sequence:
                 raise KafkaError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, f"Expected sequence {expected.sequence} first")
             return None
-        first, epoch = batch.base_sequence, batch.producer_epoch
+        first = batch.base_sequence
+        epoch = batch.producer_epoch
         if producer.open_since >= 0 and epoch >= producer.epoch and not batch.is_transactional:
             raise KafkaError(ErrorCode.INVALID_TXN_STATE, f"Producer {batch.producer_id} has an open transaction")
         if epoch != producer.epoch:
@@ -164,7 +165,8 @@ class ProducerState:
         # In the same epoch, the batch must continue the sequence or repeat one of the last five batches.
         if is_next(producer.batches, first):
             return None  # the next batch: append it
-        if earlier := original_of(producer.batches, first, batch.last_offset_delta):
+        earlier = original_of(producer.batches, first, batch.last_offset_delta)
+        if earlier:
             return earlier  # a retry: do not append it
         raise KafkaError(
             ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -197,7 +199,8 @@ class ProducerState:
         producer = self.producers.get(batch.producer_id)
         epoch = batch.producer_epoch
         if producer is None:
-            producer = self.producers[batch.producer_id] = Producer(epoch)
+            producer = Producer(epoch)
+            self.producers[batch.producer_id] = producer
             self._first_batches.pop(batch.producer_id, None)
         elif producer.epoch != epoch:
             producer.epoch = epoch
@@ -215,7 +218,8 @@ class ProducerState:
             if len(seen) > KEPT_BATCHES:
                 del seen[0]
         if attributes & TRANSACTIONAL and producer.open_since < 0:
-            producer.open_since = self.open[batch.producer_id] = base_offset
+            producer.open_since = base_offset
+            self.open[batch.producer_id] = base_offset
         return None
 
     def recall(self, batches: Iterable[Batch]) -> None:

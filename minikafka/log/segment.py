@@ -259,7 +259,8 @@ class Segment:
     def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the timestamps for the batch at `position`, and add index entries if they are due."""
         if max_timestamp > self.max_timestamp:
-            self.max_timestamp, self.max_timestamp_offset = max_timestamp, last_offset
+            self.max_timestamp = max_timestamp
+            self.max_timestamp_offset = last_offset
         if position == 0:
             self.first_timestamp = max_timestamp
         if self._since_index_entry > self.index_interval_bytes:

@@ -129,7 +129,8 @@ class SegmentedLog:
 
     def segment_for(self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int) -> Segment:
         """Return the active segment for an append of `size` bytes.  Roll first if it is too full or too old."""
-        segment, settings = self.active, self.settings
+        segment = self.active
+        settings = self.settings
         if segment.size and (
             segment.size + size > settings.segment_bytes
             or segment.full
@@ -175,7 +176,8 @@ class SegmentedLog:
 
     def segments_from(self, offset: int) -> Iterator[tuple[Segment, int]]:
         """Yield the segment that contains `offset` and all later segments, each with its end offset."""
-        active, segments = self.active, self.segments
+        active = self.active
+        segments = self.segments
         if offset < active.base_offset:
             first = max(bisect_right(segments, offset, key=lambda segment: segment.base_offset) - 1, 0)
             for index in range(first, len(segments) - 1):
@@ -410,11 +412,13 @@ async def _fsync_dir(disk: Disk, path: str) -> None:
 
 
 def _slice(segment: Segment, position: int, available: int, max_bytes: int, at_least_one: bool) -> Slice:
+    """Return at most `max_bytes` from `position`.  A larger first batch is returned whole, or not at all."""
     if available <= max_bytes:
         return Slice(segment.bytes_at(position, available))
     size = max(max_bytes, PREFIX_SIZE)
     data = segment.bytes_at(position, size)
-    first = PREFIX.unpack_from(data)[1] + PREFIX_SIZE
-    if first <= max_bytes:
+    _, length = PREFIX.unpack_from(data)
+    first_size = PREFIX_SIZE + length
+    if first_size <= max_bytes:
         return Slice(data)
-    return Slice(segment.bytes_at(position, first)) if at_least_one else NOTHING
+    return Slice(segment.bytes_at(position, first_size)) if at_least_one else NOTHING

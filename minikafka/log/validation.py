@@ -314,8 +314,10 @@ def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
         if body < 64:
             length = body << 1
         else:
-            body -= 1
-            length = (body & 63) << 1 | 0x80 | body >> 6 << 8
+            body -= 1  # the length takes a second byte
+            low_byte = (body & 63) << 1 | 0x80  # the top bit says that another byte follows
+            high_byte = body >> 6
+            length = high_byte << 8 | low_byte
         if body + 1 >= RECORD_MIN and length < 0x8000 and FIRST.unpack_from(records, HEADER_SIZE) == (length, 0, 0):
             return batch.base_timestamp
     return newest_by_steps(records, batch, partition)

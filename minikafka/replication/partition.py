@@ -266,9 +266,10 @@ class Partition:
         before = self.isr
         self.isr = tuple(isr)
         self.under_min_isr = len(self.isr) < self.min_isr_in_effect
-        if self.leading:
-            self.isr_shrinks += len(self.isr) < len(before)
-            self.isr_expands += len(self.isr) > len(before)
+        if self.leading and len(self.isr) < len(before):
+            self.isr_shrinks += 1
+        elif self.leading and len(self.isr) > len(before):
+            self.isr_expands += 1
 
     @property
     def min_isr_in_effect(self) -> int:
@@ -389,6 +390,7 @@ class Partition:
         self._fail_waiting(ErrorCode.KAFKA_STORAGE_ERROR)
 
     def _fail_waiting(self, error: ErrorCode) -> None:
+        """Answer the produces that wait for followers with `error`, and wake the waiting fetches."""
         waiting = self.waiting_produces
         self.waiting_produces = deque()
         for _, tell in waiting:

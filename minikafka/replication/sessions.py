@@ -140,7 +140,9 @@ class Session:
             errors.append((key[0], failed(key[1], error.code)))
 
     def _follow(self, key: Key, partition: Partition | None) -> Followed:
-        followed = self.partitions[key] = Followed(partition)
+        """Add a partition to this session, which is then told of its new records."""
+        followed = Followed(partition)
+        self.partitions[key] = followed
         if partition is not None:
             partition.watchers[self] = None
         return followed
@@ -322,8 +324,10 @@ class Sessions:
             session.close()
 
     def _register(self, session: Session | ConsumerSession) -> None:
-        while (session_id := self._random.randrange(1, 2**31)) in self._open:
-            pass
+        """Store a new session under a random id that is not in use."""
+        session_id = self._random.randrange(1, 2**31)
+        while session_id in self._open:
+            session_id = self._random.randrange(1, 2**31)
         session.session_id = session_id
         self._open[session_id] = session
 

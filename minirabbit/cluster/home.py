@@ -155,7 +155,8 @@ class Home(QueueServer):
 
     def forget(self, node: int) -> None:
         """End the consumers of a node whose link is lost, and requeue their deliveries."""
-        origin, self.origins[node] = self.origins[node], Origin(deque())
+        origin = self.origins[node]
+        self.origins[node] = Origin(deque())
         self._early[node].clear()
         self.close(origin, origin.channels)
 

@@ -293,7 +293,8 @@ class Member:
 
     def on_leader(self, leader: int | None) -> None:
         """Take note of a new leader, or that there is none."""
-        self.leader, self._leads_since_ms = leader, self.running_ms
+        self.leader = leader
+        self._leads_since_ms = self.running_ms
         if leader == self.id:
             logger.info("%s is the leader of term %d", self.name, self.log.term, extra={"event": "elected"})
             self._record_clock()
@@ -304,7 +305,8 @@ class Member:
     def _record_clock(self) -> None:
         """On a new leader, say in the log how far its time is ahead of this node's clock, if that has changed."""
         ahead_ms = self.log_time.ahead_ms
-        if abs(behind_ms := ahead_ms - self.replica.ahead_ms) >= DIFFERENCE_MIN_MS:
+        behind_ms = ahead_ms - self.replica.ahead_ms
+        if abs(behind_ms) >= DIFFERENCE_MIN_MS:
             text = "The clock of %s is %d s %s that of the leader before.  Quorum queues keep their own time"
             logger.warning(text, self.name, round(abs(behind_ms) / 1000), "behind" if behind_ms > 0 else "ahead of")
             self.log.propose(SENDER.pack(LEADER, 0, CLOCK) + pack(ahead_ms))
@@ -324,6 +326,7 @@ class Member:
         self._end_classic_traffic(node)
 
     def _end_classic_traffic(self, node: int) -> None:
+        """Fail our open commands for a node's classic queues, and end its consumers of ours."""
         if node != self.id and self.peers[node].is_linked:
             self.network.drop(node)  # so that the other end does the same; this calls `on_unlinked`
             return

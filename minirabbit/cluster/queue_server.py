@@ -116,7 +116,7 @@ class QueueServer:
     def run(self, origin: Origin, commands: Iterable[Command]) -> None:
         """Carry out commands in their order.  An error is the answer, unless it is one of FATAL."""
         for name, ticket, *arguments in commands:
-            answer = ["answer", ticket, None]
+            answer = ["answer", ticket, None]  # its value is filled in below
             try:
                 if name == "publish":
                     self.publish(origin, ticket, *arguments)
@@ -146,9 +146,13 @@ class QueueServer:
 
     def publish(self, origin: Origin, ticket: int, numbers: Sequence[int], messages: Sequence[Any]) -> None:
         """Hand messages to their queues.  A message for a deleted queue is gone with that queue."""
-        queues, accepted, is_logged = [self.queues[number] for number in numbers if number in self.queues], [], False
+        queues = [self.queues[number] for number in numbers if number in self.queues]
+        accepted = []
+        is_logged = False
         for address, header, body, persistent in messages:
-            message, properties, has_room = Message(address, header, body, persistent), properties_of(header), True
+            message = Message(address, header, body, persistent)
+            properties = properties_of(header)
+            has_room = True
             for queue in queues:
                 if not queue.publish(message, properties):
                     has_room = False

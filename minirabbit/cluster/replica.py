@@ -233,7 +233,8 @@ class Replica(QueueServer):
             return False
         incarnation.is_up = False
         self.close(incarnation, incarnation.channels)
-        for proxy in [proxy for proxy in self.proxies.values() if proxy.home == node and not proxy.durable]:
+        transient = [proxy for proxy in self.proxies.values() if proxy.home == node and not proxy.durable]
+        for proxy in transient:
             self.drop_queue(proxy.number)
         self.owners = {key: owner for key, owner in self.owners.items() if key[0] != node}
         return True

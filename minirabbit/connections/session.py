@@ -227,7 +227,8 @@ class Session:
 
     def _execute(self, items: Iterable[Item]) -> None:
         """Carry out methods in the order in which they came.  After an error, go on with the remaining ones."""
-        remaining, item = iter(items), NO_ITEM
+        remaining = iter(items)
+        item = NO_ITEM
         while True:
             try:
                 for item in remaining:
@@ -238,16 +239,20 @@ class Session:
                     self._send_confirms()
                 return
             except Postponed:
-                self.broker.counts.received -= item[2] is not None  # a publish is counted again in its next turn
+                _, _, header, _ = item
+                if header is not None:  # a publish is counted again in its next turn
+                    self.broker.counts.received -= 1
                 self.held = [item, *remaining]
                 self.broker.busy[self] = None
             except Waiting:
                 self.held = list(remaining)
             except AmqpError as error:
-                self.refuse(item[0], item[1], error)
+                number, payload, _, _ = item
+                self.refuse(number, payload, error)
             except Exception:  # a bug in the server ends only this connection
-                logger.exception("%s: a method failed, payload %r", self.name, item[1][:64])
-                self.refuse(item[0], item[1], InternalError())
+                number, payload, _, _ = item
+                logger.exception("%s: a method failed, payload %r", self.name, payload[:64])
+                self.refuse(number, payload, InternalError())
 
     def _dispatch(self, item: Item) -> None:
         """Hand one method to its handler.  Consumers are woken once after a run of acks, before any other method."""
@@ -374,7 +379,8 @@ class Session:
 
     def take_output(self) -> list[bytes]:
         """Remove and return the queued output, in order."""
-        out, self.out = self.out, []
+        out = self.out
+        self.out = []
         self.unsent_bytes = 0
         return out
 
@@ -446,7 +452,8 @@ class Session:
         """
         consumers: list[Consumer] = []
         entries: list[Entry] = []
-        if (forwarder := self.broker.forwarder) is not None:
+        forwarder = self.broker.forwarder
+        if forwarder is not None:
             forwarder.pause_consumers(channels)
         for channel in channels:
             self.to_confirm.pop(channel, None)
@@ -497,7 +504,8 @@ class Session:
     def _await_end(self, within_ms: int = CLOSE_OK_MS) -> None:
         """Stop carrying out methods, and wait up to `within_ms` for the client to reply or to close its socket."""
         self.closing = True
-        self.blocked, self.awaited = False, None
+        self.blocked = False
+        self.awaited = None
         self.held.clear()
         self.broker.to_flush[self] = None
         self.end_at_ms = self.broker.connection_clock.now_ms() + within_ms
@@ -509,7 +517,8 @@ class Session:
             self.released = self.broker.forwarder.end_connection(self)
         elif self.vhost is not None:
             # The first piece does not wait for a long requeue, because the client may reconnect and declare them again.
-            queues, piece = tuple(self.exclusive_queues.values()), SHARE // METHOD_WORK
+            queues = tuple(self.exclusive_queues.values())
+            piece = SHARE // METHOD_WORK
             self.vhost.remove_exclusive_queues(queues[:piece])
             self.in_pieces(queues[piece:], METHOD_WORK, self.vhost.remove_exclusive_queues)
         self.to_wake.clear()
@@ -518,7 +527,8 @@ class Session:
         """Clean up after either side has closed the socket."""
         if not self.closing:
             self._release()
-        self.closing = self.ended = True
+        self.closing = True
+        self.ended = True
         self.awaited = None
         self.out.clear()
         self.broker.to_flush.pop(self, None)

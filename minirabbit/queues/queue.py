@@ -124,7 +124,7 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self)
         if self.rules.limits_messages or not properties.plain:  # otherwise it has no time to live and no priority
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = properties.priority and self._choose_line(properties.priority)
+            entry.priority = self._choose_line(properties.priority) if properties.priority else 0
         if self.survives and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None

@@ -85,9 +85,9 @@ class Rules:
 
     def exceeded_by(self, messages: int, octets: int) -> bool:
         """Whether this number of ready messages, or this total size of their bodies, exceeds a limit."""
-        return (self.max_length is not None and messages > self.max_length) or (
-            self.max_bytes is not None and octets > self.max_bytes
-        )
+        if self.max_length is not None and messages > self.max_length:
+            return True
+        return self.max_bytes is not None and octets > self.max_bytes
 
     def expiry_of(self, properties: Properties, now_ms: int) -> int:
         """Return when a new message expires, or 0 for never.  The shorter time to live counts: its own or the queue's."""

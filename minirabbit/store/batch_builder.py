@@ -98,9 +98,11 @@ class Gathering:
 
         Such a message is never written.  After a crash its number is given to another one, which would inherit the note.
         """
-        pairs = zip(returned[::2], returned[1::2], strict=True)
-        stays = [pair for pair in pairs if pair[0] < first or (pair[0], queue) in self.kept]
-        return array("Q", [value for pair in stays for value in pair])
+        live = array("Q")
+        for number, deliveries in zip(returned[::2], returned[1::2], strict=True):
+            if number < first or (number, queue) in self.kept:
+                live.extend((number, deliveries))
+        return live
 
     def encode(
         self,

@@ -88,7 +88,8 @@ class Segment:
         if left > 0 or self.remembers:
             settled = self.settled.get(queue)
             if settled is None:
-                settled = self.settled[queue] = array("Q")
+                settled = array("Q")
+                self.settled[queue] = settled
             settled.extend(numbers)
         if left > 0:
             self.held[queue] = left

@@ -105,7 +105,8 @@ class Stamps:
         name = "durable-{}-{}".format(*self.positions)
         for stamped in self._both:
             with suppress(OSError):
-                for old in [old for old in stamped.durable if old != name]:
+                outdated = [old for old in stamped.durable if old != name]
+                for old in outdated:
                     self._disk.rename(join(stamped.folder, old), join(stamped.folder, name))
                     del stamped.durable[old]
                     stamped.durable[name] = self.positions

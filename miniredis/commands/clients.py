@@ -198,11 +198,13 @@ def kill_filters(
     If a filter is given twice, the last one counts.
     """
     wanted: dict[str, Any] = {}  # by the attribute of a session
-    skip_me, least_age_s = True, 0
+    skip_me = True
+    least_age_s = 0
     remaining = iter(words)
     for option in remaining:
         value = next(remaining, None)
-        name, text = option.upper(), (value or b"").decode("latin-1")
+        name = option.upper()
+        text = (value or b"").decode("latin-1")
         if value is None:
             raise SyntaxFault
         if name == b"ID":

@@ -301,8 +301,11 @@ NOT_HERE = (
 
 
 def replication(engine: Engine) -> Fields:
-    settings, history = engine.settings, engine.replication.history
-    master, replica = engine.replication.master, engine.replication.replica
+    """Yield the fields of INFO replication.  Sentinel learns a server's role and its replicas from them."""
+    settings = engine.settings
+    history = engine.replication.history
+    master = engine.replication.master
+    replica = engine.replication.replica
     yield "role", "master" if replica is None else "slave"
     if replica is not None:
         yield from link_to_master(replica)
@@ -311,7 +314,8 @@ def replication(engine: Engine) -> Fields:
         yield "min_slaves_good_slaves", master.good_replicas()
     for number, each in enumerate(master.replicas):
         state = {ONLINE: "online", SENDING: "send_bulk"}.get(each.state, "wait_bgsave")
-        offset, lag = max(each.acknowledged, 0), master.lag_s(each) if each.state == ONLINE else 0
+        offset = max(each.acknowledged, 0)
+        lag = master.lag_s(each) if each.state == ONLINE else 0
         yield f"slave{number}", f"ip={each.ip},port={each.port},state={state},offset={offset},lag={lag}"
     # Redis shows the last two offsets as the numbers of bytes, which begin at 1.
     yield "master_failover_state", "no-failover"
@@ -327,7 +331,9 @@ def replication(engine: Engine) -> Fields:
 
 def link_to_master(replica: Replica) -> Fields:
     """Yield the fields that only a replica has.  Sentinel chooses by them which replica to promote."""
-    settings, now_s, is_up = replica.settings, replica.now_s(), replica.state == CONNECTED
+    settings = replica.settings
+    now_s = replica.now_s()
+    is_up = replica.state == CONNECTED
     yield "master_host", replica.host
     yield "master_port", replica.port
     yield "master_link_status", "up" if is_up else "down"
@@ -335,7 +341,8 @@ def link_to_master(replica: Replica) -> Fields:
     yield "master_sync_in_progress", int(replica.state == SYNC)
     yield "slave_read_repl_offset", replica.history.offset
     yield "slave_repl_offset", replica.history.offset
-    if (copy := replica.copy) is not None:
+    copy = replica.copy
+    if copy is not None:
         total = max(copy.announced, 0)
         yield "master_sync_total_bytes", total
         yield "master_sync_read_bytes", copy.received

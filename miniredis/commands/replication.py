@@ -35,7 +35,8 @@ def replicaof(session: Session, host: bytes, port: bytes) -> Status:
             replication.promote()
         return OK
     number = integer_between(port, 0, 65535, "ERR Invalid master port")
-    name, present = checked_host(host), replication.replica
+    name = checked_host(host)
+    present = replication.replica
     if present is not None and (present.host.lower(), present.port) == (name.lower(), number):
         return Status("OK Already connected to specified master")
     replication.follow(name, number)

@@ -45,19 +45,20 @@ def run_program(session: Session, name: str, words: tuple[bytes, ...], program: 
     if engine.monitors:  # MONITOR shows the script first, and then the commands that it calls
         engine.feed_monitors(session, engine.request)
     count, *rest = words
-    keys = integer(count)
-    if keys > len(rest):
+    key_count = integer(count)
+    if key_count > len(rest):
         raise RedisError("ERR Number of keys can't be greater than number of args")
-    if keys < 0:
+    if key_count < 0:
         raise RedisError("ERR Number of keys can't be negative")
     scripts = engine.scripts
-    reply = scripts.run(session, program(), rest[:keys], rest[keys:], read_only=name.endswith("_ro"))
+    reply = scripts.run(session, program(), rest[:key_count], rest[key_count:], read_only=name.endswith("_ro"))
     if scripts.old_errors or scripts.new_errors:
         engine.stats.commands[name].failed += scripts.failures
     return reply
 
 
 def _cached_script(session: Session, sha: bytes) -> Script:
+    """Return the loaded script with this SHA-1.  Raises NOSCRIPT, after which a client sends the script's text."""
     script = session.engine.scripts.scripts.get(sha.decode("latin-1").lower())
     if script is None:
         raise RedisError(NO_SCRIPT)

@@ -50,8 +50,13 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         db.changed(key, "set")
         return OK
     # Parse the options.  An option may be repeated, but it may not contradict another.
-    condition = comparison = operand = expiry = at_text = None
-    want_old = keep_ttl = False
+    condition = None  # NX or XX
+    comparison = None  # such as IFEQ
+    operand = None
+    expiry = None  # such as EX
+    at_text = None
+    want_old = False
+    keep_ttl = False
     remaining = iter(options)
     for option in remaining:
         word = option.upper()

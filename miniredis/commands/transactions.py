@@ -41,7 +41,8 @@ def exec_(session: Session) -> Any:
     if not session.in_transaction:
         raise RedisError("ERR EXEC without MULTI")
     queued = session.transaction
-    failed, broken = session.transaction_failed, session.transaction_broken or session.watches_expired_key()
+    failed = session.transaction_failed
+    broken = session.transaction_broken or session.watches_expired_key()
     session.end_transaction()
     if failed:
         raise RedisError("EXECABORT Transaction discarded because of previous errors.")
@@ -49,7 +50,8 @@ def exec_(session: Session) -> Any:
         return NULL_ARRAY
     # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
-    session.in_exec, session.engine.told_time_us = True, None
+    session.in_exec = True
+    session.engine.told_time_us = None
     try:
         for row, request in queued:
             try:

@@ -39,8 +39,9 @@ class ExpiryCycle:
         self.next_for_fields = 0
 
     def run(self, period_ms: int) -> None:
-        """Run one cycle.  `period_ms` is the time between two cycles."""
-        engine, stats = self.engine, self.engine.stats
+        """Look for expired keys that no client has touched, and remove them.  `period_ms` is the time between two cycles."""
+        engine = self.engine
+        stats = self.engine.stats
         if not self.enabled or engine.loading or engine.expiring_paused:
             return
         engine.refresh_time()
@@ -48,7 +49,8 @@ class ExpiryCycle:
         seen, expired = self._walk(period_ms)
         self._remove_fields(period_ms)
         stats.expire_cycle_us += engine.clock.monotonic_us() - started_us
-        stats.expired_stale_percent = 0.95 * stats.expired_stale_percent + 0.05 * (100 * expired / seen if seen else 0)
+        percent = 100 * expired / seen if seen else 0
+        stats.expired_stale_percent = 0.95 * stats.expired_stale_percent + 0.05 * percent  # a moving average
 
     def _walk(self, period_ms: int) -> tuple[int, int]:
         """Scan the databases until few keys are expired, or the cycle reaches its limit of time or keys.
@@ -60,13 +62,15 @@ class ExpiryCycle:
         per_loop = KEYS_PER_LOOP + KEYS_PER_LOOP // 4 * effort
         acceptable = ACCEPTABLE_STALE - effort
         deadline = engine.clock.spent_us() + (CPU_PERCENT + 2 * effort) * period_ms * 10
-        all_seen = all_expired = 0
+        all_seen = 0
+        all_expired = 0
         for _ in range(min(DATABASES_PER_CYCLE, len(engine.databases))):
             database = engine.databases[self.next_database % len(engine.databases)]
             self.next_database += 1
             while database.expires:
                 seen, expired = self._expire_sample(database, per_loop)
-                all_seen, all_expired = all_seen + seen, all_expired + expired
+                all_seen += seen
+                all_expired += expired
                 if all_seen >= KEYS_MAX or engine.clock.spent_us() > deadline:
                     engine.stats.expired_time_cap_reached += 1
                     return all_seen, all_expired

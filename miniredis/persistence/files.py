@@ -287,6 +287,7 @@ class FilePersistence:
         self._update_write_error()
 
     def _tick_log(self) -> None:
+        """Write what is still buffered, start the fsync that `appendfsync` asks for, and update the figures of INFO."""
         log = self.log
         policy = self.settings.appendfsync
         if log.buffered or policy == "always":

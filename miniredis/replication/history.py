@@ -65,7 +65,8 @@ class History:
 
     def branch(self, replication_id: str) -> None:
         """Go on under a new id, and keep the old one as the second id."""
-        self.second_id, self.second_until = self.id, self.offset
+        self.second_id = self.id
+        self.second_until = self.offset
         self.id = replication_id
 
     def can_continue(self, replication_id: str, offset: int) -> bool:

@@ -186,9 +186,15 @@ class Replica:
             self.copy.discard()
         if self.session is not None:
             self.session.close("the link to the master has ended")
-        self.state, self._lost = CONNECT, ""
-        self.session = self.copy = self._connecting = self._conversation = None
-        self._input, self._transaction, self._held_bytes = bytearray(), [], 0
+        self.state = CONNECT
+        self._lost = ""
+        self.session = None
+        self.copy = None
+        self._connecting = None
+        self._conversation = None
+        self._input = bytearray()
+        self._transaction = []
+        self._held_bytes = 0
 
     # -- the conversation -----------------------------------------------------------------------------------------
 

@@ -95,6 +95,7 @@ class Replication:
             self.engine.replicate_to = self.master.feed
 
     def _take_role(self, replica: Replica | None) -> None:
+        """Leave the present master, if there is one.  Then be `replica`, or with None a master."""
         if self.replica is not None:
             self.replica.hang_up()
             if replica is not None:  # the data is no newer because the master is another one

@@ -113,8 +113,10 @@ class Sandbox:
             return self.from_reply(decode_nested(value), protocol)
         if kind is Attributed:
             return self.from_reply(value.value, protocol)
-        if protocol == 3 and (found := self._of_resp3(value)) is not None:
-            return found
+        if protocol == 3:
+            found = self._of_resp3(value)
+            if found is not None:
+                return found
         # RESP2 has only strings and arrays for the remaining types.
         if isinstance(value, float):
             return value.printed() if isinstance(value, LongDouble) else format_float(value)
@@ -131,9 +133,15 @@ class Sandbox:
     def array(self, values: Any, protocol: int) -> Any:
         """Convert the elements of a reply, and return them in a Lua table."""
         null = False if protocol == 2 else None
-        return self.table_from(
-            [one if type(one) is bytes else null if one is None else self.from_reply(one, protocol) for one in values]
-        )
+        elements: list[object] = []
+        for value in values:
+            if type(value) is bytes:
+                elements.append(value)
+            elif value is None:
+                elements.append(null)
+            else:
+                elements.append(self.from_reply(value, protocol))
+        return self.table_from(elements)
 
     def _of_resp3(self, value: Any) -> Any:
         """Convert a type that only RESP3 has to a table whose one field names the type.  Return None for other types."""
@@ -162,7 +170,9 @@ class Sandbox:
         if value is None:
             return None
         if isinstance(value, bool):
-            return value if protocol == 3 else 1 if value else None
+            if protocol == 3:
+                return value
+            return 1 if value else None
         if isinstance(value, (int, float)):
             return _truncated(value)
         if lua.lua_type(value) != "table":

@@ -157,10 +157,12 @@ class Scripts:
         """
         flags = None
         if len(request) > 1 and command.name.startswith("evalsha"):
-            if (script := self.scripts.get(request[1].decode("latin-1").lower())) is not None:
+            script = self.scripts.get(request[1].decode("latin-1").lower())
+            if script is not None:
                 flags = script.declared
         elif len(request) > 1 and command.name.startswith("fcall"):
-            if (function := self.engine.functions.by_name.get(request[1].lower())) is not None:
+            function = self.engine.functions.by_name.get(request[1].lower())
+            if function is not None:
                 flags = function.declared
         elif len(request) > 1:
             with suppress(RedisError):
@@ -173,33 +175,51 @@ class Scripts:
         self, caller: Session, script: Script | Function, keys: list[bytes], arguments: list[bytes], read_only: bool
     ) -> Any:
         """Run a script or a function, and return its reply.  Raises RedisError."""
-        engine, session = self.engine, self.session
-        sandbox = self.running_in = engine.functions.sandbox if isinstance(script, Function) else self.sandbox
-        start, body = (sandbox.call, script.callback) if isinstance(script, Function) else (sandbox.run, script.chunk)
+        engine = self.engine
+        session = self.session
+        if isinstance(script, Function):
+            sandbox = engine.functions.sandbox
+            start = sandbox.call
+            body = script.callback
+        else:
+            sandbox = self.sandbox
+            start = sandbox.run
+            body = script.chunk
+        self.running_in = sandbox
+        # Refuse the script if the server's state forbids it.
         self.read_only = read_only
         self.memory_full = "maxmemory" in engine.guards and engine.eviction.full
         if script.declared is not None:
             self._check_declared(script.declared, read_only)
         elif engine.replication.may_refuse and not engine.replaying:
             engine.replication.check(Flag(0))
-        self.caller, self.slot = caller, key_slot(keys[0]) if keys and engine.cluster else None
-        session.database, session.account = caller.database, caller.account
+        # Reset the state that the script's calls use.
+        self.caller = caller
+        self.slot = key_slot(keys[0]) if keys and engine.cluster else None
+        session.database = caller.database
+        session.account = caller.account
         self.running = script
-        self.wrote = self.kill_asked = self.busy = False
-        self.old_errors = self.new_errors = 0
-        self.protocol, self.replicate = 2, REPLICATE_ALL
+        self.wrote = False
+        self.kill_asked = False
+        self.busy = False
+        self.old_errors = 0
+        self.new_errors = 0
+        self.protocol = 2
+        self.replicate = REPLICATE_ALL
         self.started_us = engine.clock.monotonic_us()
         self.spent_instructions = 0
         if not caller.in_exec:
             engine.told_time_us = None
         self.fast.begin()
+        # Run the Lua code.  Each `redis.call` in it comes back to `self.call`.
         try:
             result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))
             if type(result) is tuple:
                 return self._failure(script, *result[1:])
             return sandbox.to_reply(result, self.protocol)
         finally:
-            self.running, self.function_request = None, ()
+            self.running = None
+            self.function_request = ()
             self.fast.end()
             if self.busy:
                 self.busy = False
@@ -299,7 +319,8 @@ class Scripts:
 
     def _execute(self, request: list[bytes]) -> Any:
         """Carry out a command of the running script.  Raises RedisError if the script may not call it."""
-        engine, session = self.engine, self.session
+        engine = self.engine
+        session = self.session
         if self.running is None:
             raise RedisError("ERR redis.call can only be called inside a script invocation")
         command = find(request, engine.commands)
@@ -347,7 +368,8 @@ class Scripts:
                 raise OutOfMemory
         if self.engine.cluster is not None and not self.engine.replaying:
             self._check_slot(self.engine.cluster.check_in_script(self.caller, command, request))
-        self.wrote |= command.writes
+        if command.writes:
+            self.wrote = True
 
     def _check_slot(self, slot: int | None) -> None:
         """Raise RedisError if a script with a `#!lua` line, or a function, uses a second slot without saying so."""

@@ -126,6 +126,7 @@ def is_master_down(session: Session, host: str, port: str, epoch: str, candidate
 
 @command("PUBLISH channel message")
 def publish(session: Session, channel: str, message: str) -> int:
+    """Take another sentinel's hello message.  A sentinel accepts no other channel."""
     if channel != watching.HELLO_CHANNEL:
         raise RedisError("ERR Only HELLO messages are accepted by Sentinel instances.")
     watching.take_hello(session.sentinel, message)

@@ -31,7 +31,12 @@ def ask_others(sentinel: Sentinel, group: Group, at_once: bool = False) -> None:
     if not group.master.is_down:
         return
     address = group.master.address
-    epoch, candidate = (group.failover.epoch, sentinel.id) if group.failover else (sentinel.current_epoch, "*")
+    if group.failover:
+        epoch = group.failover.epoch
+        candidate = sentinel.id
+    else:
+        epoch = sentinel.current_epoch
+        candidate = "*"  # this asks for no vote
     for other in group.sentinels.values():
         due = sentinel.now - other.answered_at >= sentinel.periods.ask_period and other.commands.is_free_for("SENTINEL")
         if at_once or due:
@@ -42,17 +47,21 @@ def ask_others(sentinel: Sentinel, group: Group, at_once: bool = False) -> None:
 
 
 def _handle_answer(sentinel: Sentinel, group: Group, about: Instance, other: Instance, reply: Any) -> None:
-    other.answered_at, other.says_down = sentinel.now, False
+    """Record whether another sentinel suspects the master, and for whom it has voted."""
+    other.answered_at = sentinel.now
+    other.says_down = False
     match reply:
         case [int(down), str(voted_for), int(epoch)] if about is group.master:
             other.says_down = down == 1
             if voted_for.isalnum():  # "*" is no vote
-                other.voted_for, other.vote_epoch = voted_for, epoch
+                other.voted_for = voted_for
+                other.vote_epoch = epoch
 
 
 def check_objectively_down(sentinel: Sentinel, group: Group) -> None:
     """Begin or end the state in which a quorum suspects the master.  An old answer does not count."""
-    oldest, quorum = sentinel.now - 5 * sentinel.periods.ask_period, group.settings.quorum
+    oldest = sentinel.now - 5 * sentinel.periods.ask_period
+    quorum = group.settings.quorum
     agreeing = 1 + sum(other.says_down and other.answered_at >= oldest for other in group.sentinels.values())
     agreed = rules.is_objectively_down(group.master.is_down, agreeing, quorum)
     if agreed and group.agreed_down_since is None:
@@ -80,14 +89,20 @@ def vote(sentinel: Sentinel, group: Group, epoch: int, candidate: str) -> None:
     if not rules.may_vote(epoch, sentinel.current_epoch, group.vote_epoch):
         return
     # The vote counts only when its epoch is durable.  Otherwise the sentinel could vote again after a restart.
-    group.vote_epoch, group.voted_for = epoch, ""
+    group.vote_epoch = epoch
+    group.voted_for = ""
     if not sentinel.save():
         return
     group.voted_for = candidate
     group.attempt_at = sentinel.now + sentinel.random.randrange(DESYNC_MS)  # leave the candidate time for its failover
     sentinel.publish("+vote-for-leader", f"{candidate} {epoch}")
     other = group.sentinels.get(candidate)
-    whom = "itself" if candidate == sentinel.id else f"sentinel {other.address.port if other else candidate[:8]}"
+    if candidate == sentinel.id:
+        whom = "itself"
+    elif other:
+        whom = f"sentinel {other.address.port}"
+    else:
+        whom = f"sentinel {candidate[:8]}"
     sentinel.tell("voted", f"votes for {whom} in epoch {epoch}")
 
 

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 def advance(sentinel: Sentinel, group: Group) -> None:
     """Begin a failover if the master is objectively down, or go on with the one that is under way."""
     if group.failover is not None:
-        STEPS[group.failover.step](sentinel, group, group.failover)
+        step = STEPS[group.failover.step]
+        step(sentinel, group, group.failover)
     elif group.agreed_down_since is not None and sentinel.now - group.attempt_at >= 2 * group.settings.failover_timeout:
         begin(sentinel, group)
 
@@ -44,7 +45,10 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     """Count the votes.  This sentinel leads the failover if it has enough, and gives up after a timeout."""
     # A candidate gives its own vote to whoever leads, which makes a split vote less likely.
     leading = election.count_votes(group, failover.epoch).most_common(1)
-    election.vote(sentinel, group, failover.epoch, leading[0][0] if leading else sentinel.id)
+    candidate = sentinel.id
+    if leading:
+        candidate, _ = leading[0]
+    election.vote(sentinel, group, failover.epoch, candidate)
     votes = election.count_votes(group, failover.epoch)[sentinel.id]
     if rules.is_elected(votes, len(group.sentinels) + 1, group.settings.quorum) or failover.forced:
         sentinel.publish_about("+elected-leader", group, group.master)
@@ -56,6 +60,7 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
 
 
 def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    """Choose the best replica, and tell it to become the master.  Give up if none is fit."""
     asked = any(
         each.is_reachable and not each.commands.is_free_for(group.command("INFO")) for each in group.replicas.values()
     )
@@ -81,10 +86,14 @@ def _has_reported(server: Instance) -> bool:
 
 def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     """Return the replica with the lowest priority number, and among equals the one that has received the most."""
-    now, periods, down_since = sentinel.now, sentinel.periods, group.master.down_since
+    now = sentinel.now
+    periods = sentinel.periods
+    down_since = group.master.down_since
     info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
     # A replica that has lost its master long before we did has old data.
-    link_down_max = 10 * group.settings.down_after_milliseconds + (0 if down_since is None else now - down_since)
+    link_down_max = 10 * group.settings.down_after_milliseconds
+    if down_since is not None:
+        link_down_max += now - down_since
     fit = [
         replica
         for replica in group.replicas.values()
@@ -98,6 +107,7 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
 
 
 def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    """Switch to the chosen replica once its INFO says that it is a master.  Give up after the timeout."""
     chosen = failover.chosen
     assert chosen is not None
     if chosen.role == MASTER and chosen.info_at >= failover.step_since:
@@ -112,9 +122,12 @@ def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) ->
 
 
 def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) -> None:
-    now, master = sentinel.now, group.master
+    """Tell the other replicas to follow the new master, a few at a time, and then end the failover."""
+    now = sentinel.now
+    master = group.master
     # A replica that has restarted or was loading must be told again.
-    for replica in [each for each in failover.told_at if each not in failover.done]:
+    unfinished = [each for each in failover.told_at if each not in failover.done]
+    for replica in unfinished:
         if not replica.commands.is_open or _must_resend_replicaof(sentinel, group, replica):
             del failover.told_at[replica]
     # Note which replicas have arrived.  One that does not react must not hold up the others.
@@ -134,7 +147,10 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
     others = [each for each in group.replicas.values() if not _is_the_master(group, each)]
     untold = [replica for replica in others if not replica.is_down and replica not in failover.told_at]
     ready = sorted((each for each in untold if each.is_reachable), key=lambda each: each.unconfirmed_since or NEVER)
-    for replica in ready if late else ready[: max(0, group.settings.parallel_syncs - busy)]:
+    if not late:
+        room = max(0, group.settings.parallel_syncs - busy)
+        ready = ready[:room]
+    for replica in ready:
         failover.told_at[replica] = now
         _make_replica(sentinel, group, replica, "+slave-reconf-sent")
     if late or master.is_down or not (busy or untold):
@@ -153,7 +169,9 @@ STEPS = {
 
 
 def _enter(sentinel: Sentinel, group: Group, failover: Failover, step: str, about: Instance) -> None:
-    failover.step, failover.step_since = step, sentinel.now
+    """Move the failover to its next step, and announce that."""
+    failover.step = step
+    failover.step_since = sentinel.now
     sentinel.publish_about(f"+failover-state-{step.replace('_', '-')}", group, about)
 
 
@@ -165,16 +183,23 @@ def _give_up(sentinel: Sentinel, group: Group, event: str, reason: str) -> None:
 
 def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int) -> None:
     """Believe from now on that the master is at `address`.  The old master should be a replica."""
-    old, now = group.master, sentinel.now
+    old = group.master
+    now = sentinel.now
     group.config_epoch = epoch
     if address != old.address:
         new = group.replicas.pop(address, None) or Instance(MASTER, address, now)
-        group.master, group.replicas[old.address] = new, old
-        new.kind, new.role, old.kind = MASTER, MASTER, REPLICA
-        group.agreed_down_since, group.attempt_at = None, NEVER
+        group.master = new
+        group.replicas[old.address] = old
+        new.kind = MASTER
+        new.role = MASTER
+        old.kind = REPLICA
+        group.agreed_down_since = None
+        group.attempt_at = NEVER
         for instance in group.instances:  # what was said about the old master is outdated
-            instance.role_since = instance.follows_since = now
-            instance.info_at = instance.hello_sent_at = NEVER
+            instance.role_since = now
+            instance.follows_since = now
+            instance.info_at = NEVER
+            instance.hello_sent_at = NEVER
             instance.says_down = False
     sentinel.save()
     if address != old.address:
@@ -209,6 +234,7 @@ def _is_the_master(group: Group, replica: Instance) -> bool:
 
 
 def _make_replica(sentinel: Sentinel, group: Group, replica: Instance, event: str) -> None:
+    """Tell a server to follow the group's master, and announce that as `event`."""
     master = group.master.address
     _set_master(sentinel, group, replica, master.host, str(master.port))
     sentinel.publish_about(event, group, replica)
@@ -227,6 +253,7 @@ def _set_master(sentinel: Sentinel, group: Group, server: Instance, host: str, p
     """
 
     def take_result(reply: object) -> None:
+        """Note that the server has accepted the commands, so that they are not sent again."""
         if not isinstance(reply, Exception):
             server.unconfirmed_since = None
 
@@ -240,7 +267,8 @@ def _set_master(sentinel: Sentinel, group: Group, server: Instance, host: str, p
     for name, *arguments in map(str.split, requests):
         server.commands.send(group.command(name), *arguments)
     server.commands.send(group.command("EXEC"), then=take_result)
-    server.info_at, server.unconfirmed_since = NEVER, sentinel.now
+    server.info_at = NEVER
+    server.unconfirmed_since = sentinel.now
 
 
 def _must_resend_replicaof(sentinel: Sentinel, group: Group, server: Instance) -> bool:

@@ -145,9 +145,16 @@ class Group:
         The name counts first, because the IP address of a container that has stopped is soon given to another.
         """
         known = [server.address for server in (self.master, *self.replicas.values())]
-        return next(filter(address.has_name_of, known), None) or next(filter(address.has_ip_of, known), address)
+        for other in known:
+            if address.has_name_of(other):
+                return other
+        for other in known:
+            if address.has_ip_of(other):
+                return other
+        return address
 
     def has_master_at(self, address: Address | None) -> bool:
+        """Return whether `address` means this group's master, by its name or its IP address."""
         return address is not None and self.known_as(address) == self.master.address
 
     def command(self, name: str) -> str:

@@ -52,14 +52,18 @@ class Link:
         return bool(self.local_ip)
 
     def opened(self, local_ip: str) -> None:
+        """Begin to use a connection that has just been made."""
         self.local_ip = local_ip
-        self._reader, self._unparsed = hiredis.Reader(encoding="utf-8", errors="replace"), 0
+        self._reader = hiredis.Reader(encoding="utf-8", errors="replace")
+        self._unparsed = 0
         self.on_open()
 
     def close(self) -> None:
+        """Drop the connection.  The requests that wait for a reply never get one."""
         if self.wire is not None:
             self.wire.hang_up()
-        self.wire, self.local_ip = None, ""
+        self.wire = None
+        self.local_ip = ""
         self.waiting.clear()
 
     def send(self, *words: object, then: Callback = ignore) -> None:
@@ -79,10 +83,16 @@ class Link:
         self._reader.feed(data)
         self._unparsed += len(data)
         try:
-            while self.is_open and (reply := self._reader.gets()) is not False:
+            while self.is_open:
+                reply = self._reader.gets()
+                if reply is False:  # the next reply is not complete
+                    break
                 self._unparsed = 0
-                callback = self.waiting.popleft()[1] if self.waiting else self.on_message
-                callback(reply)
+                if self.waiting:
+                    _, callback = self.waiting.popleft()
+                    callback(reply)
+                else:
+                    self.on_message(reply)
         except (hiredis.ProtocolError, MemoryError):
             self.close()
         if self._unparsed > REPLY_BYTES_MAX:

@@ -44,6 +44,7 @@ class PrivateDisk(RealDisk):
     """A disk whose new files only their owner can read, since sentinel.conf may hold passwords."""
 
     def open(self, path: str, mode: str = "r") -> RealFile:
+        """Open a file.  A new one can be read only by its owner, since it may hold passwords."""
         umask = os.umask(0o077)
         try:
             return super().open(path, mode)

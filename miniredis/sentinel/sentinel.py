@@ -100,7 +100,7 @@ class Sentinel:
                 instance.unanswered_since = self.ticked_at
 
     def tick(self) -> None:
-        """Do what is due.  Call this at least ten times a second."""
+        """Ping the servers, decide which are down, and advance a failover.  Call this at least ten times a second."""
         self._discount_own_pause()
         self._check_tilt()
         self.follow_names()
@@ -192,6 +192,7 @@ class Sentinel:
     # Events are told twice: in Redis's words for programs, and in a sentence for people.
 
     def publish(self, channel: str, message: str) -> None:
+        """Log an event such as `+sdown`, and send it to the clients that have subscribed to it."""
         logger.info("%s %s", channel, message)
         self.outside.publish(channel, message)
 

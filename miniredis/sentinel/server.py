@@ -134,6 +134,7 @@ class Server:
         await self.connections.stop(self.settings.drain_seconds)
 
     def dial(self, address: Address, link: Link) -> Outgoing:
+        """Begin to connect `link` to a server or to another sentinel."""
         host, port = dialed(self.settings.dial, address.host, address.port)
         if host != address.host or host == address.ip:
             return Outgoing(link, host, port, self.background)
@@ -145,6 +146,7 @@ class Server:
         return self.resolver.last_answer(host)
 
     def store(self, lines: list[str]) -> None:
+        """Write the sentinel's state into its configuration file, durably.  Raises OSError."""
         try:
             text = decode_bytes(self.disk.read(self.path)) if self.disk.exists(self.path) else ""
         except ValueError as error:
@@ -162,8 +164,10 @@ class Server:
             self.has_overwritten = True
 
     def publish(self, channel: str, message: str) -> None:
+        """Send an event to each client that has subscribed to its channel."""
         for client in self.connections:
-            if pushes := cast(Client, client).session.pushes(channel, message):
+            pushes = cast(Client, client).session.pushes(channel, message)
+            if pushes:
                 client.write(pushes)
 
 
@@ -187,6 +191,7 @@ class Client(Connection):
             self.hold("start")
 
     def data_received(self, data: bytes) -> None:
+        """Parse the bytes of a client or of another sentinel, and run the complete requests."""
         if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
@@ -195,6 +200,7 @@ class Client(Connection):
         self._run_requests(at_least=UNINTERRUPTED_COMMANDS)
 
     def resumed(self) -> None:
+        """Run the requests that had to wait."""
         self._run_requests(at_least=1)
 
     def _run_requests(self, at_least: int) -> None:
@@ -238,19 +244,23 @@ class Outgoing(asyncio.Protocol):
         self.connecting = background.start(self._connect([host, or_else], port), "connect")
 
     async def _connect(self, hosts: list[str], port: int) -> None:
+        """Connect to the first of `hosts` that accepts.  A failure counts as a lost connection."""
         try:
             await first_to_accept(partial(create_connection, port=port), lambda: self, list(filter(None, hosts)))
         except (OSError, OverflowError):
             self.connection_lost(None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Tell the link that it is open, unless it has given this connection up meanwhile."""
         self.transport = cast(asyncio.Transport, transport)
-        if self.link.wire is self and (own_end := transport.get_extra_info("sockname")):
+        own_end = transport.get_extra_info("sockname")
+        if self.link.wire is self and own_end:
             self.link.opened(own_end[0])
         else:
             self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
+        """Hand the peer's replies to the link, unless it has given this connection up."""
         if self.link.wire is self:
             self.link.receive(data)
 
@@ -263,6 +273,7 @@ class Outgoing(asyncio.Protocol):
             self.transport.write(data)
 
     def hang_up(self) -> None:
+        """Drop the connection, or stop connecting."""
         if self.transport is None:
             self.connecting.cancel()
         else:

@@ -62,7 +62,8 @@ class Session:
         size = 2 if request[0].lower() in CONTAINERS and len(request) > 1 else 1
         name = b"|".join(request[:size]).lower().decode(errors="replace")
         arguments = [word.decode(errors="surrogateescape") for word in request[size:]]
-        if skipped := self.reply_mode == "skip":
+        skipped = self.reply_mode == "skip"
+        if skipped:
             self.reply_mode = "on"
         try:
             if request[0].lower() in CONTAINERS and size == 1:

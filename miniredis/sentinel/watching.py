@@ -35,7 +35,9 @@ NOUNS = {MASTER: "master", REPLICA: "replica", SENTINEL: "sentinel"}
 
 def keep_in_touch(sentinel: Sentinel, group: Group, instance: Instance) -> None:
     """Open the links to an instance, and send the requests that are due."""
-    now, periods, link = sentinel.now, sentinel.periods, instance.commands
+    now = sentinel.now
+    periods = sentinel.periods
+    link = instance.commands
     down_after = group.settings.down_after_milliseconds
     waits_since = max(instance.replied_at, now if instance.unanswered_since is None else instance.unanswered_since)
     _keep_open(sentinel, group, instance, link, silent=now - waits_since > down_after / 2)
@@ -59,18 +61,22 @@ def _keep_open(sentinel: Sentinel, group: Group, instance: Instance, link: Link,
     if silent and age > sentinel.periods.min_link_reconnect_period:
         link.close()
     if link.wire is None and age >= min(sentinel.periods.ping_period, group.settings.down_after_milliseconds / 2):
-        link.dialed_at, link.on_open = sentinel.now, partial(_handshake, sentinel, group, instance, link)
+        link.dialed_at = sentinel.now
+        link.on_open = partial(_handshake, sentinel, group, instance, link)
         link.wire = sentinel.outside.dial(instance.address, link)
 
 
 def _handshake(sentinel: Sentinel, group: Group, instance: Instance, link: Link) -> None:
     """Send the first requests on a new connection."""
-    user, password = group.settings.auth_user, group.settings.auth_pass
+    user = group.settings.auth_user
+    password = group.settings.auth_pass
     if instance.kind == SENTINEL:
         own = sentinel.own_settings
-        user, password = own.sentinel_user, own.sentinel_pass or sentinel.settings.requirepass
+        user = own.sentinel_user
+        password = own.sentinel_pass or sentinel.settings.requirepass
     if password:
-        link.send(group.command("AUTH"), *([user] if user else []), password)
+        credentials = [user, password] if user else [password]
+        link.send(group.command("AUTH"), *credentials)
     purpose = "cmd" if link is instance.commands else "pubsub"
     link.send(group.command("CLIENT"), "SETNAME", f"sentinel-{sentinel.id[:8]}-{purpose}")
     if link is instance.commands:
@@ -108,7 +114,8 @@ def _handle_pong(sentinel: Sentinel, group: Group, instance: Instance, reply: An
 
 def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance) -> None:
     """Begin or end the suspicion that an instance is down.  This is the opinion of one sentinel alone."""
-    now, reason = sentinel.now, _reason_to_suspect(sentinel, group, instance)
+    now = sentinel.now
+    reason = _reason_to_suspect(sentinel, group, instance)
     if reason:
         instance.was_down_at = now
     if reason and not instance.is_down:
@@ -123,7 +130,8 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
 
 def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> str:
     """Return why an instance seems to be down, or "" if it seems to be well."""
-    now, down_after = sentinel.now, group.settings.down_after_milliseconds
+    now = sentinel.now
+    down_after = group.settings.down_after_milliseconds
     if instance.unanswered_since is not None and now - instance.unanswered_since > down_after:
         if instance.login_is_refused:
             setting = "sentinel-pass" if instance.kind == SENTINEL else "auth-pass"
@@ -231,19 +239,25 @@ def _handle_message(sentinel: Sentinel, instance: Instance, message: Any) -> Non
 def take_hello(sentinel: Sentinel, text: str) -> None:
     """Learn of another sentinel, and adopt its master if that is from a later epoch than ours."""
     hello = HELLO.fullmatch(text)
-    if hello is None or hello[3] == sentinel.id or (group := sentinel.groups.get(hello[5])) is None:
+    if hello is None:
         return
-    host, port, sender_id, current_epoch, _, master_host, master_port, config_epoch = hello.groups()
-    address, master = sentinel.address(host, port), sentinel.address(master_host, master_port)
+    host, port, sender_id, current_epoch, name, master_host, master_port, config_epoch = hello.groups()
+    group = sentinel.groups.get(name)
+    if group is None or sender_id == sentinel.id:
+        return
+    address = sentinel.address(host, port)
+    master = sentinel.address(master_host, master_port)
     sender = group.sentinels.get(sender_id)
     if address is None or master is None or (sender is None and len(group.sentinels) >= KNOWN_MAX):
         return
     # One sentinel must not count twice, if it has moved or has come back with a new id.
     there = [each for each in group.sentinels.values() if _is_at(sentinel, each, address)]
     if sender is None or there != [sender]:
-        for old in [each for each in group.sentinels.values() if each is sender or each in there]:
+        outdated = [each for each in group.sentinels.values() if each is sender or each in there]
+        for old in outdated:
             group.sentinels.pop(old.run_id).disconnect()
-        sender = group.sentinels[sender_id] = Instance(SENTINEL, address, sentinel.now, sender_id)
+        sender = Instance(SENTINEL, address, sentinel.now, sender_id)
+        group.sentinels[sender_id] = sender
         sentinel.publish_about("+sentinel", group, sender)
         sentinel.save()
     sender.hello_heard_at = sentinel.now

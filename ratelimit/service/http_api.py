@@ -156,10 +156,12 @@ class HttpApi:
         return json_response({"results": results})
 
     async def _get_auth(self, request: web.Request) -> web.Response:
+        """Serve GET /auth: decide whether a proxy may pass on the request that the headers describe."""
         rules = self._server.rules_file.rules
         headers: dict[str, str] = {}
         for raw, value in request.raw_headers:  # bytes, as asgi.py has them: the same bytes make the same key
-            name, text = raw.decode("latin-1").lower(), value.decode("latin-1")
+            name = raw.decode("latin-1").lower()
+            text = value.decode("latin-1")
             headers[name] = f"{headers[name]}, {text}" if name in headers else text
         asked = rules.asks(questions.forwarded_request(rules, request.remote or "", headers))
         verdict = await self._server.decide(rules, asked)
@@ -168,7 +170,9 @@ class HttpApi:
                 await asyncio.sleep(verdict.delay_ms / 1000)
             return as_response(Denial(200, rules.fields(verdict, self._server.now_ms), b""))
         denial = problem.denial(rules, verdict, self._server.now_ms)
-        return as_response(denial._replace(status=FORBIDDEN) if request.query.get("denied") == "403" else denial)
+        if request.query.get("denied") == "403":
+            denial = denial._replace(status=FORBIDDEN)
+        return as_response(denial)
 
     # Peeking and resetting
 

@@ -215,5 +215,7 @@ def _sent_path(target: str) -> str:
     """Return the path of a target or of a whole URL, with its escapes."""
     path = target.partition("?")[0]
     if not path.startswith("/") and "://" in path:
-        return "/" + path.partition("://")[2].partition("/")[2]
+        _, _, host_and_path = path.partition("://")
+        _, _, path = host_and_path.partition("/")
+        return "/" + path
     return path

@@ -108,8 +108,11 @@ class Substitute:
         once: dict[tuple[Limit, str], Ask] = {}  # limits that differ may have equal shares
         for ask in sorted(local, key=lambda ask: ask.cost):
             once[ask.limit, ask.key] = ask
+        if not once:
+            return []
         decide = self.memory.peek if "closed" in policies else self.memory.hit
-        decided = dict(zip(once, decide(list(once.values()), now_ms), strict=True)) if once else {}
+        decisions = decide(list(once.values()), now_ms)
+        decided = dict(zip(once, decisions, strict=True))
         return [decided[ask.limit, ask.key] for ask in local]
 
     def give_back(self, asks: Sequence[Ask]) -> None:
@@ -123,6 +126,7 @@ class Substitute:
         return Ask(limit, ask.key, ask.cost)
 
     def _blind(self, ask: Ask, allowed: bool, retry_after_ms: int) -> Decision:
+        """Return a decision that is made without any counter: fail open if `allowed`, and otherwise fail closed."""
         capacity = ask.limit.capacity
         if capacity and not 0 < ask.cost <= capacity:
             raise CostTooHigh(ask.cost, capacity)
@@ -157,9 +161,11 @@ class Guard:
         self._substitute = Substitute(on_failure, nodes, memory or MemoryStore(LOCAL_KEYS, now_ms))
 
     def _begin(self) -> int | None:
+        """Return the circuit breaker's ticket for a call of the store, or None if the breaker is open."""
         return self.breaker.begin(self._now_ms()) if self.breaker else 0
 
     def _succeeded(self, ticket: int) -> None:
+        """Record that the store has answered, for the circuit breaker and the log of outages."""
         self.outage.answers += 1
         if self.outage.lasts:
             self.outage.answered()
@@ -167,6 +173,7 @@ class Guard:
             self.breaker.end(ticket, True, self._now_ms())
 
     def _failed(self, ticket: int, error: OSError, answers_before: int) -> None:
+        """Record a failed call.  It counts towards opening the circuit breaker only if the whole store is to blame."""
         self.last_error = error
         is_outage = self.outage.blames_store(error, answers_before)
         if self.breaker and is_outage:
@@ -177,6 +184,7 @@ class Guard:
     def _decide_without_store(
         self, asks: Sequence[Ask], now_ms: int | None, on_failure: Sequence[OnFailure] | None
     ) -> list[Decision]:
+        """Decide as each rule's `on_failure` says: allow, deny, or count in this process."""
         self.failures += 1
         self.outage.decided += 1
         retry_after_ms = self.breaker.retry_after_ms(self._now_ms()) if self.breaker else 0
@@ -233,7 +241,8 @@ class GuardedStore(Guard):
         self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
     ) -> list[Decision]:
         """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
-        if (ticket := self._begin()) is not None:  # None means that the circuit breaker is open
+        ticket = self._begin()
+        if ticket is not None:  # None means that the circuit breaker is open
             answers = self.outage.answers
             try:
                 if self._connected_on is not asyncio.get_running_loop():

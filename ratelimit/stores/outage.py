@@ -60,9 +60,11 @@ class Outage:
 
     def failed(self, error: BaseException) -> None:
         """Note that the store did not answer, or refused.  Log it if this begins an outage."""
-        self._failed_at_ms, self.last_call_failed = self._now_ms(), True
+        self._failed_at_ms = self._now_ms()
+        self.last_call_failed = True
         if not self.lasts:
-            self.lasts, self.decided = True, 0
+            self.lasts = True
+            self.decided = 0
             reason = str(error) or "no answer in time"
             text = "The store does not answer: %s.  Until it does, %s."
             self._logger.warning(text, reason, self._meanwhile, extra={"event": "store lost"})

@@ -140,15 +140,19 @@ class RedisStore:
         """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
         cluster = self.cluster
         try:
+            # Single asks that come while Redis is busy share one call of the script.
             if len(asks) == 1 and now_ms is None and not cluster and asks[0].limit.rate:
                 link = self.link.here()
                 if link.idle or link is not self.link:
                     return await self._evaluate(asks, None, "hit")
                 return await self._gather(asks[0])
-            if closed(asks):
-                return with_closed(asks, await self.peek([ask for ask in asks if ask.limit.rate], now_ms))
-            if self.cluster and len(groups := by_tag(asks)) > 1:
-                return await self._hit_in_two_steps(asks, groups, now_ms)
+            if closed(asks):  # a rate of 0 denies the request, so the other limits are only read
+                others = await self.peek([ask for ask in asks if ask.limit.rate], now_ms)
+                return with_closed(asks, others)
+            if self.cluster:
+                groups = by_tag(asks)
+                if len(groups) > 1:
+                    return await self._hit_in_two_steps(asks, groups, now_ms)
             return await self._evaluate(asks, now_ms, "hit")
         except SlotsDiffer:
             if cluster:  # the asks were already split by slot
@@ -259,16 +263,20 @@ class RedisStore:
     def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
         """Return the script call for `asks`.  Raises CostTooHigh."""
         now_ms = self._time_ms(now_ms)
-        keys, limit_arguments = zip(*[named(self.prefix, ask) for ask in asks], strict=True)
-        return command(script(algorithms_of(asks), mode, now_ms is not None), keys, limit_arguments, now_ms)
+        pairs = [named(self.prefix, ask) for ask in asks]
+        keys, limit_arguments = zip(*pairs, strict=True)
+        program = script(algorithms_of(asks), mode, now_ms is not None)
+        return command(program, keys, limit_arguments, now_ms)
 
     def _evaluate(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Caller:
+        """Let Redis decide `asks` in one call of the Lua script.  Return a future of the decisions."""
         return self._send(self._command(asks, now_ms, mode), asks)
 
     def _send(self, command: Command, asks: Sequence[Ask]) -> Caller:
+        """Send a script call to the Redis that holds the keys of `asks`.  Return a future of the decisions."""
         caller: Caller = asyncio.get_running_loop().create_future()
         link = self.nodes.link_of(tag_of(asks[0].key)) if self.cluster else self.link
-        Evaluation(self, command, (caller,), link)
+        Evaluation(self, command, (caller,), link)  # it sends itself, and the link keeps it until the reply
         return caller
 
     def _gather(self, ask: Ask) -> Caller:
@@ -334,11 +342,13 @@ class Evaluation:
         return True
 
     def set_result(self, reply: Any) -> None:
+        """Give each caller its decisions from the script's reply, which has five numbers for each ask."""
         if type(reply) is not list or len(reply) != 5 * self._command.asks:
             self.set_exception(ReplyError(f"not a decision: {str(reply)[:100]}"))
             return
         self._end()
-        alone, first = len(self._callers) == 1, 0
+        alone = len(self._callers) == 1
+        first = 0
         for caller in self._callers:
             if not caller.done():  # has not given up
                 try:
@@ -374,6 +384,7 @@ class Evaluation:
         self._link.here().send_for(self, self._command.packed(whole=True))
 
     def _end(self) -> None:
+        """Stop counting the callers of this call as waiting."""
         self._over = True
         self._store.asking -= len(self._callers)
 

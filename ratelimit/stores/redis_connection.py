@@ -46,6 +46,7 @@ class Connection(asyncio.Protocol):
         self._greeting = None
 
     def data_received(self, data: bytes) -> None:
+        """Parse Redis's replies, and hand them to the calls that wait for them."""
         reader = self._reader
         reader.feed(data)
         replies = []

@@ -218,6 +218,7 @@ class RedisLink:
             self._event_loop().call_soon(self._write)
 
     def _event_loop(self) -> asyncio.AbstractEventLoop:
+        """Return the event loop of this link, which is the one that has used it first."""
         if self._loop is None:
             self._loop = asyncio.get_running_loop()
         return self._loop
@@ -306,7 +307,8 @@ class RedisLink:
     def answered(self, replies: list[Any]) -> bool:
         """Hand `replies` to the oldest waiters.  Return False if there are more replies than commands in flight."""
         assert self._loop is not None
-        self._heard_at, self._backoff_s = self._awake_time(self._loop), BACKOFF_S[0]
+        self._heard_at = self._awake_time(self._loop)
+        self._backoff_s = BACKOFF_S[0]
         waiting = self._waiting
         if len(replies) > len(waiting) - len(self._unsent):
             return False
@@ -326,7 +328,9 @@ class RedisLink:
     def _awake_time(self, loop: asyncio.AbstractEventLoop) -> float:
         """Return the loop's time without the pauses of this process.  This clock stands still while the timer is overdue."""
         now = loop.time()
-        return (now if now < self._step_ends_at else self._step_ends_at) - self._paused_s
+        if now > self._step_ends_at:
+            now = self._step_ends_at
+        return now - self._paused_s
 
     def _set_timer(self, loop: asyncio.AbstractEventLoop, seconds: float) -> None:
         """Check the deadlines in `seconds`, or after one step of the timeout if that is sooner."""

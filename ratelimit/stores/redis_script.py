@@ -89,8 +89,9 @@ def packed_words(limit: Limit, cost: int) -> tuple[str, bytes]:
 @lru_cache(maxsize=1000)
 def packed_head(script: Script, asks: int, limits: int, whole: bool) -> bytes:
     """Pack a command up to its first key: EVALSHA, or EVAL if `whole`.  `limits` counts the argument groups that follow."""
-    limit_arguments: tuple[Word, ...] = ("EVAL", script.text, asks) if whole else ("EVALSHA", script.sha, asks)
-    return b"*%d\r\n" % (len(limit_arguments) + asks + 1 + 6 * limits) + b"".join(map(bulk, limit_arguments))
+    head: tuple[Word, ...] = ("EVAL", script.text, asks) if whole else ("EVALSHA", script.sha, asks)
+    count = len(head) + asks + 1 + 6 * limits  # a key for each ask, the time, and six arguments for each limit
+    return b"*%d\r\n" % count + b"".join(map(bulk, head))
 
 
 def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
@@ -101,6 +102,7 @@ def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
 
 
 def bulk(word: Word) -> bytes:
+    """Return one argument as a bulk string of RESP."""
     data = word if isinstance(word, bytes) else str(word).encode()
     return b"$%d\r\n%b\r\n" % (len(data), data)
 
@@ -117,6 +119,7 @@ def tag_of(key: str) -> str:
 
 
 def algorithms_of(asks: Sequence[Ask]) -> frozenset[str]:
+    """Return the names of the algorithms that the script for `asks` must contain."""
     if len(asks) == 1:
         return ALONE[asks[0].limit.algorithm]
     return frozenset([ask.limit.algorithm for ask in asks])
@@ -145,6 +148,7 @@ class Command(NamedTuple):
     """The packed command from its first key on."""
 
     def packed(self, whole: bool) -> bytes:
+        """Return the command in RESP.  It has the script's text if `whole`, and otherwise only its SHA-1."""
         return packed_head(self.program, self.asks, self.limits, whole) + self.rest
 
 
