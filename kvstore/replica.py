@@ -97,16 +97,21 @@ class Replica:
 
     def _load_partition(self, partition: int, entries: dict[bytes, bytes]) -> None:
         """Build one tree for each N that the keys of a partition have, and note their tombstones."""
-        keys_left, entries_left = iter(entries), iter(entries.values())
+        keys_left = iter(entries)
+        entries_left = iter(entries.values())
         while keys := list(islice(keys_left, LOAD_KEYS)):
             self._load_keys(partition, keys, list(islice(entries_left, LOAD_KEYS)))
 
     def _load_keys(self, partition: int, keys: list[bytes], entries: list[bytes]) -> None:
+        """Enter some stored keys of a partition into their Merkle trees, and note the tombstones among them."""
         joined = b"".join(entries)
         n_values = list(map(self._n_of, keys))
-        for n in (distinct := sorted(set(n_values))):
-            copies = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
-            self.trees[partition, n].add_all(compress(copies, map(n.__eq__, n_values)) if len(distinct) > 1 else copies)
+        distinct = sorted(set(n_values))
+        for n in distinct:
+            copies: Iterator[tuple[int, int]] = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
+            if len(distinct) > 1:
+                copies = compress(copies, [each == n for each in n_values])
+            self.trees[partition, n].add_all(copies)
         if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
             pairs = zip(keys, entries, strict=True)
             self.tombstones |= {key: digest_in(entry) for key, entry in pairs if entry[0] == TOMBSTONE}
@@ -127,11 +132,15 @@ class Replica:
     def digest(self, key: bytes) -> int:
         """Return the digest of the copy of `key`, or 0 if there is none.  No file is read."""
         entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
-        return unpack_entry(entry)[4] if entry else 0
+        if not entry:
+            return 0
+        digest: int = unpack_entry(entry)[-1]
+        return digest
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
-        entries, n_of = self.store.keydir[partition], self._n_in[partition]
+        entries = self.store.keydir[partition]
+        n_of = self._n_in[partition]
         return ((key, digest_in(entry)) for key, entry in entries.items() if n_of(key) == n)
 
     def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:
@@ -167,7 +176,8 @@ class Replica:
         made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
         """
         if self.digest(key) != made_from:
-            held, received = self.read(key), copy
+            held = self.read(key)
+            received = copy
             copy = versions.merge_encoded(held, received)
             if copy not in (held, received):  # neither copy had seen all writes of the other
                 fate = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
@@ -230,9 +240,14 @@ class Replica:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
         position = position_of(key)
         partition = position >> PARTITION_SHIFT
-        if copy[:1] not in (versions.LIVE, versions.DELETED, b""):  # as a tombstone, it would be removed everywhere
+        if copy[:1] == versions.LIVE:
+            kind = VALUE
+        elif copy[:1] == versions.DELETED:
+            kind = TOMBSTONE
+        elif not copy:
+            kind = DROPPED
+        else:  # as a tombstone, it would be removed everywhere
             raise Unavailable("a copy is of an unknown kind: a newer release has made it, so upgrade this node")
-        kind = VALUE if copy[:1] == versions.LIVE else TOMBSTONE if copy else DROPPED
         try:
             old, new = self.store.put(partition, key, kind, copy)
         except OSError as error:
@@ -243,7 +258,8 @@ class Replica:
     def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
         """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
         partition = position >> PARTITION_SHIFT
-        self.trees[partition, self._n_in[partition](key)].replace(position, old, new)
+        n = self._n_in[partition](key)  # keys with another N have other owners, and so a tree of their own
+        self.trees[partition, n].replace(position, old, new)
         if kind == TOMBSTONE:
             self.tombstones[key] = new
         elif key in self.tombstones:

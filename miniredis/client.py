@@ -64,6 +64,7 @@ class Client(Connection):
         if not session.authenticated:
             self._set_client_class(UNAUTHENTICATED)
         engine.stats.connections_received += 1
+        self.server.sleeping.hold_if_asleep(self)
         if self.server.ending:
             self.hold(ENDING)
         if engine.settings.protected_mode and engine.acl.default.no_password and not session.is_local:
@@ -71,13 +72,15 @@ class Client(Connection):
             self.close("protected mode")
 
     def data_received(self, data: bytes) -> None:
+        """Parse the client's bytes, and run each complete request.  The replies leave at the end of this turn of the loop."""
         if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
         counted = self.counted
         counted.input_bytes += len(data)
         counted.total_reads += 1
-        session, reader = self.session, self.reader
+        session = self.session
+        reader = self.reader
         requests = reader.receive(data)
         if requests:
             self.heard = True

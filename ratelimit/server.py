@@ -31,8 +31,7 @@ from .matching.verdicts import Verdict
 from .service.busiest import Busiest
 from .service.http_api import HttpApi
 from .service.typed_settings import ServiceSettings
-from .stores.circuit_breaker import CircuitBreaker
-from .stores.failing import GuardedStore
+from .stores.failing import GuardedStore, store_breaker
 from .stores.memory import MemoryStore
 
 logger = logging.getLogger("ratelimit")
@@ -58,7 +57,7 @@ def store_of(
         raise StartError(str(error)) from None
     timeout_ms = settings.store_timeout_ms
     memory = MemoryStore(settings.max_keys) if "max-keys" in settings.where else None  # for the time of an outage
-    breaker = CircuitBreaker(open_ms_max=2000)  # a probe costs little, and limits are not enforced until one succeeds
+    breaker = store_breaker()
     return GuardedStore(RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=breaker, memory=memory)
 
 
@@ -169,12 +168,18 @@ class Server:
         for ask in asked.asks:
             self.busiest.count(ask.key, verdict.allowed, now_ms)
         for policy, decision in verdict.parts:
-            self._count(policy, "allowed" if verdict.allowed else "denied" if not decision.allowed else "held back")
+            if verdict.allowed:
+                self._count(policy, "allowed")
+            elif decision.allowed:
+                self._count(policy, "held back")  # another policy has denied the request
+            else:
+                self._count(policy, "denied")
         for policy, decision in verdict.shadows:
             self._count(policy, "would allow" if decision.allowed else "would deny")
         return verdict
 
     def _count(self, policy: Policy, result: str) -> None:
+        """Count one decision of a policy, for the metrics."""
         key = policy.name, result
         self.decided[key] = self.decided.get(key, 0) + 1
 

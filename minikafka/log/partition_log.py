@@ -40,6 +40,7 @@ from minikafka.log.retention import deletable
 from minikafka.log.segment import NoRoom, Segment
 from minikafka.log.segmented_log import NOTHING, PLACES_MAX, SegmentedLog, Slice
 from minikafka.log.settings import FOREVER, LogSettings
+from minikafka.log.timestamp_check import check_step
 from minikafka.log.transaction_index import AbortedTransaction
 from minikafka.log.validation import Origin
 from minikafka.records.batch import CONTROL, STAMP, BadBatch, Batch, Buffer, checksum_holds, walk
@@ -118,9 +119,9 @@ class PartitionLog(SegmentedLog):
         if not producers.open and not producers.ended:
             return self.high_watermark
         unstable = producers.first_unstable_offset(self.high_watermark)
-        return (
-            self.high_watermark if unstable is None else min(max(unstable, self.log_start_offset), self.high_watermark)
-        )
+        if unstable is None:
+            return self.high_watermark
+        return min(max(unstable, self.log_start_offset), self.high_watermark)
 
     # -- appending ----------------------------------------------------------------------------------------------
 
@@ -148,7 +149,8 @@ class PartitionLog(SegmentedLog):
 
     def _write(self, records: Buffer, batch: Batch, leader_epoch: int, now_ms: int) -> Appended:
         """Stamp a checked batch with the next offset and the leader epoch, and write it at the end of the log."""
-        base_offset, size = self.log_end_offset, len(records)
+        base_offset = self.log_end_offset
+        size = len(records)
         last_offset = base_offset + batch.last_offset_delta
         STAMP.pack_into(records, 0, base_offset, batch.length, leader_epoch)
         try:
@@ -172,7 +174,8 @@ class PartitionLog(SegmentedLog):
         Raises KafkaError: CORRUPT_MESSAGE; UNKNOWN_SERVER_ERROR for offsets that the log has already.
         """
         self._check_online()
-        batches, next_offset = [], self.log_end_offset
+        batches = []
+        next_offset = self.log_end_offset
         try:
             for position, batch in walk(records):
                 if leader_epoch is not None and batch.leader_epoch > leader_epoch:
@@ -201,21 +204,26 @@ class PartitionLog(SegmentedLog):
     def _runs(self, batches: Sequence[tuple[int, Batch]]) -> Iterator[Sequence[tuple[int, Batch]]]:
         """Split `batches` where a segment would become too large.  Each run is one write; usually there is one."""
         room = self.settings.segment_bytes - self.active.size
-        start = used = 0
+        start = 0
+        used = 0
         for index, (_, batch) in enumerate(batches):
             if used + batch.size > room and index > start:
                 yield batches[start:index]
-                room, start, used = self.settings.segment_bytes, index, 0
+                room = self.settings.segment_bytes
+                start = index
+                used = 0
             used += batch.size
         if batches:
             yield batches[start:]
 
     def _append_run(self, records: memoryview, run: Sequence[tuple[int, Batch]], now_ms: int) -> int:
-        start, (last_position, last) = run[0][0], run[-1]
+        """Append neighbouring batches of the leader with one write, and return the number of their records."""
+        start, first = run[0]
+        last_position, last = run[-1]
         end = last_position + last.size
         newest = max(batch.max_timestamp for _, batch in run)
-        segment = self.segment_for(end - start, run[0][1].base_offset, last.last_offset, newest, now_ms)
-        shift = segment.size - start
+        segment = self.segment_for(end - start, first.base_offset, last.last_offset, newest, now_ms)
+        shift = segment.size - start  # from a position in `records` to its position in the file
         latest = self.epochs.latest
         for _, batch in run:
             if batch.leader_epoch > latest:
@@ -230,6 +238,8 @@ class PartitionLog(SegmentedLog):
         for position, batch in run:
             self._appended(segment, position + shift, batch.size, batch.base_offset, batch, records[position:])
             count += batch.record_count
+            if batch.max_timestamp < batch.base_timestamp and segment.unchecked_from is None:
+                segment.unchecked_from = position + shift
         return count
 
     def _appended(
@@ -259,7 +269,8 @@ class PartitionLog(SegmentedLog):
             return
         self.producers.forget_ended(self.high_watermark)
         if ended.aborted and not indexed:
-            self.name_changes += not segment.transactions.read()  # the first entry creates the file
+            if not segment.transactions.read():  # the first entry creates the file
+                self.name_changes += 1
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)
@@ -448,6 +459,18 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
         return True
 
+    def check_expired_step(self, now_ms: int, count_max: int = FOREVER) -> bool:
+        """Do one step of checking that the oldest `count_max` segments are as old as they seem.  Raises KafkaError.
+
+        Returns False if nothing was left to check.
+        """
+        if not self.settings.delete or self.settings.retention_ms < 0:
+            return False
+        try:
+            return check_step(self.segments[:count_max], now_ms - self.settings.retention_ms)
+        except OSError as error:
+            raise self._failed(error) from error
+
     def delete_old_segments(self, now_ms: int, count_max: int = FOREVER, needs_room: bool = False) -> int:
         """Delete segments by `retention.ms`, `retention.bytes` and the log start offset, and return how many.
 
@@ -457,6 +480,8 @@ class PartitionLog(SegmentedLog):
         Their files are renamed, and removed by a call `file.delete.delay.ms` later.  Raises KafkaError.
         """
         self._check_online()
+        while self.check_expired_step(now_ms, count_max):
+            pass  # a caller that must not block has done these steps already
         try:
             self.remove_doomed(now_ms, count_max)
             if needs_room and self.active.size and self.log_start_offset == self.log_end_offset:

@@ -124,7 +124,7 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self)
         if self.rules.limits_messages or not properties.plain:  # otherwise it has no time to live and no priority
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = properties.priority and self._choose_line(properties.priority)
+            entry.priority = self._choose_line(properties.priority) if properties.priority else 0
         if self.survives and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None
@@ -332,6 +332,11 @@ class Queue(DeclaredQueue):
         return list(self.subscribers.consumers)
 
     @property
+    def consumer_count(self) -> int:
+        """The number of consumers that Queue.DeclareOk reports."""
+        return len(self.subscribers.consumers)
+
+    @property
     def active(self) -> Consumer | None:
         """The consumer that gets all messages, if `x-single-active-consumer` is set."""
         return self.subscribers.active
@@ -357,6 +362,10 @@ class Queue(DeclaredQueue):
     def touch(self) -> None:
         """Record that the queue was used: `x-expires` counts from now."""
         self.used_at = self.host.now_ms
+
+    def redeclare(self) -> None:
+        """Record that a client has declared the queue again, which counts as a use."""
+        self.touch()
 
     def expire(self) -> None:
         """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""

@@ -88,7 +88,8 @@ class Segment:
         if left > 0 or self.remembers:
             settled = self.settled.get(queue)
             if settled is None:
-                settled = self.settled[queue] = array("Q")
+                settled = array("Q")
+                self.settled[queue] = settled
             settled.extend(numbers)
         if left > 0:
             self.held[queue] = left
@@ -189,7 +190,8 @@ class Segments(list[Segment]):
         """Yield each segment with its share of these message numbers.  Numbers of deleted segments are left out."""
         if not numbers:
             return
-        low, high = min(numbers), max(numbers)
+        low = min(numbers)
+        high = max(numbers)
         last = self[-1]
         if last.first <= low and high < last.end:
             yield last, numbers
@@ -201,7 +203,8 @@ class Segments(list[Segment]):
         ordered = array("Q", sorted(numbers))
         while ordered and index >= 0:
             segment = self[index]
-            start, end = bisect_left(ordered, segment.first), bisect_left(ordered, segment.end)
+            start = bisect_left(ordered, segment.first)
+            end = bisect_left(ordered, segment.end)
             if start < end:
                 yield segment, ordered[start:end]
             del ordered[start:]

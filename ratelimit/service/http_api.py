@@ -127,8 +127,10 @@ class HttpApi:
         return bytes(body)
 
     async def _post_check(self, request: web.Request) -> web.Response:
+        """Serve POST /check: find the rules for the described request, ask the store, and answer 200, 429 or 503."""
         rules = self._server.rules_file.rules
-        asked = questions.asked_by(rules, questions.json_of(await self._body_of(request)))
+        body = await self._body_of(request)
+        asked = questions.asked_by(rules, questions.json_of(body))
         verdict = await self._server.decide(rules, asked)
         details = described(verdict, asked.silent)
         if not verdict.allowed:
@@ -154,10 +156,12 @@ class HttpApi:
         return json_response({"results": results})
 
     async def _get_auth(self, request: web.Request) -> web.Response:
+        """Serve GET /auth: decide whether a proxy may pass on the request that the headers describe."""
         rules = self._server.rules_file.rules
         headers: dict[str, str] = {}
         for raw, value in request.raw_headers:  # bytes, as asgi.py has them: the same bytes make the same key
-            name, text = raw.decode("latin-1").lower(), value.decode("latin-1")
+            name = raw.decode("latin-1").lower()
+            text = value.decode("latin-1")
             headers[name] = f"{headers[name]}, {text}" if name in headers else text
         asked = rules.asks(questions.forwarded_request(rules, request.remote or "", headers))
         verdict = await self._server.decide(rules, asked)
@@ -166,7 +170,9 @@ class HttpApi:
                 await asyncio.sleep(verdict.delay_ms / 1000)
             return as_response(Denial(200, rules.fields(verdict, self._server.now_ms), b""))
         denial = problem.denial(rules, verdict, self._server.now_ms)
-        return as_response(denial._replace(status=FORBIDDEN) if request.query.get("denied") == "403" else denial)
+        if request.query.get("denied") == "403":
+            denial = denial._replace(status=FORBIDDEN)
+        return as_response(denial)
 
     # Peeking and resetting
 
@@ -249,7 +255,8 @@ def as_response(denial: Denial) -> web.Response:
     """Convert a response to aiohttp's type."""
     headers = {"Cache-Control": "no-store"}
     for name, value in denial.fields:
-        headers[FIELD_NAMES.get(name) or name.decode().title()] = value.decode()
+        spelling = FIELD_NAMES.get(name) or name.decode().title()
+        headers[spelling] = value.decode()
     return web.Response(status=denial.status, body=denial.body, headers=headers)
 
 

@@ -30,6 +30,7 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import lru_cache
+from math import inf
 from typing import Any, Literal, get_args
 
 from ..callbacks import awaited
@@ -51,6 +52,8 @@ CONNECT_MS = 1000
 """How long `connect` waits for a store at the start."""
 RETRY_MS = 1000
 """The shortest wait that a closed rule reports, since nobody knows when the store will be back."""
+PROBE_MS = 2000
+"""The longest time for which a store's circuit breaker stays open.  Limits are not enforced until a probe succeeds."""
 LOCAL_KEYS = 100_000
 """How many keys `local` remembers for each limit."""
 
@@ -105,8 +108,11 @@ class Substitute:
         once: dict[tuple[Limit, str], Ask] = {}  # limits that differ may have equal shares
         for ask in sorted(local, key=lambda ask: ask.cost):
             once[ask.limit, ask.key] = ask
+        if not once:
+            return []
         decide = self.memory.peek if "closed" in policies else self.memory.hit
-        decided = dict(zip(once, decide(list(once.values()), now_ms), strict=True)) if once else {}
+        decisions = decide(list(once.values()), now_ms)
+        decided = dict(zip(once, decisions, strict=True))
         return [decided[ask.limit, ask.key] for ask in local]
 
     def give_back(self, asks: Sequence[Ask]) -> None:
@@ -120,6 +126,7 @@ class Substitute:
         return Ask(limit, ask.key, ask.cost)
 
     def _blind(self, ask: Ask, allowed: bool, retry_after_ms: int) -> Decision:
+        """Return a decision that is made without any counter: fail open if `allowed`, and otherwise fail closed."""
         capacity = ask.limit.capacity
         if capacity and not 0 < ask.cost <= capacity:
             raise CostTooHigh(ask.cost, capacity)
@@ -154,9 +161,11 @@ class Guard:
         self._substitute = Substitute(on_failure, nodes, memory or MemoryStore(LOCAL_KEYS, now_ms))
 
     def _begin(self) -> int | None:
+        """Return the circuit breaker's ticket for a call of the store, or None if the breaker is open."""
         return self.breaker.begin(self._now_ms()) if self.breaker else 0
 
     def _succeeded(self, ticket: int) -> None:
+        """Record that the store has answered, for the circuit breaker and the log of outages."""
         self.outage.answers += 1
         if self.outage.lasts:
             self.outage.answered()
@@ -164,6 +173,7 @@ class Guard:
             self.breaker.end(ticket, True, self._now_ms())
 
     def _failed(self, ticket: int, error: OSError, answers_before: int) -> None:
+        """Record a failed call.  It counts towards opening the circuit breaker only if the whole store is to blame."""
         self.last_error = error
         is_outage = self.outage.blames_store(error, answers_before)
         if self.breaker and is_outage:
@@ -174,6 +184,7 @@ class Guard:
     def _decide_without_store(
         self, asks: Sequence[Ask], now_ms: int | None, on_failure: Sequence[OnFailure] | None
     ) -> list[Decision]:
+        """Decide as each rule's `on_failure` says: allow, deny, or count in this process."""
         self.failures += 1
         self.outage.decided += 1
         retry_after_ms = self.breaker.retry_after_ms(self._now_ms()) if self.breaker else 0
@@ -230,7 +241,8 @@ class GuardedStore(Guard):
         self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
     ) -> list[Decision]:
         """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
-        if (ticket := self._begin()) is not None:  # None means that the circuit breaker is open
+        ticket = self._begin()
+        if ticket is not None:  # None means that the circuit breaker is open
             answers = self.outage.answers
             try:
                 if self._connected_on is not asyncio.get_running_loop():
@@ -238,14 +250,17 @@ class GuardedStore(Guard):
                 with PauseAwareTimeout(self._timeout_s):
                     decisions = await self.store.hit(asks, now_ms)
             except OSError as error:  # this includes TimeoutError and StoreUnavailable
-                self._failed(ticket, self._with_reason(error), answers)
+                self._failed(ticket, self._with_reason(error, asks), answers)
             else:
                 self._succeeded(ticket)
                 return decisions
         return self._decide_without_store(asks, now_ms, on_failure)
 
-    def _with_reason(self, error: OSError) -> OSError:
-        """Return `error`.  A timeout without a connection gets the reason, such as a name that does not resolve."""
+    def _with_reason(self, error: OSError, asks: Sequence[Ask]) -> OSError:
+        """Return `error`, or one that says more: which node of a cluster is silent, or why there is no connection."""
+        node_failure = getattr(self.store, "node_failure", None)
+        if node_failure is not None and "CLUSTERDOWN" not in str(error):
+            error = node_failure(asks, self._timeout_s or inf) or error
         link: Any = getattr(self.store, "link", None)
         if isinstance(error, TimeoutError) and not getattr(link, "connected", True):
             return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
@@ -282,7 +297,7 @@ class GuardedStore(Guard):
             with PauseAwareTimeout(self._timeout_s):
                 await store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(error, answers)
+            self.outage.blames_store(self._with_reason(error, asks), answers)
             self._substitute.give_back(asks)
 
 
@@ -342,6 +357,26 @@ class SyncGuardedStore(Guard):
             self._substitute.give_back(asks)
 
 
+def store_breaker(timeout_ms: int = TIMEOUT_MS) -> CircuitBreaker:
+    """Return the circuit breaker for a store.  It stays open for at least `timeout_ms`, or a slow probe would not count."""
+    return CircuitBreaker(open_ms=max(RETRY_MS, timeout_ms), open_ms_max=max(PROBE_MS, timeout_ms))
+
+
+def guarded_with_timeout(store: Any, on_failure: OnFailure, timeout_ms: int) -> MemoryStore | GuardedStore:
+    """Return a store that always answers within `timeout_ms`.  Raises ValueError if `store` has a timeout of its own."""
+    if timeout_ms < 1:
+        raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more")
+    if store is None:
+        return MemoryStore()
+    if isinstance(store, MemoryStore):
+        return store
+    if isinstance(store, Guard) or not awaits(store):
+        raise ValueError(f"timeout_ms: a {type(store).__name__} has its own timeout, so set it there")
+    if hasattr(store, "with_timeout"):
+        store = store.with_timeout(timeout_ms)
+    return GuardedStore(store, timeout_ms=timeout_ms, on_failure=on_failure, breaker=store_breaker(timeout_ms))
+
+
 def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
     """Return a store that always answers: a new MemoryStore for None, or `store`, in a guard if it needs one."""
     if store is None:
@@ -349,11 +384,11 @@ def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
     if isinstance(store, MemoryStore | Guard):
         return store
     if not awaits(store):
-        return SyncGuardedStore(store, on_failure=on_failure, breaker=CircuitBreaker())
+        return SyncGuardedStore(store, on_failure=on_failure, breaker=store_breaker())
     if _link_timeout_ms(store) > 2 * TIMEOUT_MS:  # that is more than the link's default
-        advice = "to wait longer, pass GuardedStore(store, timeout_ms=...)"
+        advice = "to wait longer, give RouteLimit a timeout_ms, or pass GuardedStore(store, timeout_ms=...)"
         logger.warning("RedisLink: timeout_ms has no effect, since a hit gets %d ms; %s", TIMEOUT_MS, advice)
-    return GuardedStore(store, on_failure=on_failure, breaker=CircuitBreaker())
+    return GuardedStore(store, on_failure=on_failure, breaker=store_breaker())
 
 
 async def hit(store: Any, asks: Sequence[Ask], on_failure: OnFailure | None) -> list[Decision]:
