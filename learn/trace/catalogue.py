@@ -55,9 +55,9 @@ TRACES = (
         "two. It replies as soon as a quorum of two has it.",
     ),
     BuiltIn(
-        "kv-handoff", 4, "kv", "a fallback keeps a write for a frozen owner",
-        "One of the key's owners freezes, and gossip declares it dead. So a fallback takes its copy of a write, as a hint. "
-        "When the owner is back, the fallback offers it that copy.",
+        "kv-handoff", 4, "kv", "a fallback keeps a write for a dead owner",
+        "One of the key's owners dies, and gossip declares it dead. So a fallback takes its copy of a write, as a hint. "
+        "When the owner is back, the fallback hands the copy over.",
     ),
     BuiltIn(
         "rabbit", 5, "rabbit", "a message is stored, confirmed and delivered",

@@ -149,12 +149,10 @@ async def kv_handoff(lab: Lab) -> None:
     coordinator, _, victim = _owners_of_cart(lab)
     lab.http(coordinator, "GET", CART)
     lab.begin()
-    lab.do("pause", victim)
+    lab.do("kill", victim)
     await lab.event("down")
-    await asyncio.sleep(3)  # gossip takes a few rounds to tell the coordinator
     lab.http(coordinator, "PUT", CART, b"milk", {"Content-Type": "text/plain"})
-    await lab.event("hint kept")
-    lab.do("resume", victim)
+    lab.do("start", victim)
     await lab.event("hint delivered")
 
 

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from .connections import CLIENT, ELSEWHERE, Message, connections_in, messages_of
+from .connections import CLIENT, ELSEWHERE, Connection, Message, connections_in, messages_of
 from .record.records import Effect
 from .recording import Recording, Step
 
@@ -43,6 +43,7 @@ class Story:
         self.connections = connections_in(recording)
         self.messages = [message for connection in self.connections for message in messages_of(connection)]
         self.messages.sort(key=lambda message: message.time)
+        self._request_of = _requests_of(self.messages)
         self._entry_of = {each: Entry(each.first_chunk.step, each.first_chunk.effect, each) for each in self.messages}
         self._idle_titles = {each.decoded.title for each in self.messages if self._is_idle(each)}
         self._idle_titles.add("Fetch")  # Kafka's followers poll all the time, but only once there is a topic
@@ -106,12 +107,31 @@ class Story:
     def _path_of(self, root: Step, chain: list[Entry]) -> list[Entry]:
         """Return what is shown of a chain: its timer, its entries without the heartbeats, and the requests it answers."""
         path = [entry for entry in chain if not _is_noise(entry, root)]
-        requests = [entry.message.request for entry in path if entry.message and entry.message.request]
+        requests = [
+            self._request_of[entry.message] for entry in path if entry.message and entry.message in self._request_of
+        ]
         path += [self._entry_of[request] for request in requests]  # a long poll was sent before the chain began
         first_effects = {entry.effect.kind for entry in path if entry.step.turn is root.turn}
         if root.trigger == "timer" and first_effects and "event" not in first_effects:  # an event speaks for itself
             path.append(Entry(root, Effect("timer", root.time)))
         return path
+
+
+def _requests_of(messages: list[Message]) -> dict[Message, Message]:
+    """Return the request to which the section of each reply reaches back.
+
+    A reply of AMQP names no request.  Its client has then waited at least since its last message on that connection.
+    """
+    requests = {}
+    last_sent: dict[Connection, Message] = {}
+    for message in messages:
+        if message.request:
+            requests[message] = message.request
+        elif message.source == CLIENT and not message.decoded.is_routine:
+            last_sent[message.connection] = message
+        elif message.decoded.is_reply and message.connection in last_sent:
+            requests[message] = last_sent[message.connection]
+    return requests
 
 
 def roots_of(steps: list[Step]) -> dict[Step, Step]:

@@ -18,8 +18,8 @@ from ..story import DISK, Entry, involves_client
 from ..trace import Trace
 from ..values import encoded
 
-PATH_ROWS_MAX = 2500
-BACKGROUND_ROWS_MAX = 1500
+PATH_ROWS_MAX = 1500
+BACKGROUND_ROWS_MAX = 1000
 SECTIONS_MAX = 400
 LABEL_BYTES_MAX = 40
 LABEL_MAX = 110

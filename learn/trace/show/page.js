@@ -255,3 +255,4 @@ const linked = rows.find((row) => `#${row.id}` === location.hash);
 const hasFault = document.querySelector(".seq-banner.seq-bad") !== null;
 const firstRequest = hasFault ? null : openRows.find((row) => data.rows[row.id].place.startsWith("client"));
 select(linked ?? firstRequest ?? openRows[0]);
+if (!linked) document.querySelector("main").scrollTo(0, 0); // the introduction comes first

@@ -28,8 +28,8 @@ from .sources import module_docstring
 
 HERE = Path(__file__).parent
 COLOURS = Path(lab.up.page.__file__).with_name("static") / "base.css"
-CALLS_MAX = 20_000  # on one page
-CALLS_MAX_FOR_BACKGROUND = 8_000  # a page that has so many calls gets no further code of folded rows
+CALLS_MAX = 12_000  # on one page
+CALLS_MAX_FOR_BACKGROUND = 6_000  # a page that has so many calls gets no further code of folded rows
 FIELDS_MAX = 120  # of one message
 FIELD_BYTES_MAX = 64
 VALUE_BYTES_MAX = 120

@@ -27,7 +27,7 @@ SHOWS = {
     "lb": ["GET /hello", "GET /hello", "200 OK", "200 OK"],
     "lb-retry": ["Killed demo-1", "demo-1 refuses the connection", "GET /hello", "200 OK"],
     "kv": ["PUT", "put", "write", "ok", "204 No Content"],
-    "kv-handoff": ["Paused", "dead", "PUT", "204 No Content", "Resumed", "hint"],
+    "kv-handoff": ["Killed", "dead", "PUT", "204 No Content", "Started", "handed 1 hint"],
     "rabbit": ["basic.publish", "write", "fsync done", "basic.ack", "basic.deliver", "basic.ack"],
     "rabbit-redelivery": ["redelivered=False", "client has closed a connection", "redelivered=True"],
     "raft": ["basic.publish", "AppendEntries", "fsync done", "fsync done", "basic.ack"],

@@ -3,6 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from lab.faults.rabbit.wire import frame, method
 from mini_infra.learn.trace.decode import decode
 from mini_infra.learn.trace.record import folder
 from mini_infra.learn.trace.show import diagram
@@ -19,6 +20,14 @@ def test_overlapping_requests_are_one_section_in_order_of_time():
     page = script.page()
     assert [row.text for row in page.diagram.rows] == ["BLPOP, RPUSH", "LLEN jobs"]
     assert labels(page) == ["BLPOP jobs 0", "RPUSH jobs x", "reply 1", "reply x", "LLEN jobs", "reply 0"]
+
+
+def test_a_confirm_from_another_chain_is_in_the_section_of_its_publish():
+    script = Script()
+    socket, _ = script.ask(b"AMQP\0\0\x09\x01" + frame(1, 1, method("basic.publish", 0, "", "jobs", False, False)))
+    script.step("a", "send", socket, data=frame(1, 1, method("basic.ack", 1, False)))
+    _set_up, section = script.page().diagram.rows
+    assert [row.text for row in section.rows] == ["basic.publish", "basic.ack"]
 
 
 def test_bytes_are_followed_through_a_relay_and_those_that_never_arrive_are_lost():
