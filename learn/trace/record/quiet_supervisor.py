@@ -1,4 +1,4 @@
-"""The supervisor of a built-in trace.  Its client knows the ports, so another program on a usual one needs no warning."""
+"""The supervisor of a built-in trace.  Its client knows the ports, so it needs none of the advice of `mini run`."""
 
 from lab.up.run import servers
 
@@ -8,4 +8,5 @@ from .effects import wrap
 
 def main() -> None:
     wrap(servers, "notices", lambda *_: [])
+    wrap(servers.ThrowAway, "report_unused", lambda *_: None)
     supervisor.main()

@@ -205,7 +205,7 @@ function hasFoundFunction(children) {
   return calls.some((call) => isFound(call.source.name) || hasFoundFunction(call.children));
 }
 
-/** Mark the rows whose label, fields or functions contain the query, and select the first one that is not folded. */
+/** Mark the rows whose label, fields or functions contain the query, and select the one that is easiest to see. */
 function search() {
   query = byId("search").value.trim().toLowerCase();
   const turnMatches = data.turns.map((turn) => hasFoundFunction(turn.calls));
@@ -216,7 +216,8 @@ function search() {
     return texts.some(isFound) || turns.some((number) => turnMatches[number]);
   });
   for (const row of matches) row.classList.add("found");
-  showMatch(matches.find((row) => !isFolded(row)) ?? matches[0]);
+  const byLabel = matches.filter((row) => isFound(labelOf(row).textContent));
+  showMatch([...byLabel, ...matches].find((row) => !isFolded(row)) ?? byLabel[0] ?? matches[0]);
 }
 
 function showMatch(row) {
