@@ -142,12 +142,17 @@ class Operation:
 
     def answer(self, result: Any) -> None:
         """Give `result` to the client, unless it has its reply already."""
-        reply, self.reply = self.reply, None
+        reply = self.reply
+        self.reply = None
         if reply is not None:
             reply(result)
 
     def _give_up(self, name: str) -> None:
-        if not self.is_over and (fallback := self.tally.give_up(name)):
+        """Stop counting on the node `name`, and ask the next fallback in its place (a sloppy quorum)."""
+        if self.is_over:
+            return
+        fallback = self.tally.give_up(name)
+        if fallback:
             self.coordinator.counts["fallback_requests"] += 1
             self.ask(fallback)
 
@@ -170,5 +175,6 @@ class Operation:
             self.answer(NoQuorum("; ".join(filter(None, (self.shortfall(), self._last_failure)))))
 
     def _end(self) -> None:
+        """Stop counting replies, and let the coordinator forget this operation."""
         self.is_over = True
         del self.coordinator.operations[self]

@@ -6,8 +6,8 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -30,12 +30,20 @@ def say(text: str) -> None:
         print("".join(f"mini: {line}\n" for line in text.splitlines() if line), end="", file=sys.stderr, flush=True)
 
 
-def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
-    """Run `command` beside its servers, and return the exit code.  `wanted` has the fields of `plan.Wanted`."""
+def run(
+    wanted: Mapping[str, Any],
+    command: Sequence[str],
+    supervisor_module: str = "lab.up.run.servers",
+    around: Callable[[Path], AbstractContextManager[object]] = nullcontext,
+) -> int:
+    """Run `command` beside its servers, and return the exit code.  `wanted` has the fields of `plan.Wanted`.
+
+    `mini trace` has a supervisor of its own, and records in a context `around` the command, which gets the run's folder.
+    """
     folder = folders.create(wanted["redis_server"])
     supervisor = None
     has_finished = False
-    start = f"import sys; sys.path.insert(0, {str(folders.ROOT)!r}); from lab.up.run.servers import main; main()"
+    start = f"import sys; sys.path.insert(0, {str(folders.ROOT)!r}); from {supervisor_module} import main; main()"
     try:
         with subprocess.Popen(
             [sys.executable, "-P", "-c", start, str(folder), json.dumps(wanted)],
@@ -49,7 +57,9 @@ def run(wanted: Mapping[str, Any], command: Sequence[str]) -> int:
             if not changes:
                 return NO_SERVERS
             variables = os.environ | json.loads(changes) | folders.variables(folder)
-            code, has_finished = _run(command, {name: value for name, value in variables.items() if value is not None})
+            environment = {name: value for name, value in variables.items() if value is not None}
+            with around(folder):
+                code, has_finished = _run(command, environment)
             if code:
                 _show_warnings(folder / "logs")
             if has_finished:
