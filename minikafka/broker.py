@@ -170,6 +170,7 @@ class Broker:
         return self.now_ms() - int(self.running.read())
 
     def _wake_at(self, at_ms: int) -> None:
+        """Set the one timer that serves all deadlines to `at_ms`, unless it fires earlier anyway."""
         if self._wake is not None:
             if self._wake_ms <= at_ms:
                 return

@@ -135,8 +135,10 @@ class Client(Connection):
         needs_auth = not session.authenticated and self.engine.acl.login_required
         if needs_auth:
             self.reader.authenticated = False
-        elif not self.reader.authenticated and (requests := self.reader.admit()):
-            session.run(requests)
+        elif not self.reader.authenticated:
+            requests = self.reader.admit()
+            if requests:
+                session.run(requests)
         # The output limit of UNAUTHENTICATED holds until the first authentication.  RESET does not bring it back.
         if session.type != self.kind and not (needs_auth and self.kind == UNAUTHENTICATED):
             self._set_client_class(session.type)
@@ -156,6 +158,7 @@ class Client(Connection):
         self.idle_allowed = session.waits_by_right
 
     def _set_client_class(self, kind: str) -> None:
+        """Apply the output limits of another class of clients, such as subscribers or replicas."""
         self.kind = kind
         self.use_limits(self.server.limits[kind])
 
@@ -186,6 +189,7 @@ class Client(Connection):
         self.server.engine.stats.connections_rejected += 1
 
     def lost(self, why: Exception | str | None) -> None:
+        """End the session, since its socket is closed."""
         self.session.end()
         self.server.engine.end_unit()
 

@@ -329,6 +329,7 @@ class Engine(Modes):
         self.guards.add("monitor")
 
     def stop_monitor(self, session: Session) -> None:
+        """Send `session` no more lines of MONITOR, if it got any."""
         self.monitors.pop(session, None)
         if not self.monitors:
             self.guards.discard("monitor")

@@ -44,7 +44,10 @@ class Write(Operation):
 
     def conclude(self) -> None:
         """Count the write for the log if fallbacks have taken it."""
-        if self.tally.given_up and (fallbacks := self.agreed.difference(self.tally.holders)):
+        if not self.tally.given_up:
+            return
+        fallbacks = self.agreed.difference(self.tally.holders)
+        if fallbacks:
             sentence = "{node} left hints of {count} write{s} on {fallbacks}, since it cannot reach {owners}"
             owners = self.tally.given_up.intersection(self.tally.holders)
             self.coordinator.replica.summaries.note("hint kept", sentence, self.key, fallbacks=fallbacks, owners=owners)

@@ -273,6 +273,7 @@ class Segment:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def _read(self, size: int, position: int) -> bytes:
+        """Return a copy of `size` bytes of the segment's file, from `position`."""
         return self.files.get(self.path).pread(size, position)
 
     def bytes_at(self, position: int, size: int) -> Buffer:

@@ -134,7 +134,8 @@ class Fetcher:
 
     def restart_session(self) -> None:
         """Name all partitions in the next request, because the connection broke or the leader lost the session."""
-        self._session_id = self._session_epoch = 0
+        self._session_id = 0
+        self._session_epoch = 0
         self._forgotten.clear()
         self._changed = dict.fromkeys(self.partitions)
         for copied in self.partitions.values():

@@ -224,7 +224,8 @@ class Fetchers:
         self._leader_of[key] = partition.leader
         link = self.links.get(partition.leader)
         if link is None:
-            link = self.links[partition.leader] = LeaderLink(self, partition.leader)
+            link = LeaderLink(self, partition.leader)
+            self.links[partition.leader] = link
             self.background.start(link.run(), f"copying from broker {partition.leader}")
         link.fetcher.add(partition)
         link.fetch()

@@ -49,11 +49,13 @@ class Deadlines:
         return len(self._heap) - self._cancelled
 
     def add(self, at_ms: int, due: Callable[[], None]) -> Deadline:
+        """Have `due` called at `at_ms`, and return a deadline that can be cancelled."""
         deadline = Deadline(at_ms, due)
         self._number += 1
         heap = self._heap
         heapq.heappush(heap, (at_ms, self._number, deadline))
-        if heap[0][2] is deadline:
+        _, _, earliest = heap[0]
+        if earliest is deadline:
             self._wake_at(at_ms)
         return deadline
 

@@ -192,8 +192,10 @@ class Dialler:
         return protocol
 
     async def _connect(self, make: Callable[[], AnyProtocol], host: str, port: int) -> AnyProtocol:
+        """Open a connection.  If it needs SASL, authenticate before the protocol gets the socket."""
         if self.login is None:
-            return (await create_connection(make, host, port, ssl=self.tls))[1]
+            _, protocol = await create_connection(make, host, port, ssl=self.tls)
+            return protocol
         _, socket = await create_connection(lambda: LoginSocket(RESPONSE_BYTES_MAX), host, port, ssl=self.tls)
         try:
             login = self.login()

@@ -149,7 +149,8 @@ class Waiting:
             self.by_slot.remove(blocked.wait.keys[0], session)
         lines = blocked.database.blocked
         for key in blocked.wait.keys:
-            if (line := lines.get(key)) is not None:
+            line = lines.get(key)
+            if line is not None:
                 line.pop(session, None)
                 if not line:
                     del lines[key]

@@ -76,6 +76,7 @@ class PubSub:
 
     @staticmethod
     def remove(table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
+        """Take `session` off the listeners of `name`, and forget a name that has none left."""
         listeners = table[name]
         del listeners[session]
         if listeners:

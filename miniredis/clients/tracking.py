@@ -85,7 +85,8 @@ class Tracking:
 
     def stop(self, session: Session) -> None:
         """Send `session` no more invalidations.  As in Redis, its notes count again if it starts tracking again."""
-        for prefix in session.tracker.prefixes if session.tracker else ():
+        prefixes = session.tracker.prefixes if session.tracker else ()
+        for prefix in prefixes:
             self.engine.pubsub.remove(self.listeners, prefix, session)
             if prefix not in self.listeners:
                 self.unsent.pop(prefix, None)

@@ -45,7 +45,8 @@ def replicaof(session: Session, host: bytes, port: bytes) -> Status:
 
 def checked_host(word: bytes) -> str:
     """Return `word` as text.  Raises RedisError if it is not a host name or address, because INFO will show it."""
-    if not HOST.fullmatch(host := word.decode("latin-1")):
+    host = word.decode("latin-1")
+    if not HOST.fullmatch(host):
         raise RedisError("ERR Invalid host name or address")
     return host
 
@@ -65,6 +66,7 @@ def sync(session: Session) -> Any:
 
 
 def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) -> Any:
+    """Turn this client into a replica, for PSYNC or SYNC.  The stream of changes takes the place of a reply."""
     replication = session.engine.replication
     if session.peer or session.monitoring:
         return NO_REPLY

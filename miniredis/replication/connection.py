@@ -56,6 +56,7 @@ class MasterConnection(Client):
             self.abort()
 
     def data_received(self, data: bytes) -> None:
+        """Hand the master's bytes to the replica, and pause reading if it cannot apply them now."""
         if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
         elif self.replica.session is self.session:
@@ -74,6 +75,7 @@ class MasterConnection(Client):
         self.data_received(b"")
 
     def flush_session(self) -> None:
+        """Queue the replica's output for its master, and resume reading or close as its session asks."""
         session = self.session
         session.scheduled = False
         if session.closing:
@@ -85,6 +87,7 @@ class MasterConnection(Client):
             self.resume(BLOCKED)
 
     def lost(self, why: Exception | str | None) -> None:
+        """Tell the replica that its link to the master has ended."""
         if self.replica.session is self.session:
             if self.replica.is_loading and not isinstance(why, str):  # the stream behind the snapshot is still unread
                 self.replica.receive(bytes(self.backlog) + input_left_in(self.transport))

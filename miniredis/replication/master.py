@@ -140,7 +140,8 @@ class Master:
 
     def attach(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
         """Serve a replica that has the stream `replication_id` up to `offset`.  The id "?" means that it has nothing."""
-        history, stats = self.history, self.engine.stats
+        history = self.history
+        stats = self.engine.stats
         self._record_contact(replica)
         replica.below_soft_limit_s = replica.silent_since_s
         replica.session.become_replica()
@@ -155,7 +156,8 @@ class Master:
             self._go_online(replica)
             return
         stats.full_copies += 1
-        stats.partial_copies_refused += replication_id != "?"
+        if replication_id != "?":
+            stats.partial_copies_refused += 1
         if replication_id == "?":
             reason = "it is new or has restarted"
         elif replication_id == history.id and offset < history.start:
@@ -233,6 +235,7 @@ class Master:
             self._go_online(replica)
 
     def _go_online(self, replica: ConnectedReplica) -> None:
+        """Begin to stream changes to a replica, from the first byte that it lacks."""
         replica.state = ONLINE
         self._event("replica-connected", "sends its changes to replica %s from now on", replica.name)
         self.flush()

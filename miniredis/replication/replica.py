@@ -204,16 +204,20 @@ class Replica:
         yield from self._handshake()
         position = (history.id, history.offset + 1) if history.active and not self.refusal else ("?", -1)
         reply = yield from self._ask("PSYNC", *position)
-        if full := re.fullmatch(r"\+FULLRESYNC (\w{40}) (\d{1,18})", reply):
+        full = re.fullmatch(r"\+FULLRESYNC (\w{40}) (\d{1,18})", reply)
+        partial = re.fullmatch(r"\+CONTINUE ?(\w{40})?", reply)
+        if full:
             self.state = SYNC
             yield from self._full_resync(session, full[1], int(full[2]))
-        elif history.active and (partial := re.fullmatch(r"\+CONTINUE ?(\w{40})?", reply)):
+        elif partial and history.active:
             if partial[1] not in (None, history.id):  # the master has been promoted
                 history.branch(partial[1])
                 self.engine.replication.master.drop_all("it must learn the new replication id")
         else:
             raise LinkError(f"the master answers PSYNC with {reply!r}")
-        self.state, self._failure, self.refusal = CONNECTED, "", ""
+        self.state = CONNECTED
+        self._failure = ""
+        self.refusal = ""
         session.select(max(history.database, 0))
         self.acknowledge()  # after a snapshot with a mark, the master sends nothing before this
         yield from self._follow(session)
@@ -282,8 +286,10 @@ class Replica:
 
     def _follow(self, session: Session) -> Steps:
         """Apply the stream, and add the applied bytes to the history.  A transaction waits until its EXEC has come."""
-        engine, history = self.engine, self.history
-        reader = (FastReader if self.settings.fast_paths else RequestReader)(bulk_max=INT64_MAX)
+        engine = self.engine
+        history = self.history
+        reader_type = FastReader if self.settings.fast_paths else RequestReader
+        reader = reader_type(bulk_max=INT64_MAX)
         unapplied = bytearray()  # the bytes of an open transaction and of an unfinished command
         while True:
             while engine.pause.what is not None:  # the data must not change during CLIENT PAUSE
@@ -319,7 +325,8 @@ class Replica:
 
         If one needs something that this server lacks, stop before it and before its transaction, and return the reason.
         """
-        engine, transaction = self.engine, self._transaction
+        engine = self.engine
+        transaction = self._transaction
         engine.refresh_time()
         session.last_used_ms = engine.now_ms
         remaining = iter(requests)
@@ -327,10 +334,11 @@ class Replica:
             command = engine.commands.get(request[0])
             if command is None or command.subcommands:
                 command = find(request, engine.commands) or find(request)
-            may_lack = command is None or command.name in CHECKED
-            if may_lack and (reason := why_unsupported(command, request, self.settings)):
-                self._held_bytes += sum(len(encode(held)) for held in (request, *remaining))
-                return reason
+            if command is None or command.name in CHECKED:
+                reason = why_unsupported(command, request, self.settings)
+                if reason:
+                    self._held_bytes += sum(len(encode(held)) for held in (request, *remaining))
+                    return reason
             name = request[0].upper() if len(request) == 1 else b""
             if name == b"EXEC":
                 for queued in transaction[1:]:
@@ -401,7 +409,8 @@ class Replica:
                 if len(self._input) > LINE_MAX:
                     raise LinkError("the master does not speak the protocol of Redis")
                 yield
-            if line := self._take(end + 1).rstrip(b"\r\n"):
+            line = self._take(end + 1).rstrip(b"\r\n")
+            if line:
                 return line[:200].decode("latin-1")
 
     def _take(self, count: int) -> bytes:

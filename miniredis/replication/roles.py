@@ -66,11 +66,14 @@ class Replication:
 
     def follow(self, host: str, port: int) -> None:
         """Become a replica of the server at `host` and `port`.  The data stays until that server has been reached."""
-        engine, own_port = self.engine, self.settings.port
+        engine = self.engine
+        own_port = self.settings.port
         if self.replica is None:
-            text, kind = "The server on port %d takes no more writes, and becomes a replica of %s:%d", "demoted"
+            text = "The server on port %d takes no more writes, and becomes a replica of %s:%d"
+            kind = "demoted"
         else:
-            text, kind = "The replica on port %d follows %s:%d from now on", "master-changed"
+            text = "The replica on port %d follows %s:%d from now on"
+            kind = "master-changed"
         logger.info(text, own_port, host, port, extra={"event": kind})
         self._take_role(Replica(engine, host, port))
         for session in list(engine.waiting.sessions):

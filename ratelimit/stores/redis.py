@@ -358,6 +358,7 @@ class Evaluation:
             first += 5
 
     def set_exception(self, error: Exception) -> None:
+        """Send the call again if Redis lacks the script or redirects it.  Any other error goes to the callers."""
         cause: Cause = getattr(error, "cause", "store")
         if isinstance(error, ReplyError):
             text = str(error)

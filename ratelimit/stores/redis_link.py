@@ -342,12 +342,15 @@ class RedisLink:
         """Fail the overdue calls, and set the timer for the next deadline."""
         assert self._loop is not None
         now = self._awake_time(self._loop)
-        self._timer, self._step_ends_at, self._paused_s = None, inf, self._loop.time() - now
+        self._timer = None
+        self._step_ends_at = inf
+        self._paused_s = self._loop.time() - now
         in_flight = len(self._waiting) - len(self._unsent)
         if in_flight and self._connection is not None and now - self._heard_at >= self._silence_s:
             self.redial(f"no reply for {self._silence_s:g} s")
             in_flight = 0
-        overdue, wake_at = 0, now + self._timeout_s
+        overdue = 0
+        wake_at = now + self._timeout_s
         for future, deadline in self._waiting:
             if deadline > now + ROUNDING_S:
                 wake_at = deadline
@@ -370,6 +373,7 @@ class RedisLink:
                 future.set_exception(self._unavailable(reason, sent))
 
     def _unavailable(self, reason: str, sent: bool, cause: Cause = "store") -> StoreUnavailable:
+        """Return the error for a failed call.  `sent` says whether Redis may have run it."""
         if not sent and not self.connected:
             reason = f"{reason}; not connected: {self.last_error}"
         return StoreUnavailable(f"Redis at {self.address}: {reason}", sent=sent, cause=cause)
