@@ -15,9 +15,9 @@ from cli.words import Choice
 from lab.terminal import WIDTH, drawable, mini, table
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
-    from learn.builds import SOLUTIONS, checker, cluster, starter, tasks
+    from learn.builds import SOLUTIONS, checker, run, starter, tasks
 else:
-    from mini_infra.learn.builds import SOLUTIONS, checker, cluster, starter, tasks
+    from mini_infra.learn.builds import SOLUTIONS, checker, run, starter, tasks
 
 EPILOG = """
 \b
@@ -73,9 +73,9 @@ def build(
         show_task(subject, stage)
     else:
         first_seed = secrets.randbelow(10_000) if seed is None else seed
-        for run in range(repeat):
+        for number in range(repeat):
             for label in labels:
-                check(subject, label, cluster.Options(command, first_seed + run, timeout_factor), repeat)
+                check(subject, label, run.Options(command, first_seed + number, timeout_factor), repeat)
         if not stage:
             click.echo(f"\nAll stages pass.  To compare yours with ours: {mini()} build {subject} --solution")
 
@@ -101,7 +101,7 @@ def show_task(subject: str, stage: str | None) -> None:
         click.echo(f"To begin in Python:     {mini()} build {subject} --starter")
 
 
-def check(subject: str, label: str, options: cluster.Options, repeat: int) -> None:
+def check(subject: str, label: str, options: run.Options, repeat: int) -> None:
     """Check one stage and print its verdict.  Exit if it fails."""
 
     def show_progress(text: str) -> None:
@@ -110,9 +110,7 @@ def check(subject: str, label: str, options: cluster.Options, repeat: int) -> No
 
     began, title = monotonic(), f"{label}. {tasks.titles(subject)[label]}"
     try:
-        text, rules, evidence = asyncio.run(
-            checker.run_stage(checker.stages_of(subject)[label], options, show_progress)
-        )
+        text, rules, evidence = checker.check(subject, label, options, show_progress)
     except asyncio.CancelledError:
         raise click.Abort from None
     finally:

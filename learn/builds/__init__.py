@@ -1,4 +1,8 @@
 """`mini build`: a learner writes a whole server, and a black-box checker tries it stage by stage.  See README.md."""
 
-SOLUTIONS = {"redis": "nano_redis.py", "kv": "nano_dynamo.py", "kafka": "nano_kafka.py"}
+SOLUTIONS = {
+    "redis": "nano_redis.py",
+    "kv": "nano_dynamo.py",
+    "kafka": "nano_kafka.py",
+}
 """The subjects, and the one-file server of each.  A subject has its tasks in NAME.md, and its checks in NAME.py."""

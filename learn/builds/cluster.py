@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from time import monotonic
@@ -16,6 +15,7 @@ from .log import Log
 from .network import Network
 from .node import HOST, Node
 from .output import Output
+from .run import Options
 
 T = TypeVar("T")
 START_S, REPLY_S, EVENTUALLY_S = 10, 10, 20
@@ -29,15 +29,6 @@ class Stage(NamedTuple):
     check: Callable[["Cluster"], Coroutine[Any, Any, str | None]]
     nodes: int
     reply_s: float = REPLY_S
-
-
-@dataclass(frozen=True)
-class Options:
-    """What the learner has typed."""
-
-    command: Sequence[str]
-    seed: int
-    timeout_factor: float
 
 
 class Cluster:

@@ -4,49 +4,42 @@ from textwrap import wrap
 
 from lab.terminal import WIDTH, printable
 
-from .cluster import Cluster
-from .failure import Failure
-from .output import Traceback
+from .run import Evidence
 
-REPORT_LINES, DETAIL_LINES, OUTPUT_LINES, EVENTS_SHOWN = 19, 4, 3, 6
-
-
-def details(cluster: Cluster, failure: Failure) -> dict[str, str]:
-    """Return the lost write, the last events, and what the check has said."""
-    found = {}
-    if write := cluster.log.find_write(failure.write):
-        found["write"] = f"at {write.time_s:.2f} s to {write.who}: {write.text}"
-    events = ["...", *cluster.events[-EVENTS_SHOWN:]] if len(cluster.events) > EVENTS_SHOWN else cluster.events
-    return {label: text for label, text in (found | {"before": ", ".join(events)} | failure.details).items() if text}
+REPORT_LINES = 19
+DETAIL_LINES = 4
+OUTPUT_LINES = 3
 
 
-def tracebacks(cluster: Cluster) -> list[Traceback]:
-    """Return the one traceback of each node that has any.  The likeliest cause comes first."""
-    firsts = (min(node.output.tracebacks, key=Traceback.rank) for node in cluster.nodes if node.output.tracebacks)
-    return sorted(firsts, key=Traceback.rank)
-
-
-def report(cluster: Cluster, failure: Failure) -> str:
+def report(evidence: Evidence) -> str:
     """Return the broken rule and the details.  Then comes any node's traceback, or else the failed node's output."""
-    heading, output = "", []
-    if found := tracebacks(cluster):
-        others = f" (and node {'+'.join(str(each.node) for each in found[1:])} later)" * (len(found) > 1)
-        heading = f"Node {found[0].node} has printed a traceback at {found[0].time_s:.2f} s{others}:"
-        output = wrap_output(found[0].lines)
-    elif failure.node is not None:
-        output = wrap_output(list(cluster.nodes[failure.node].output.last_lines))
-        heading = f"Node {failure.node} has printed{':' if output else ' nothing.'}"
+    heading, output = printed(evidence)
+    needed = len(output) if evidence.tracebacks() else min(len(output), OUTPUT_LINES)
     # Shorten the details until the output has room.
-    needed = len(output) if found else min(len(output), OUTPUT_LINES)
     for detail_lines in range(DETAIL_LINES, 0, -1):
-        lines = [*wrap(f"Rule: {cluster.rule}", WIDTH), ""]
-        for label, text in details(cluster, failure).items():
+        lines = [*wrap(f"Rule: {evidence.rule}", WIDTH), ""]
+        for label, text in evidence.details.items():
             lines += wrap(printable(text[:1000]), WIDTH, initial_indent=f"  {label:10}", subsequent_indent=" " * 12,
                           max_lines=detail_lines, break_on_hyphens=False)  # fmt: skip
-        lines += ["", heading] if heading else []
+        if heading:
+            lines += ["", heading]
         if len(lines) + needed <= REPORT_LINES:
             break
     return "\n".join(lines + output[-max(1, REPORT_LINES - len(lines)) :])
+
+
+def printed(evidence: Evidence) -> tuple[str, list[str]]:
+    """Return a heading, and the printed lines that are most likely to show the cause."""
+    if evidence.tracebacks():
+        first, *others = evidence.tracebacks()
+        heading = f"Node {first.node} has printed a traceback at {first.time_s:.2f} s"
+        if others:
+            heading += f" (and node {'+'.join(str(each.node) for each in others)} later)"
+        return f"{heading}:", wrap_output(first.lines)
+    if evidence.node is None:
+        return "", []
+    output = wrap_output(list(evidence.outputs[evidence.node].last_lines))
+    return f"Node {evidence.node} has printed{':' if output else ' nothing.'}", output
 
 
 def wrap_output(lines: list[str]) -> list[str]:

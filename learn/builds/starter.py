@@ -22,5 +22,7 @@ def starter(subject: str) -> str:
     def copy(line: re.Match[str]) -> str:
         return "\n\n\n".join(definitions[name] for name in line[1].split())
 
-    template = "\n\n".join((FOLDER / f"starters/{name}.txt").read_text(encoding="utf-8") for name in (subject, "main"))
+    template = (FOLDER / f"starters/{subject}.txt").read_text(encoding="utf-8")
+    if "__main__" not in template:
+        template += "\n\n" + (FOLDER / "starters/main.txt").read_text(encoding="utf-8")
     return re.sub(r"^# copy: (.+)", copy, template, flags=re.MULTILINE)

@@ -20,7 +20,7 @@ def sections(page: str) -> dict[str, str]:
 
 def titles(subject: str) -> dict[str, str]:
     """Return the title of each stage by its label.  A label is a number such as 4, or that of a step such as 5a."""
-    return dict(heading.split(". ", 1) for heading in list(sections(f"{subject}.md"))[1:])
+    return dict(heading.split(". ", 1) for heading in sections(f"{subject}.md") if heading[0].isdigit())
 
 
 def labels(subject: str, stage: str | None) -> list[str]:
@@ -29,8 +29,11 @@ def labels(subject: str, stage: str | None) -> list[str]:
 
 
 def introduction(subject: str) -> str:
-    title, text = next(iter(sections(f"{subject}.md").items()))
-    return laid_out(title, text) + "\n\n" + laid_out("Your program", sections("README.md")["Your program"])
+    """Return the top of a subject's page, and how the program is run.  If the page does not say that, the README does."""
+    own = sections(f"{subject}.md")
+    title = next(iter(own))
+    program = own.get("Your program") or sections("README.md")["Your program"]
+    return laid_out(title, own[title]) + "\n\n" + laid_out("Your program", program)
 
 
 def task(subject: str, label: str) -> str:

@@ -9,8 +9,8 @@ import pytest
 from mini_infra.learn.builds import log, redis, tasks
 from mini_infra.learn.builds.cluster import Cluster, Options, Stage
 from mini_infra.learn.builds.failure import Failure
+from mini_infra.learn.builds.lanes import Lanes, evidence_of
 from mini_infra.learn.builds.node import members_of
-from mini_infra.learn.builds.page import Page
 from mini_infra.learn.builds.report import report
 from tests.learn.builds.checking import PYTHON, build
 from tests.learn.nano.rules import FOLDER
@@ -81,7 +81,8 @@ async def test_the_report_shows_another_nodes_traceback_despite_resets_and_a_flo
     for byte in RESET + TRACEBACKS[words].encode() + b"\n":
         cluster.nodes[0].output.receive(bytes([byte]))
     cluster.nodes[0].output.receive(flood + RESET)
-    text = report(cluster, Failure(2, sent="long " * 200, expected="long " * 200, received="long " * 200))
+    cluster.log.add("failure", [], cluster.rule)
+    text = report(evidence_of(cluster, Failure(2, sent="long " * 200, expected="long " * 200, received="long " * 200)))
     assert all(each in text for each in ("Node 0 has printed a traceback", *words)), text
     assert "heartbeat" not in text and len(text.splitlines()) < 20
     assert words[1] in cluster.log.as_text() and "entries of the busiest nodes are left out" in cluster.log.as_text()
@@ -95,7 +96,7 @@ async def test_the_page_marks_the_last_attempt_of_the_lost_write_and_output_stay
         cluster.log.add("request", [0], f"GET {number} <value>")
     cluster.log.add("request", [2], "SET key <value>")  # no retry, because it comes after a read
     cluster.log.add("failure", [], cluster.rule)
-    page = Page(cluster, Failure(0, "<value>", sent="to node 0: GET 500 <value>", received="<img src=x>"))
+    page = Lanes(cluster, Failure(0, "<value>", sent="to node 0: GET 500 <value>", received="<img src=x>"))
     html = page.html()
     assert "<b>The failed request</b><br>GET 500 " in html
     assert page.write is attempts[1] and html.count("<b>The lost write</b><br>SET key <mark>&lt;value&gt;</mark>") == 1
