@@ -3,6 +3,7 @@
 SOLUTIONS = {
     "redis": "nano_redis.py",
     "kv": "nano_dynamo.py",
+    "raft": "nano_raft.py",
     "kafka": "nano_kafka.py",
 }
 """The subjects, and the one-file server of each.  A subject has its tasks in NAME.md, and its checks in NAME.py."""

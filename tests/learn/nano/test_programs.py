@@ -20,6 +20,7 @@ SERVERS = {  # the number of nodes, and what the printed commands must show
     "lb": (4, ["OK from backend", "Internal Server Error"]),
     "dynamo": (5, ["300 Multiple", '["eggs", "milk"]']),
     "rabbit": (1, ["pack order 1"]),
+    "raft": (3, ["hello\n", "term "]),
     "kafka": (4, ["3 brokers", "9\n10\n"]),
 }
 STARTS = [b"", b"*1\r\n$", b"AMQP\0\0\x09\x01", b"\0\0\0\x20\0\0\0\x03", b"PUT / HTTP/1.1\r\nContent-Length: "]
