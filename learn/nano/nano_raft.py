@@ -114,7 +114,7 @@ class Log:
         return index <= self.base or (index <= self.last_index and self.term_at(index) == term)
 
     def merge(self, previous: int, entries: list[Json]) -> None:
-        """Put entries behind the index `previous`.  Only a conflict removes ours: a shorter message may be an old one."""
+        """Put entries after the index `previous`.  Only a conflict removes ours: a shorter message may be an old one."""
         for index, entry in enumerate(entries, start=previous + 1):
             if not self.has(index, entry["term"]):
                 del self.entries[index - self.base - 1 :]
@@ -297,7 +297,7 @@ class Raft:
             self.refuse(message)
             return
         self.log.merge(previous, message["entries"])
-        matched = previous + len(message["entries"])  # what we have behind this may differ from the leader's log
+        matched = previous + len(message["entries"])  # what we have after this may differ from the leader's log
         self.commit_index = max(self.commit_index, min(message["leader_commit"], matched))
         self.send(message["from"], "append_entries_reply", success=True, match_index=matched)
 

@@ -92,7 +92,7 @@ class Cluster:
             self.step(node, "start")
 
     def kill_and_restart(self, node: int) -> None:
-        """Give a node a new process.  Random runs only send `start`, which is a thousand times faster."""
+        """Give a node a new process.  Random runs only send `start`, which is much faster."""
         self.programs[node].stop()
         self.step(node, "start")
 

@@ -24,7 +24,7 @@ def evidence(failed: FailedRun, run: str, passed: Sequence[str], command: Sequen
         outputs[node].receive(b"".join(step.printed for step in steps))
         outputs[node].end()
 
-    details = {"run": run.strip()}
+    details = {"found in": run.strip()}
     last = cluster.steps[-1]
     if not failed.ending:
         details[f"step {len(failed.positions)}"] = f"Node {last.node} gets {describe(last.event)}."

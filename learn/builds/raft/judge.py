@@ -39,7 +39,7 @@ def has(log: list[Entry], position: Position) -> bool:
 
 
 def merged(log: list[Entry], previous: int, entries: list[Entry]) -> list[Entry]:
-    """Return a follower's log after it has accepted entries behind the index `previous`."""
+    """Return a follower's log after it has accepted entries after the index `previous`."""
     if log[previous : previous + len(entries)] == entries:
         return log
     return log[:previous] + entries
@@ -143,7 +143,7 @@ class Judge:
         if message.kind == "append_entries":
             own = node.log[message.position.log_index :][: len(message.entries)]
             if not has(node.log, message.position) or message.entries != own:
-                sent = f"It sends entries of the terms {terms_of(message.entries)} behind {message.position}."
+                sent = f"It sends entries of the terms {terms_of(message.entries)} after {message.position}."
                 raise Violation(Rule.OWN_LOG, f"{sent} Its saved log has the terms {terms_of(node.log)}.")
             self.check_committed(node, message.leader_commit, f"It sends leader_commit {message.leader_commit}")
 
@@ -248,7 +248,7 @@ class Judge:
         if node.snapshot_index != before.snapshot_index:
             kept = terms_of(node.log[node.snapshot_index :])
             right = terms_of(allowed_logs[0][node.snapshot_index :])
-            raise Violation(Rule.SNAPSHOT, f"Behind the snapshot, its saved log has the terms {kept}, and not {right}.")
+            raise Violation(Rule.SNAPSHOT, f"After the snapshot, its saved log has the terms {kept}, and not {right}.")
         change = f"Its saved log had the terms {terms_of(before.log)}, and now has {terms_of(node.log)}."
         if node.role != "leader":
             raise Violation(Rule.MERGE, f"{change} It must have {terms_of(allowed_logs[0])}, with the same commands.")
@@ -291,6 +291,5 @@ class Judge:
         if len(holders) < self.majority:
             known = f"By the replies of term {node.term}, only {holders} of {len(self.nodes)} nodes have that entry."
             raise Violation(Rule.COMMIT, f"{claim}. {known}")
-        raise Violation(
-            Rule.FIGURE_8, f"{claim}. That entry is of term {own.term}, and the node leads term {node.term}."
-        )
+        missing = f"No entry of its own term {node.term} is on a majority yet"
+        raise Violation(Rule.FIGURE_8, f"{claim}, of term {own.term}. {missing}, so a later leader may replace it.")

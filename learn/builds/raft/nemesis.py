@@ -3,6 +3,7 @@
 Each run draws its own rates.  Some bugs need a storm of elections, and others need a leader that lasts.
 """
 
+from collections.abc import Callable
 from random import Random
 
 from .cluster import Cluster, Level
@@ -22,7 +23,7 @@ class Nemesis:
         self.loss_rate = random.choice([0, 0.05, 0.2])
         self.shortening_rate = random.choice([0, 0.4])
         self.reordering = random.choice([1, 4, 12])  # the next message is one of so many oldest ones
-        actions = [
+        actions: list[tuple[Callable[[], None], Level, list[float]]] = [
             # the action, the first stage that has it, and the weights of which a run draws one
             (self.deliver, Level.VOTES, [100]),
             (self.deliver_old, Level.VOTES, [2, 12]),

@@ -31,7 +31,7 @@ class Rule(StrEnum):
     APPLY_COMMITTED = "State Machine Safety: a node applies only committed entries (§5.4.3)."
     APPLY_IN_ORDER = "A node applies each entry once, in the order of the log (Figure 2)."
     DURABLE = "A node saves its term and its vote in the step that changes them (Figure 2, persistent state)."
-    SNAPSHOT = "A snapshot stands for the applied entries, and the log keeps those behind it (§7)."
+    SNAPSHOT = "A snapshot stands for the applied entries, and the log keeps those after it (§7)."
     OLD_SNAPSHOT = "A snapshot never replaces a later one (§7)."
 
     NOT_LEADER = "A node that does not lead refuses a client's request (§8)."

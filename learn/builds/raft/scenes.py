@@ -29,7 +29,7 @@ def elect(cluster: Cluster, candidate: int, voters: Sequence[int]) -> None:
 
 
 def replicate(cluster: Cluster, leader: int, followers: Sequence[int], up_to: int | None = None) -> None:
-    """Let a leader talk to some followers until they have its log.  The entries behind `up_to` never arrive."""
+    """Let a leader talk to some followers until they have its log.  The entries after `up_to` never arrive."""
     state = cluster.nodes[leader]
     for _ in range(heartbeats_allowed(state)):
         is_done = all(cluster.nodes[node].log[:up_to] == state.log[:up_to] for node in followers)
@@ -306,8 +306,9 @@ def alone(cluster: Cluster) -> None:
 
 
 def far_behind(cluster: Cluster) -> None:
-    """A follower misses 120 writes, and its leader changes."""
+    """A follower misses 60 writes, and its leader changes."""
     elect(cluster, 0, [1])
-    for _ in range(120):
-        commit(cluster, 0, [1])
+    for _ in range(60):
+        cluster.write(0)
+    replicate(cluster, 0, [1])
     calm(cluster, [1, 2])

@@ -22,7 +22,7 @@ def content_of(message: Message) -> str:
         case "request_vote_reply":
             content = "granted" if message.is_yes else "refused"
         case "append_entries":
-            content = f"{terms_of(message.entries)} behind {message.position}, commit {message.leader_commit}"
+            content = f"{terms_of(message.entries)} after {message.position}, commit {message.leader_commit}"
         case "install_snapshot":
             content = f"up to {message.position}"
         case _:

@@ -11,6 +11,9 @@ from itertools import cycle, islice
 import confluent_kafka
 import pika
 import pytest
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from tests.effort import THOROUGH
 from tests.learn.nano.cluster import HOST, Cluster, Load, request, run
@@ -142,3 +145,28 @@ def test_kafka_keeps_each_acknowledged_record_once_and_a_group_reads_them_all(tm
     assert seen <= set(enumerate(values))
     assert values == sorted(set(values))
     print(f"\nkafka: {len(acknowledged)} acknowledged")
+
+
+def test_raft_applies_each_acknowledged_write_once_although_its_leaders_fail(tmp_path):
+    def ask(node, *words):
+        options = {"protocol": 2, "socket_timeout": 10, "decode_responses": True, "retry": Retry(NoBackoff(), 0)}
+        with suppress(redis.RedisError), redis.Redis(HOST, cluster.ports[node], **options) as client:
+            return client.execute_command(*words)
+
+    def write(number):
+        return ask([node for node in range(3) if node != victim][number % 2], "RPUSH", "numbers", number)
+
+    victim = None
+    with Cluster("raft", tmp_path, 3) as cluster:
+        with Load(write, threads=4) as load:
+            for _, kind in faults("kill", "freeze"):
+                load.goes_on()
+                victim, *_ = until(lambda: [node for node in range(3) if "leader" in (ask(node, "ROLE") or [])])
+                with cluster.fault(kind, victim):
+                    load.goes_on(60)  # so the others take a snapshot meanwhile
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start(0, 1, 2)
+        numbers = list(map(int, until(lambda: ask(0, "LRANGE", "numbers", 0, -1))))
+    assert len(numbers) == len(set(numbers)) and set(load.done) <= set(numbers)
+    print(f"\nraft: {len(load.done)} writes were acknowledged, and {len(load.failed)} were not")

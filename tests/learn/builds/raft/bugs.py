@@ -76,7 +76,7 @@ FURTHER = [
     Bug("the result is the index", 4, Rule.RESULT, '"result": result', '"result": self.last_applied'),
     Bug("match indexes outlive their term", 4, Rule.COMMIT, "self.match_index = ", "self.match_index = self.match_index or "),
     Bug("the vote is not saved", 5, Rule.DURABLE, '"voted_for": self.voted_for, ', ""),
-    Bug("a snapshot drops the entries behind it", 7, Rule.SNAPSHOT,
+    Bug("a snapshot drops the entries after it", 7, Rule.SNAPSHOT,
         "self.log.compact(index,", "self.log.entries = []; self.log.compact(index,"),
     Bug("a snapshot keeps stale entries", 7, Rule.SNAPSHOT, " if self.has(index, term) else []", ""),
     Bug("a single node waits for votes", 8, Rule.PROGRESS, "self.count_vote(self.id)", "self.votes.add(self.id)"),

@@ -1,0 +1,73 @@
+"""The checks of `mini build raft` are sharp and fair, and a failure shrinks."""
+
+from dataclasses import replace
+from itertools import product
+
+import pytest
+
+from mini_infra.learn.builds.raft.rules import Rule
+from mini_infra.learn.builds.raft.shrinking import replay, shrink
+from mini_infra.learn.builds.raft.stages import STAGES, runs_of
+from tests.effort import THOROUGH
+from tests.learn.builds.raft import other_raft
+from tests.learn.builds.raft.bugs import CLASSIC, FURTHER
+from tests.learn.builds.raft.in_process import first_failure, raft_in
+from tests.learn.builds.raft.other_raft import Choices
+
+LATE_APPEND = CLASSIC[2]
+
+
+def failure_of(bug, seed, **changes):
+    stage = replace(STAGES[bug.stage - 1], **changes)
+    return first_failure(raft_in(bug.planted()), stage, runs_of(stage, seed))
+
+
+def lines_of(failed):
+    return [(step.node, step.line, step.answer_line) for step in failed.cluster.steps]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", CLASSIC, ids=str)
+def test_a_classic_bug_fails_on_ten_seeds_and_shrinks_to_30_steps(bug):
+    failures = [failure_of(bug, seed) for seed in range(10)]
+    assert [failed.violation.rule for failed in failures] == [bug.rule] * 10
+    assert all(lines_of(failed) == lines_of(failures[0]) for failed in failures)  # a scene has found it
+    shrunk = shrink(failures[0], lambda best: THOROUGH or len(best.positions) > 30)
+    assert shrunk.violation.rule == bug.rule and len(shrunk.positions) <= 30
+    print(f"\n{bug}: {len(shrunk.positions)} steps")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", FURTHER, ids=str)
+def test_a_bug_is_reported_with_its_rule(bug):
+    assert failure_of(bug, 1).violation.rule == bug.rule
+
+
+def test_each_rule_of_raft_has_a_bug():
+    about_the_process = {Rule.RUNNING, Rule.ANSWER, Rule.FORMAT, Rule.DETERMINISM}  # see test_programs.py
+    assert {bug.rule for bug in CLASSIC + FURTHER if bug.planted()} == set(Rule) - about_the_process
+
+
+def test_a_seed_decides_a_random_run():
+    first, again, other = [lines_of(failure_of(LATE_APPEND, seed, scenes={})) for seed in (1, 1, 2)]
+    assert first == again != other
+
+
+def test_a_random_run_replays_exactly_and_shrinks():
+    failed = failure_of(LATE_APPEND, 1, scenes={})
+    assert lines_of(replay(failed, omitted=[])) == lines_of(failed)
+    assert shrink(failed, lambda _: False) is failed
+    assert len(shrink(failed, lambda _: True).positions) <= 12 < len(failed.positions)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stage", STAGES, ids=lambda stage: stage.level.name)
+def test_other_right_designs_pass(stage, monkeypatch):
+    designs = [Choices(), Choices(no_op=True, batch_size=3, hints=True, eager=True, skips_applied=False)]
+    if THOROUGH:
+        either = (False, True)
+        designs = [Choices(*values) for values in product(either, (1, 100), either, either, either, either)]
+    for seed, choices in enumerate(designs):
+        monkeypatch.setattr(other_raft.Raft, "choices", choices)
+        failed = first_failure(other_raft.Raft, stage, runs_of(replace(stage, random_runs=2), seed))
+        assert failed is None, (choices, failed.violation.problem)
