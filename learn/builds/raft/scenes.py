@@ -181,6 +181,14 @@ def voter_restarts(cluster: Cluster) -> None:
     campaign(cluster, 1, [2])
 
 
+def leader_restarts(cluster: Cluster) -> None:
+    """A leader restarts, and gets its votes and replies again."""
+    elect(cluster, 0, [1, 2])
+    commit(cluster, 0, [1, 2])
+    cluster.kill_and_restart(0)
+    deliver_all_again(cluster)
+
+
 def all_restart(cluster: Cluster) -> None:
     """All nodes restart after a write."""
     elect(cluster, 0, [1])

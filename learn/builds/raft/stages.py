@@ -33,7 +33,7 @@ STAGES = [
         {scenes.bare_majority: 4, scenes.unchecked_entries: 3, scenes.figure_8: 3, scenes.late_acknowledgement: 5},
         20,
     ),
-    Stage(Level.RESTARTS, {scenes.voter_restarts: 3, scenes.all_restart: 3}, 16),
+    Stage(Level.RESTARTS, {scenes.voter_restarts: 3, scenes.leader_restarts: 3, scenes.all_restart: 3}, 16),
     Stage(Level.CLIENTS, {scenes.retries: 3, scenes.deposed_leader: 3, scenes.read_at_new_leader: 3}, 16),
     Stage(
         Level.SNAPSHOTS,

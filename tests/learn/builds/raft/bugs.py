@@ -75,6 +75,7 @@ FURTHER = [
         "result = self.machine", 'self.waiting.add(command["id"]); result = self.machine'),
     Bug("the result is the index", 4, Rule.RESULT, '"result": result', '"result": self.last_applied'),
     Bug("match indexes outlive their term", 4, Rule.COMMIT, "self.match_index = ", "self.match_index = self.match_index or "),
+    Bug("a follower counts votes", 5, Rule.MAJORITY, 'self.role == "candidate" and ', ""),
     Bug("the vote is not saved", 5, Rule.DURABLE, '"voted_for": self.voted_for, ', ""),
     Bug("a snapshot drops the entries after it", 7, Rule.SNAPSHOT,
         "self.log.compact(index,", "self.log.entries = []; self.log.compact(index,"),

@@ -15,10 +15,10 @@ class InProcess:
 
     def ask(self, line):
         event = json.loads(line)
-        if event["type"] == "start":
-            self.raft = self.raft_class(event["id"], event["members"], event["saved"])
-            return "{}"
         try:
+            if event["type"] == "start":
+                self.raft = self.raft_class(event["id"], event["members"], event["saved"])
+                return "{}"
             return json.dumps(self.raft.step(event))
         except Exception as error:
             raise Violation(Rule.RUNNING, repr(error)) from error
