@@ -1,6 +1,7 @@
 """`mini build`: a learner writes a whole server, and a black-box checker tries it stage by stage.  See README.md."""
 
 SOLUTIONS = {
+    "lb": "nano_lb.py",
     "redis": "nano_redis.py",
     "kv": "nano_dynamo.py",
     "kafka": "nano_kafka.py",

@@ -1,6 +1,8 @@
 """What a stage works with: the learner's nodes, the faults that it can inject, and ways to wait."""
 
 import asyncio
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -12,6 +14,7 @@ from lab.processes.child import reserved_port
 
 from .failure import Failure, NoReply, Retriable
 from .log import Log
+from .names import Names
 from .network import Network
 from .node import HOST, Node
 from .output import Output
@@ -21,6 +24,9 @@ T = TypeVar("T")
 START_S, REPLY_S, EVENTUALLY_S = 10, 10, 20
 QUICK_REPLY_S = 1.5  # in the first stages, where a missing reply is the usual mistake
 POLL_S = 0.03
+LARGEST_BYTES = 1_000_000  # of a value, a record or a body, in all tasks
+SIZES = (1, 5000, 70_000, LARGEST_BYTES)  # beyond the usual buffers of 4 KB and 64 KB
+STARTS = "The program starts, and listens on its port."
 
 
 class Stage(NamedTuple):
@@ -29,30 +35,58 @@ class Stage(NamedTuple):
     check: Callable[["Cluster"], Coroutine[Any, Any, str | None]]
     nodes: int
     reply_s: float = REPLY_S
+    backends: int = 0  # further nodes, which the check plays; such a check starts the program itself
+
+
+class Faults(NamedTuple):
+    """The faults that are active from a moment on."""
+
+    time_s: float
+    states: list[str]  # of each node, such as "healthy" or "dead"
+    links: dict[tuple[int, ...], str]  # such as "cut", for each link that has a fault of its own
+
+    def __str__(self) -> str:
+        names: dict[tuple[str, str], list[str]] = defaultdict(list)
+        for node, state in enumerate(self.states):
+            if state != "healthy":
+                names["node", state].append(str(node))
+        for (one, other), state in sorted(self.links.items()):
+            names["link", state].append(f"{one}-{other}")
+        return "; ".join(f"{noun} {', '.join(each)} {state}" for (noun, state), each in names.items()) or "none"
 
 
 class Cluster:
     """The nodes of one stage, with empty folders in `root` and a relay on each link.  `cleanup` ends nodes and relays."""
 
     def __init__(self, stage: Stage, options: Options, root: Path, cleanup: ExitStack) -> None:
-        self.log, self.cleanup, self.seed = Log(), cleanup, options.seed
-        self.rules: list[str] = []
-        self.events: list[str] = []  # what the checker has done to the nodes
+        self.log = Log()
+        self.cleanup = cleanup
+        self.seed = options.seed
         self.random = Random(options.seed)
-        self.start_s, self.reply_s = START_S * options.timeout_factor, stage.reply_s * options.timeout_factor
+        self.draw = Names(self.random).draw
+        self.start_s = START_S * options.timeout_factor
+        self.reply_s = stage.reply_s * options.timeout_factor
         self.eventually_s = EVENTUALLY_S * options.timeout_factor
+        self._command = options.command
+
         self.all = range(stage.nodes)
-        self.ports = [reserved_port(cleanup) for _ in self.all]
-        self._network, self._isolated = Network(self.ports, cleanup), set[int]()
-        self.nodes: list[Node] = []
-        for index, port in enumerate(self.ports):
-            (folder := root / f"node-{index}").mkdir()
-            peers = [self.peer_port(index, other) for other in self.all]
-            command = [*options.command, *map(str, ["--port", port, "--dir", folder, "--peers", *peers])]
-            self.nodes.append(Node(index, port, folder, command, Output(self.log, index)))
-            cleanup.callback(self.nodes[index].kill)
-        self.states = [(0.0, ["healthy" for _ in self.all])]  # the time of each fault, and all nodes' states after it
-        self.rule = "The program starts, and listens on its port."
+        self.with_backends = range(stage.nodes + stage.backends)
+        self.backend_states = dict.fromkeys(self.with_backends[stage.nodes :], "healthy")
+        self.ports = [reserved_port(cleanup) for _ in self.with_backends]
+        self._network = Network(self.ports[: stage.nodes], cleanup)
+        self._isolated: set[int] = set()
+        self._link_faults: dict[tuple[int, ...], str] = {}
+        self.nodes = [
+            Node(index, self.ports[index], root / f"node-{index}", Output(self.log, index)) for index in self.all
+        ]
+        for node in self.nodes:
+            node.folder.mkdir()
+            cleanup.callback(node.kill)
+
+        self.events: list[str] = []  # what the checker has done to the nodes
+        self.history = [Faults(0, ["healthy" for _ in self.with_backends], {})]
+        self.rules: list[str] = []
+        self.rule = STARTS
 
     @property
     def rule(self) -> str:
@@ -69,17 +103,29 @@ class Cluster:
         """Return a generator that depends only on the seed and `purpose`.  `random` also depends on retries and timing."""
         return Random(f"{self.seed} {purpose}")
 
-    def draw(self, prefix: str) -> str:
-        """Return a new key or value, which the program cannot know in advance."""
-        return f"{prefix}-{self.random.getrandbits(40):010x}"
+    def draw_bytes(self, size: int) -> bytes:
+        """Return so many bytes.  They begin with a new name, for the report, and go on with line ends and drawn bytes."""
+        start = self.draw("bytes").encode().ljust(100, b".") + b"\r\n\r\n"
+        return (start + self.random.randbytes(size))[:size]
 
     def peer_port(self, source: int, target: int) -> int:
-        return self.ports[target] if source == target else self._network.relays[source, target].port
+        """Return the port at which one node reaches another."""
+        relay = self._network.relays.get((source, target))
+        return relay.port if relay else self.ports[target]
 
     def state_of(self, index: int) -> str:
+        """Return "healthy", or the fault that a node has now."""
+        if index in self.backend_states:
+            return self.backend_states[index]
         if index not in self._network.running:
             return "dead"
-        return "frozen" if self.nodes[index].is_frozen else "isolated" if index in self._isolated else "healthy"
+        if self.nodes[index].is_frozen:
+            return "frozen"
+        return "isolated" if index in self._isolated else "healthy"
+
+    def faults_at(self, time_s: float) -> Faults:
+        """Return the faults that were active at a time of the log."""
+        return self.history[bisect_right(self.history, time_s, key=lambda faults: faults.time_s) - 1]
 
     def is_healthy(self, index: int) -> bool:
         return self.state_of(index) == "healthy"
@@ -88,17 +134,22 @@ class Cluster:
         """Record what the checker has done to these nodes.  A `{}` in the text becomes their names."""
         self.events.append(text.replace("{}", f"node {'+'.join(map(str, indexes))}"))
         entry = self.log.add("fault", indexes, self.events[-1])
-        self.states.append((entry.time_s, [self.state_of(index) for index in self.all]))
+        states = [self.state_of(index) for index in self.with_backends]
+        self.history.append(Faults(entry.time_s, states, dict(self._link_faults)))
 
     # -- faults
 
-    async def start(self, *indexes: int) -> None:
+    async def start(self, *indexes: int, flags: Sequence[str] = ()) -> None:
         """Start nodes on the folders that they have, and wait until they listen."""
         for index in indexes:
-            self.nodes[index].start()
+            node = self.nodes[index]
+            peers = [str(self.peer_port(index, other)) for other in self.with_backends]
+            node.start([*self._command, "--port", str(node.port), "--dir", str(node.folder), *flags, "--peers", *peers])
         self._network.running.update(indexes)
         self._network.adjust()
-        if self.events:
+        if flags:
+            self.note("started {} with " + " ".join(flags), *indexes)
+        elif self.events:
             self.note("restarted {}", *indexes)
         advice = "If it is only slow, compile it first, or use --timeout-factor."
         await self._wait_for_ports(indexes, True, f"does not listen on {{}} after {self.start_s:g} s. {advice}")
@@ -132,19 +183,29 @@ class Cluster:
 
     def cut(self, one: int, other: int) -> None:
         """Hold all bytes between two nodes.  Both still reach the others."""
+        self._link_faults[min(one, other), max(one, other)] = "cut"
         self.note(f"cut the link {one}-{other}", one, other)
         self._network.cut.add(frozenset((one, other)))
         self._network.adjust()
 
     def delay(self, one: int, other: int, seconds: float) -> None:
-        """Delay all bytes between two nodes, in each direction."""
-        self.note(f"delayed the link {one}-{other} by {seconds:g} s", one, other)
+        """Delay all bytes between two nodes, in each direction.  0 seconds end a delay."""
+        link = (min(one, other), max(one, other))
+        if seconds:
+            self._link_faults[link] = f"delayed by {seconds:g} s"
+            self.note(f"delayed the link {one}-{other} by {seconds:g} s", one, other)
+        else:
+            del self._link_faults[link]
+            self.note(f"ended the delay of the link {one}-{other}", one, other)
         self._network.delays_s[frozenset((one, other))] = seconds
         self._network.adjust()
 
     def heal(self) -> None:
         """End all network partitions, cuts and delays.  The bytes that were held arrive now."""
-        self._isolated, self._network.cut, self._network.delays_s = set(), set(), {}
+        self._isolated.clear()
+        self._link_faults.clear()
+        self._network.cut.clear()
+        self._network.delays_s.clear()
         self._network.adjust()
         self.note("healed the network")
 
@@ -182,10 +243,19 @@ async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
 
 
 class Load:
-    """Clients that keep writing during an `async with` block.  A write may get no reply, but not a wrong one."""
+    """Clients that keep writing during an `async with` block.  They go on `despite` some failures, but not others."""
 
-    def __init__(self, cluster: Cluster, write: Callable[[], Awaitable[object]], clients: int = 3) -> None:
-        self._cluster, self._write, self._clients = cluster, write, clients
+    def __init__(
+        self,
+        cluster: Cluster,
+        write: Callable[[], Awaitable[object]],
+        clients: int = 3,
+        despite: tuple[type[Failure], ...] = (NoReply, Retriable),
+    ) -> None:
+        self._cluster = cluster
+        self._write = write
+        self._clients = clients
+        self._despite = despite
         self._successes = 0
         self._last_failure = Failure()
 
@@ -205,7 +275,7 @@ class Load:
             try:
                 await self._write()
                 self._successes += 1
-            except (NoReply, Retriable) as failure:
+            except self._despite as failure:
                 self._last_failure = failure
             await asyncio.sleep(POLL_S)
 

@@ -2,23 +2,41 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from lab.faults.redis.wire import Streams
+from lab.processes.relays import reset
 
 from .cluster import Cluster
-from .failure import Failure, NoReply
+from .failure import Failure, NoReply, TimedOut
 from .log import TEXT_MAX
 from .node import HOST
 
 T = TypeVar("T")
 REPLY_BYTES_MAX = 4_000_000
+SHOWN_MAX = 90  # bytes
 
 
 def as_text(data: bytes) -> str:
-    """Return bytes as text with escapes, shortened if they are many."""
-    return repr(data[:90])[2:-1] + (f"... ({len(data):,} bytes)" if len(data) > 90 else "")
+    """Return bytes as text, shortened if they are many.  What is not printable UTF-8 becomes an escape."""
+    text = data[:SHOWN_MAX].decode(errors="backslashreplace")
+    text = "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text)
+    if len(data) > SHOWN_MAX:
+        return f"{text[:SHOWN_MAX]}... ({len(data):,} bytes)"
+    return text
+
+
+def first_difference(expected: bytes, received: bytes) -> str:
+    """Return where two long values begin to differ.  Return nothing if they are equal, or if a report shows it anyway."""
+    if expected == received or min(len(expected), len(received)) <= SHOWN_MAX:
+        return ""
+    place = 0
+    while expected[place : place + 1] == received[place : place + 1]:
+        place += 1
+    right = as_text(expected[place : place + 8]) or "the end"
+    wrong = as_text(received[place : place + 8]) or "the end"
+    return f"after {place:,} bytes: {wrong} in place of {right}"
 
 
 @dataclass
@@ -30,10 +48,11 @@ class Reply(Generic[T]):
     received: str
     raw: bytes
     value: T
+    notes: dict[str, str] = field(default_factory=dict)  # further lines for the report of a failure
 
     def expect(self, holds: object, expected: str, otherwise: type[Failure] = Failure, write: str = "") -> None:
         if not holds:
-            raise otherwise(self.node, write, sent=self.sent, expected=expected, received=self.received)
+            raise otherwise(self.node, write, sent=self.sent, expected=expected, received=self.received, **self.notes)
 
 
 class RecordingReader(asyncio.StreamReader):
@@ -50,8 +69,11 @@ class RecordingReader(asyncio.StreamReader):
 class Connection:
     """A connection to one node, which the first exchange opens.  At the latest, it is closed with the cluster."""
 
-    def __init__(self, cluster: Cluster, node: int, show: Callable[[bytes], str] = as_text) -> None:
-        self.cluster, self.node, self._show = cluster, node, show
+    def __init__(self, cluster: Cluster, node: int, show: Callable[[bytes], str] = as_text, source: str = HOST) -> None:
+        self.cluster = cluster
+        self.node = node
+        self.source = source  # the client's own address
+        self._show = show
         self._reader = RecordingReader()
         self._writer: asyncio.StreamWriter | None = None
         cluster.cleanup.callback(self.close)
@@ -77,6 +99,7 @@ class Connection:
                     self._writer.write(data[start:end])
                 value = await read((self._reader, self._writer))
         except TimeoutError:
+            kind = TimedOut
             problem = f"There was no complete reply within {self.cluster.reply_s:g} s."
         except (OSError, EOFError):
             problem = "The node has closed the connection." if self._writer else "The node has refused the connection."
@@ -96,8 +119,16 @@ class Connection:
 
     async def _connect(self) -> asyncio.StreamWriter:
         loop, protocol = asyncio.get_running_loop(), asyncio.StreamReaderProtocol(self._reader)
-        transport, _ = await loop.create_connection(lambda: protocol, HOST, self.cluster.ports[self.node])
+        local = None if self.source == HOST else (self.source, 0)
+        port = self.cluster.ports[self.node]
+        transport, _ = await loop.create_connection(lambda: protocol, HOST, port, local_addr=local)
         return asyncio.StreamWriter(transport, protocol, self._reader, loop)
+
+    def reset(self) -> None:
+        """End the connection with a TCP reset."""
+        if self._writer:
+            reset(self._writer)
+        self.close()
 
     def close(self) -> None:
         """Close the connection.  A later exchange opens a new one."""

@@ -9,7 +9,9 @@ class Failure(Exception):
 
     def __init__(self, node: int | None = None, write: str = "", **details: str) -> None:
         super().__init__(details)
-        self.node, self.write, self.details = node, write, details
+        self.node = node
+        self.write = write
+        self.details = details
 
 
 class Retriable(Failure):
@@ -18,3 +20,7 @@ class Retriable(Failure):
 
 class NoReply(Failure):
     """A connection has ended or timed out, so the request may or may not have had its effect."""
+
+
+class TimedOut(NoReply):
+    """The connection has stayed open, but no complete reply has come in time."""

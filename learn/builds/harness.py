@@ -37,7 +37,8 @@ async def check_and_watch(stage: Stage, cluster: Cluster, show_rule: Callable[[s
     """Run the check of a stage, and meanwhile watch the processes.  Raises Failure."""
 
     async def check() -> str | None:
-        await cluster.start(*cluster.all)
+        if not stage.backends:
+            await cluster.start(*cluster.all)
         return await stage.check(cluster)
 
     checking = asyncio.create_task(check())
@@ -56,7 +57,8 @@ async def check_and_watch(stage: Stage, cluster: Cluster, show_rule: Callable[[s
         cluster.log.add("failure", [] if failure.node is None else [failure.node], cluster.rule)
         await asyncio.sleep(WATCH_S)  # a crashing program closes its sockets before it prints why
         if broken := broken_node(cluster):
-            failure.node, failure.details = broken.node, failure.details | broken.details
+            failure.node = broken.node
+            failure.details |= broken.details
         raise
     finally:
         checking.cancel()

@@ -16,7 +16,7 @@ TEXT_MAX = 1000
 
 @dataclass(slots=True, eq=False)
 class Entry:
-    """One event.  Only a request has the last three fields."""
+    """One event.  Only a request has the last four fields."""
 
     time_s: float
     kind: Kind
@@ -25,6 +25,7 @@ class Entry:
     reply: str = "(still waiting)"
     reply_time_s: float | None = None
     is_answered: bool = False
+    caller: int | None = None  # the node that has sent the request, if it was not a client
 
     @property
     def who(self) -> str:

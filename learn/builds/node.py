@@ -24,13 +24,16 @@ PROCESSES_MAX = 100
 class Node:
     """Starts, freezes and kills the program, and reads its output.  Use it on a running event loop."""
 
-    def __init__(self, index: int, port: int, folder: Path, command: Sequence[str], output: Output) -> None:
-        self.index, self.port, self.folder, self.command, self.output = index, port, folder, command, output
+    def __init__(self, index: int, port: int, folder: Path, output: Output) -> None:
+        self.index = index
+        self.port = port
+        self.folder = folder
+        self.output = output
         self.process: subprocess.Popen[bytes] | None = None
         self.is_frozen, self._output_bytes = False, 0
         self._cleanup = ExitStack()
 
-    def start(self) -> None:
+    def start(self, command: Sequence[str]) -> None:
         """Start the program, without waiting until it listens.  Raises Failure."""
         loop, (reading, writing) = asyncio.get_running_loop(), os.pipe()
         lifeline = Lifeline(signal.SIGKILL, whole_group=True)
@@ -41,7 +44,7 @@ class Node:
         loop.add_reader(reading, self._read_output, reading)
         try:
             self.process = subprocess.Popen(
-                self.command,
+                command,
                 stdin=subprocess.DEVNULL,
                 stdout=writing,
                 stderr=writing,
@@ -51,7 +54,7 @@ class Node:
             )
         except OSError as error:
             advice = "A script needs its interpreter before it, such as python3."
-            raise Failure(problem=f"{self.command[0]} cannot be run: {error.strerror}. {advice}") from None
+            raise Failure(problem=f"{command[0]} cannot be run: {error.strerror}. {advice}") from None
         finally:
             os.close(writing)
 

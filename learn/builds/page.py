@@ -1,4 +1,4 @@
-"""The page of a failure: the broken rule, the details, and the sections of the harness.  It has no script, and loads nothing."""
+"""The page of a failure: the broken rule, the details, and the sections of the harness.  It has no script."""
 
 from html import escape
 from pathlib import Path

@@ -17,7 +17,8 @@ def starter(subject: str) -> str:
     source, definitions = solution(subject), {}
     for node in ast.parse(source).body:
         name = ast.unparse(node.targets[0]) if isinstance(node, ast.Assign) else getattr(node, "name", "")
-        definitions[name] = "\n".join(source.splitlines()[node.lineno - 1 : node.end_lineno])
+        first_line = min(each.lineno for each in [node, *getattr(node, "decorator_list", [])])
+        definitions[name] = "\n".join(source.splitlines()[first_line - 1 : node.end_lineno])
 
     def copy(line: re.Match[str]) -> str:
         return "\n\n\n".join(definitions[name] for name in line[1].split())

@@ -7,7 +7,7 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from lab.processes import kafka_nodes, kv, redis
+from lab.processes import kafka_nodes, kv, lb, redis
 from lab.processes.child import free_port
 
 HOST = "127.0.0.1"
@@ -70,7 +70,38 @@ def kvstore(index, folder, peers):
         asyncio.run(serve())
 
 
+def haproxy(index, folder, peers, layer, algorithm, weights=None):
+    balance = {"round_robin": "roundrobin", "least_connections": "leastconn", "ip_hash": "source"}
+    lines = [
+        "global",
+        "tune.bufsize 1100000",  # only a request that fits into one buffer is retried
+        "listen pool",
+        f"bind {HOST}:{peers[index]}",
+        f"balance {balance[algorithm.removeprefix('weighted_')]}",
+        "hash-type consistent",
+        f"retries {len(peers) - 2}",
+        "option redispatch 1",
+    ]
+    if layer == 4:
+        lines += ["mode tcp"]
+    else:
+        lines += [
+            "mode http",
+            "timeout server 3s",
+            "option forwardfor",
+            "option http-buffer-request",
+            "retry-on conn-failure empty-response response-timeout",
+            "http-request disable-l7-retry if { method POST PATCH }",
+            "option httpchk GET /health",
+            "default-server check inter 1s fall 2 rise 2",
+        ]
+    for port, weight in zip(peers[1:], weights or [1] * len(peers[1:]), strict=True):
+        lines.append(f"server at-{port} {HOST}:{port} weight {weight}")
+    subprocess.run(lb.haproxy_command(folder, "\n".join(lines)))
+
+
 SERVERS = {
+    "haproxy": ("lb", haproxy),
     "redis-server": ("redis", lambda *node: subprocess.run([redis.redis_server_binary(), *redis_directives(*node)])),
     "miniredis": ("redis", lambda *node: subprocess.run(redis.mini_redis_command(*redis_directives(*node)))),
     "kvstore": ("kv", kvstore),
@@ -83,5 +114,9 @@ if __name__ == "__main__":
     parser.add_argument("--port", type=int)
     parser.add_argument("--dir", type=Path)
     parser.add_argument("--peers", type=int, nargs="+")
+    parser.add_argument("--layer", type=int)
+    parser.add_argument("--algorithm")
+    parser.add_argument("--weights", type=int, nargs="+")
     given = parser.parse_args()
-    SERVERS[given.server][1](given.peers.index(given.port), given.dir, given.peers)
+    flags = [given.layer, given.algorithm, given.weights] if given.layer else []
+    SERVERS[given.server][1](given.peers.index(given.port), given.dir, given.peers, *flags)
