@@ -26,6 +26,7 @@ QUICK_REPLY_S = 1.5  # in the first stages, where a missing reply is the usual m
 POLL_S = 0.03
 LARGEST_BYTES = 1_000_000  # of a value, a record or a body, in all tasks
 SIZES = (1, 5000, 70_000, LARGEST_BYTES)  # beyond the usual buffers of 4 KB and 64 KB
+MANY_KEYS = 1100  # so many that a server may compact its log, or send a snapshot in parts
 STARTS = "The program starts, and listens on its port."
 
 
@@ -52,7 +53,7 @@ class Faults(NamedTuple):
                 names["node", state].append(str(node))
         for (one, other), state in sorted(self.links.items()):
             names["link", state].append(f"{one}-{other}")
-        return "; ".join(f"{noun} {', '.join(each)} {state}" for (noun, state), each in names.items()) or "none"
+        return "; ".join(f"{noun} {', '.join(each)} {state}" for (noun, state), each in names.items())
 
 
 class Cluster:
@@ -107,6 +108,10 @@ class Cluster:
         """Return so many bytes.  They begin with a new name, for the report, and go on with line ends and drawn bytes."""
         start = self.draw("bytes").encode().ljust(100, b".") + b"\r\n\r\n"
         return (start + self.random.randbytes(size))[:size]
+
+    def draw_text(self, size: int) -> str:
+        """Return so many characters of ASCII: a new name, a space, and drawn digits."""
+        return f"{self.draw('long')} {self.random.randbytes(size // 2).hex()}"[:size]
 
     def peer_port(self, source: int, target: int) -> int:
         """Return the port at which one node reaches another."""

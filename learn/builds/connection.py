@@ -14,7 +14,7 @@ from .log import TEXT_MAX
 from .node import HOST
 
 T = TypeVar("T")
-REPLY_BYTES_MAX = 4_000_000
+REPLY_BYTES_MAX = 16_000_000
 SHOWN_MAX = 90  # bytes
 
 

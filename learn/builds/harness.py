@@ -9,8 +9,8 @@ from pathlib import Path
 from serving.open_files import allow_many_files
 
 from .cluster import Cluster, Stage
+from .evidence import evidence_of
 from .failure import Failure
-from .lanes import evidence_of
 from .run import Evidence, Options
 
 WATCH_S = 0.1

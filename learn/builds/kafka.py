@@ -115,6 +115,9 @@ async def log(cluster: Cluster) -> None:
     pair = await new_partitions_of_one_leader(cluster, 2)
     for wanted in pair[:1], pair:
         await together([long_poll(wanted), soon(wanted[-1].produce)])
+    cluster.rule = "A record may have 1,000,000 bytes, and a batch may have 1,000 records."
+    await first.produce_each_size()
+    await first.verify()
 
 
 def expect_end(partition: Partition, reply: Response, *names: str) -> None:
@@ -124,12 +127,16 @@ def expect_end(partition: Partition, reply: Response, *names: str) -> None:
 
 
 async def crash(cluster: Cluster) -> str:
-    cluster.rule = "Every acknowledged record keeps its offset through kill -9."
+    cluster.rule = replication.WITHOUT_FAULTS
     partitions = await new_partitions(cluster)
+    await partitions[0].produce_each_size()
+    await verify(partitions)
     for _ in range(2):
+        cluster.rule = "Several clients can write and fetch at the same time."
         async with replication.load_on(partitions) as load:
             await load.progress(30)
             await cluster.kill(*cluster.all)
+        cluster.rule = "Every acknowledged record keeps its offset through kill -9."
         await cluster.start(*cluster.all)
         result = await verify(partitions)
     cluster.rule = "A topic is known after a restart, before a client names it."
@@ -179,12 +186,13 @@ async def idempotence(cluster: Cluster) -> str:
     cluster.rule = "Each producer gets an id of its own, from any broker."
     ids: list[int] = []
     one, other, steady = [await new_producer(broker) for broker in BROKERS]
-    cluster.rule = "A retry of any of a producer's last five batches gets its first offset."
+    cluster.rule = "A batch with the next sequence number of its producer and partition is stored."
     partitions, random, stored = await new_partitions_of_one_leader(cluster, 2), cluster.random_for("workload"), []
     first, batches = partitions[0], [steady.next_batch(partitions[0])]
     for producer, partition in random.sample([(one, first), (other, first), (one, partitions[1])] * 5, 15):
         batch = producer.next_batch(partition, random.randint(1, 3))
         stored.append((partition, batch, await partition.produce(batch)))
+    cluster.rule = "A retry of any of a producer's last five batches gets its first offset."
     await retry_all()
     await verify(partitions)
     cluster.rule = "A batch that skips a sequence number gets error 45."

@@ -6,7 +6,7 @@ A `Partition` is also the model of a log.  It remembers what was sent, and what 
 import struct
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from lab.faults.kafka.wire import batch_of, records_of
 
 from ..nano.nano_kafka import Message
-from .cluster import Cluster, together
+from .cluster import SIZES, Cluster, together
 from .failure import Failure, Retriable
 from .kafka_wire import Response, ask, expect, part, show
 from .node import HOST
@@ -22,6 +22,7 @@ from .node import HOST
 T = TypeVar("T")
 BROKERS = (1, 2, 3)
 EARLIEST, LATEST = -2, -1
+BATCH_RECORDS_MAX = 1000
 
 
 def bootstrap(cluster: Cluster) -> int:
@@ -38,12 +39,20 @@ def node_at(cluster: Cluster, address: Response) -> int:
 
 
 class Batch:
-    """New records.  `producer` is the id, the epoch and the first sequence number of an idempotent producer."""
+    """New records.  `producer` is the id, the epoch and the first sequence number of an idempotent producer.
 
-    def __init__(self, cluster: Cluster, count: int = 2, producer: tuple[int, int, int] = (-1, -1, -1)) -> None:
-        self.values, self.is_idempotent = [cluster.draw("v") for _ in range(count)], producer[2] >= 0
-        self.data = batch_of([value.encode() for value in self.values], int(1000 * time.time()), producer)
-        self.about = show(self.values) + (f" from sequence {producer[2]}" if self.is_idempotent else "")
+    Spaces fill each record up to `size`.  The model ignores them, because the batch's checksum covers them.
+    """
+
+    def __init__(
+        self, cluster: Cluster, count: int = 2, producer: tuple[int, int, int] = (-1, -1, -1), size: int = 0
+    ) -> None:
+        self.values = [cluster.draw("v") for _ in range(count)]
+        self.is_idempotent = producer[2] >= 0
+        self.data = batch_of([value.encode().ljust(size) for value in self.values], int(1000 * time.time()), producer)
+        self.about = show(self.values) if count < 10 else f"[{self.values[0]} and {count - 1} more]"
+        if self.is_idempotent:
+            self.about += f" from sequence {producer[2]}"
 
 
 @dataclass(eq=False)
@@ -53,6 +62,9 @@ class Partition:
     index: int = 0
     committed: set[tuple[int, str]] = field(default_factory=set)  # offsets and values that were acknowledged or fetched
     allowed: Counter[str] = field(default_factory=Counter)  # how often the log may have each value; a retry may add one
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.index}"
 
     @property
     def end(self) -> int:
@@ -67,9 +79,10 @@ class Partition:
 
     async def describe(self, broker: int, in_sync: int | None = None) -> tuple[int, Response]:
         """Return the healthy node that leads according to one broker, and the partition's part of that Metadata."""
-        reply = await ask(self.cluster, broker, "Metadata", topics=[{"name": self.topic}], auto_create=1)
+        reply = await ask(self.cluster, broker, "Metadata", about([self]), topics=[{"name": self.topic}], auto_create=1)
         expect(part(reply, "topics", name=self.topic))
         state, listed = expect(self.within(reply)), [each["node_id"] for each in reply.value["brokers"]]
+        reply.received = state.received
         state.expect(state.value["leader"] in listed, f"a leader that is among the brokers {listed}", Retriable)
         node = node_at(self.cluster, part(reply, "brokers", node_id=state.value["leader"]))
         state.expect(self.cluster.is_healthy(node), f"another leader than node {node}", Retriable)
@@ -124,6 +137,12 @@ class Partition:
         offset: int = reply.value["offset"]
         return offset
 
+    async def produce_each_size(self) -> None:
+        """Write records of each size, and the longest batch.  Together they are more than one fetch asks for."""
+        for size in SIZES:
+            await self.produce(Batch(self.cluster, 1, size=size))
+        await self.produce(Batch(self.cluster, BATCH_RECORDS_MAX))
+
     async def read(self, start: int, end: int) -> list[str]:
         """Return the values from the offset `start` up to `end` or further."""
         values: list[str] = []
@@ -136,7 +155,7 @@ class Partition:
         committed = set(self.committed)
         log = await self.read(0, await self.produce(Batch(self.cluster, 1)) + 1)
         leader = await self.leader()
-        sent = f"to node {leader}: Fetch, for all of partition {self.index} of {self.topic}"
+        sent = f"to node {leader}: Fetch, for all of {self}"
         if lost := sorted(committed - set(enumerate(log))):
             offset, value = lost[0]
             raise Failure(
@@ -155,15 +174,24 @@ class Partition:
 
 def values_from(offset: int, reply: Response) -> list[str]:
     """Return the values of a fetch from an offset that is committed."""
-    offsets = [each for each, _ in reply.value["records"]]
-    is_gapless = offsets and offsets == list(range(offset, offset + len(offsets)))
-    reply.expect(is_gapless, f"the records from offset {offset} on, without a gap, as Produce has acknowledged them")
+    expected = f"the records from offset {offset} on, without a gap, as Produce has acknowledged them"
+    reply.expect(reply.value["records"], expected)
+    for due, (found, value) in enumerate(reply.value["records"], offset):
+        if found != due:
+            problem = f"offset {found} comes twice" if found < due else f"offset {due} is missing"
+            reply.notes["differs"] = f"{problem}: {found}:{value} stands where offset {due} is due"
+            reply.expect(False, expected)
     return [value for _, value in reply.value["records"]]
 
 
 # ---- Several partitions in one request
 
 Responses = dict[Partition, Response]
+
+
+def about(partitions: Iterable[Partition]) -> str:
+    """Return the words by which the story of a partition finds a request."""
+    return f" for {' and '.join(map(str, partitions))}"
 
 
 def nested(requests: Mapping[Partition, Message]) -> list[Message]:
@@ -182,8 +210,10 @@ async def send(batches: Mapping[Partition, Batch], node: int, timeout_ms: int = 
         )
     cluster, topics = partition.cluster, nested({each: {"records": batch.data} for each, batch in batches.items()})
     timeout_ms = timeout_ms or int(500 * cluster.reply_s)  # half of the time that the checker waits
-    about = " and ".join(batch.about for batch in batches.values())
-    reply = await ask(cluster, node, "Produce", f" with {about}", acks=-1, timeout_ms=timeout_ms, topics=topics)
+    values = " and ".join(batch.about for batch in batches.values())
+    reply = await ask(
+        cluster, node, "Produce", f"{about(batches)} with {values}", acks=-1, timeout_ms=timeout_ms, topics=topics
+    )
     replies = {partition: partition.within(reply) for partition in batches}
     for partition, each in replies.items():
         if not each.value["error"]:
@@ -195,11 +225,11 @@ async def fetch(offsets: Mapping[Partition, int], node: int, wait_ms: int = 0) -
     """Send one Fetch.  In each result, `records` are the offsets and values from the wanted offset on."""
     limits: Message = {"replica_id": -1, "max_wait_ms": wait_ms, "min_bytes": 1, "max_bytes": 1 << 20}
     topics = nested({partition: {"offset": offset, "max_bytes": 1 << 20} for partition, offset in offsets.items()})
-    reply = await ask(next(iter(offsets)).cluster, node, "Fetch", **limits, topics=topics)
+    reply = await ask(next(iter(offsets)).cluster, node, "Fetch", about(offsets), **limits, topics=topics)
     replies = {partition: partition.within(reply) for partition in offsets}
     for partition, each in replies.items():
         try:
-            records = [(record.offset, record.value.decode()) for record in records_of(each.value["records"])]
+            records = [(record.offset, record.value.decode().rstrip()) for record in records_of(each.value["records"])]
         except (ValueError, IndexError, struct.error) as error:
             expected = "the producer's batches, in which only base_offset and leader_epoch have changed"
             raise Failure(node, sent=reply.sent, expected=expected, received=str(error)) from None
@@ -212,7 +242,9 @@ async def fetch(offsets: Mapping[Partition, int], node: int, wait_ms: int = 0) -
 
 async def list_offsets(timestamps: Mapping[Partition, int], node: int) -> Responses:
     topics = nested({partition: {"timestamp": timestamp} for partition, timestamp in timestamps.items()})
-    reply = await ask(next(iter(timestamps)).cluster, node, "ListOffsets", replica_id=-1, topics=topics)
+    reply = await ask(
+        next(iter(timestamps)).cluster, node, "ListOffsets", about(timestamps), replica_id=-1, topics=topics
+    )
     return {partition: partition.within(reply) for partition in timestamps}
 
 

@@ -31,6 +31,7 @@ FAILOVER_S = 5  # more than the task's 3 s of silence and 4 s of lag
 STALLED_MS = 8000  # more than 4 s of lag and then a call to the controller that times out after 3 s
 SHORT_MS = 300  # the timeout of a write that is not meant to succeed
 AN_ERROR = "an error, such as 7 (REQUEST_TIMED_OUT)"
+WITHOUT_FAULTS = "Before any fault, records can be written and fetched."
 
 
 def others(broker: int) -> list[int]:
@@ -145,13 +146,16 @@ async def high_watermark(cluster: Cluster) -> None:
     cluster.rule = "After a network partition, writes are committed again."
     cluster.heal()
     await verify(partitions)
-    cluster.rule = "The high watermark waits for the slowest follower in the ISR."
     for turn in range(2):
         leader = await in_sync(partitions)
+        cluster.rule = "The high watermark waits for the slowest follower in the ISR."
         cluster.isolate(CONTROLLER, follower := others(leader)[turn])
         await together(expect_wait(each, leader, follower) for each in partitions)
+        cluster.rule = "After a network partition, writes are committed again."
         cluster.heal()
         await verify(partitions)
+    cluster.rule = "Followers copy records of each size."
+    await partitions[0].produce_each_size()
     cluster.rule = "Followers go on where they were after a restart of all nodes."
     await cluster.kill(*cluster.all)
     await cluster.start(*cluster.all)
@@ -162,13 +166,15 @@ async def high_watermark(cluster: Cluster) -> None:
 
 
 async def isr(cluster: Cluster) -> str:
-    cluster.rule = "A dead follower leaves the ISR, and writes go on."
+    cluster.rule = WITHOUT_FAULTS
     partitions = await new_partitions_of_one_leader(cluster, 2)
     await verify(partitions)
+    cluster.rule = "A dead follower leaves the ISR, and writes go on."
     dead, lagging = cluster.random_for("victims").sample(others(await in_sync(partitions)), 2)
     await cluster.kill(dead)
     await verify(partitions)
     await together(each.leader(in_sync=2) for each in partitions)
+    await partitions[1].produce_each_size()
     cluster.rule = "A follower that returns copies what it has missed, and joins the ISR."
     async with load_on(partitions) as load:
         await load.progress()
@@ -187,9 +193,10 @@ async def isr(cluster: Cluster) -> str:
 
 async def election(cluster: Cluster) -> str:
     """Leaders fail only while all their records are committed, so no replica has to drop any."""
-    cluster.rule = "A dead leader is replaced, and no acknowledged record is lost."
+    cluster.rule = WITHOUT_FAULTS
     partitions = await new_partitions(cluster)
     await verify(partitions)
+    cluster.rule = "A dead leader is replaced, and no acknowledged record is lost."
     await cluster.kill(first := await in_sync(partitions))
     await verify(partitions)
     cluster.rule = "A new leader reports no end of the log below an acknowledged record."
@@ -219,9 +226,10 @@ async def election(cluster: Cluster) -> str:
 
 
 async def truncation(cluster: Cluster) -> str:
-    cluster.rule = "An isolated leader is replaced, and commits nothing meanwhile."
+    cluster.rule = WITHOUT_FAULTS
     partitions = await new_partitions_of_one_leader(cluster, 3)
     await verify(partitions)
+    cluster.rule = "An isolated leader is replaced, and commits nothing meanwhile."
     await replace_isolated_leader(partitions)
     cluster.rule = "A leader and one follower cannot commit behind the back of node 0."
     leader = await in_sync(partitions)
@@ -233,7 +241,47 @@ async def truncation(cluster: Cluster) -> str:
     await verify(partitions)
     cluster.rule = "A follower drops an epoch of which the leader has no batch."
     await lose_an_epoch(partitions)
+    await verify(partitions)
+    await tell_the_leader_last(partitions[0])
     return await verify(partitions)
+
+
+async def tell_the_leader_last(partition: Partition) -> None:
+    """Write to a leader that has not heard the controller's decision: that the ISR has grown, or that it is deposed."""
+
+    async def witness_sees_full_isr() -> bool:
+        with suppress(Retriable):
+            named, _ = await partition.describe(witness, in_sync=3)
+            return named == leader
+        return False
+
+    cluster = partition.cluster
+    cluster.rule = "A dead follower leaves the ISR, and writes go on."
+    leader = await in_sync([partition])
+    follower, witness = others(leader)
+    await cluster.kill(follower)
+    await partition.verify()
+    await cluster.eventually(partial(partition.describe, witness, in_sync=2), despite=Retriable)
+
+    # The witness hears that the follower is back in the ISR, while that news is still on its way to the leader.
+    cluster.rule = "A leader waits for a follower from the moment at which it asks to add it to the ISR."
+    cluster.delay(CONTROLLER, leader, 1)
+    await cluster.start(follower)
+    await give_time(2 * FAILOVER_S, partition, witness, in_sync=3)
+    cluster.cut(CONTROLLER, leader)
+    cluster.cut(leader, follower)
+    was_in_isr = await witness_sees_full_isr()
+    reply = await partition.send(Batch(cluster), leader, SHORT_MS)
+    if was_in_isr and await witness_sees_full_isr():
+        reason = f"node {witness} lists node {follower} in the isr, which has got nothing"
+        reply.expect(reply.value["error"], f"{AN_ERROR}, as {reason}")
+
+    # The leader still reaches the witness, but does not hear of its successor.
+    cluster.rule = "A leader that has not heard of its successor acknowledges no record that is then lost."
+    await give_time(FAILOVER_S, partition, witness, in_sync=2)
+    await partition.send(Batch(cluster), leader, SHORT_MS)
+    cluster.heal()
+    await in_sync([partition])
 
 
 async def replace_isolated_leader(partitions: Sequence[Partition]) -> None:
@@ -283,9 +331,10 @@ async def lose_an_epoch(partitions: Sequence[Partition]) -> None:
 
 
 async def controller_faults(cluster: Cluster) -> str:
-    cluster.rule = "A restarted controller knows which broker has missed records."
+    cluster.rule = WITHOUT_FAULTS
     partitions = await new_partitions(cluster)
     await verify(partitions)
+    cluster.rule = "A restarted controller knows which broker has missed records."
     await cluster.kill(stale := await in_sync(partitions))
     await verify(partitions)
     await cluster.kill(CONTROLLER, second := await partitions[0].leader())

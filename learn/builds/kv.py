@@ -6,11 +6,17 @@ from functools import partial
 from itertools import cycle
 from time import monotonic
 
-from .cluster import EVENTUALLY_S, QUICK_REPLY_S, Cluster, Load, Stage, together
+from .cluster import EVENTUALLY_S, LARGEST_BYTES, MANY_KEYS, QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .failure import Failure, NoReply, Retriable
 from .kv_client import SLOW_S, Key, Keys, Read, expect_all, expect_status, few_at_once, words_of
 
-LARGE = "Café\r\n\r\n-0123456789" * 5000  # 100,000 bytes
+WITHOUT_FAULTS = "While all nodes are up, a write with w=3 succeeds, and can be read."
+
+
+def large_value(cluster: Cluster, size: int = LARGEST_BYTES) -> str:
+    """Return a new value of so many bytes.  Half of them belong to letters that a server must not decode in halves."""
+    letters = "\r\n\r\n" + "€" * (size // 6)
+    return cluster.draw_text(size - len(letters.encode())) + letters
 
 
 async def http(cluster: Cluster) -> None:
@@ -25,8 +31,10 @@ async def http(cluster: Cluster) -> None:
     cluster.rule = "The same key in another bucket is another key."
     await namesake.check(0)
     cluster.rule = "A body may arrive in pieces, and Content-Length counts its bytes."
-    await namesake.put(0, LARGE, split=True)
-    await namesake.check(0)
+    for value in ["é", *(large_value(cluster, size) for size in SIZES[1:])]:
+        key = Key(cluster)
+        await key.put(0, value, split=True)
+        await key.check(0)
 
 
 async def write_with_old_clocks(cluster: Cluster, nodes: list[int]) -> None:
@@ -74,17 +82,24 @@ async def crash(cluster: Cluster) -> str:
 
     acknowledged: dict[Key, set[str]] = {}
     keys, large = Keys(cluster), Key(cluster)
-    cluster.rule = "Every acknowledged PUT and DELETE survives kill -9."
+    cluster.rule = "Before any kill, a write succeeds, and can be read."
     await keys.create(0)
-    await large.put(0, LARGE)
-    for _ in range(2):
-        cluster.rule = "Every acknowledged PUT and DELETE survives kill -9."
+    await large.put(0, large_value(cluster))
+    for extra_keys in 0, MANY_KEYS:
+        cluster.rule = "A PUT or DELETE replaces exactly what its client had read, while other clients write."
+        await few_at_once(write() for _ in range(extra_keys))
         async with Load(cluster, write) as load:
             await load.progress(20)
             await keys.change(0)
+            await keys.check(0)
+            last = Key(cluster)
+            await last.create(0)
+            await last.change("delete", 0)
             await cluster.kill(*cluster.all)
+        cluster.rule = "Every acknowledged PUT and DELETE survives kill -9."
         await cluster.start(*cluster.all)
         count = await expect_all(0, acknowledged)
+        await last.check(0)
         await keys.check(0)
         await large.check(0)
         cluster.rule = "A clock from before a restart covers what it had read, and no write from after it."
@@ -96,24 +111,27 @@ async def crash(cluster: Cluster) -> str:
 
 async def quorums(cluster: Cluster) -> None:
     cluster.rule = "What is written through one node can be read and replaced through another."
-    await (large := Key(cluster)).put(1, LARGE, "?w=3")
+    await (large := Key(cluster)).put(1, large_value(cluster), "?w=3")
     await large.check(2)
     await write_with_old_clocks(cluster, [0, 1, 2])
     for victim, second, survivor in (0, 1, 2), (1, 2, 0), (2, 0, 1):
         keys, spare = Keys(cluster), Key(cluster)
-        cluster.rule = "After a write with w=3, a read with r=1 finds it on another node."
+        cluster.rule = WITHOUT_FAULTS
         await spare.create(second, "?w=3")
         await keys.create(second, "?w=3")
+        cluster.rule = "After a write with w=3, a read with r=1 finds it on another node."
         await keys.check(victim, "?r=1")
-        cluster.rule = "With one of three nodes dead, quorums of 2 succeed, and quorums of 3 get 503."
+        cluster.rule = "With one of three nodes dead, quorums of 2 succeed."
         await cluster.kill(victim)
         await keys.change(second)
+        cluster.rule = "With one of three nodes dead, quorums of 3 get 503."
         await spare.is_refused(second, quorum=3)
-        cluster.rule = "With two of three nodes dead, quorums of 1 succeed, and quorums of 2 get 503."
+        cluster.rule = "With two of three nodes dead, quorums of 1 succeed."
         await cluster.kill(second)
         await keys.check(survivor, "?r=1")
-        await spare.is_refused(survivor, quorum=2)
         await keys.change(survivor, "?w=1")
+        cluster.rule = "With two of three nodes dead, quorums of 2 get 503."
+        await spare.is_refused(survivor, quorum=2)
         cluster.rule = "A read with r=2 finds the last write or delete, even through a node that missed it."
         await cluster.start(victim)
         await keys.check(victim)
@@ -124,9 +142,10 @@ async def quorums(cluster: Cluster) -> None:
 async def partition(cluster: Cluster) -> None:
     for alone, *pair in (0, 1, 2), (1, 2, 0), (2, 0, 1):
         keys, spare = Keys(cluster), Key(cluster)
-        cluster.rule = "In a network partition, two nodes serve quorums of 2, and one serves quorums of 1."
+        cluster.rule = WITHOUT_FAULTS
         await spare.create(alone, "?w=3")
         await keys.create(alone, "?w=3")
+        cluster.rule = "In a network partition, two nodes serve quorums of 2, and one serves quorums of 1."
         cluster.isolate(alone)
         sides = [(alone, alone, 1), (pair[0], pair[1], 2)]
         (writer, reader, quorum), (other, _, others_quorum) = sides if alone % 2 else reversed(sides)
@@ -139,18 +158,27 @@ async def partition(cluster: Cluster) -> None:
         cluster.heal()
         for node in (alone, pair[0]):
             await keys.check(node, "?r=3")
+    for turn in range(6):
+        await read_at_a_stale_node(cluster, writer=turn % 3, stale=(turn + 2) % 3)
+
+
+async def read_at_a_stale_node(cluster: Cluster, writer: int, stale: int) -> None:
+    """A node misses one sibling, gets the next, and is then read alone.
+
+    A repair may bring the first sibling before the read, and so hide a mistake.  So the node is reachable for only one write.
+    """
+    key = Key(cluster)
+    cluster.rule = "Writes succeed while a node is dead, and with w=3 when it is back."
+    await cluster.kill(stale)
+    await key.write(writer, "missed")
+    await cluster.start(stale)
+    await key.write(writer, "next", "?w=3")
+    cluster.isolate(stale)
     cluster.rule = "The clock of a stale read covers no sibling that the read has not shown."
-    unseen = [Key(cluster) for _ in range(6)]
-    await cluster.kill(2)
-    await few_at_once(key.change("add", 0) for key in unseen)
-    await cluster.start(2)
-    await few_at_once(key.change("add", 0, "?w=3") for key in unseen)
-    cluster.isolate(2)
-    reads = await together(key.get(2, "?r=1") for key in unseen)
+    read = await key.get(stale, "?r=1")
     cluster.heal()
-    for key, read in zip(unseen, reads, strict=True):
-        await key.write(0, "last", after=read)
-        await key.check(0, "?r=3")
+    await key.write(writer, "last", after=read)
+    await key.check(writer, "?r=3")
 
 
 async def repair(cluster: Cluster) -> None:
@@ -159,11 +187,15 @@ async def repair(cluster: Cluster) -> None:
             cluster.isolate(node)
         for node in cluster.all:
             await keys.check(node, "?r=1")
+            await large.check(node, "?r=1")
 
     keys, (first, *others) = Keys(cluster), cluster.random.sample(cluster.all, 3)
-    cluster.rule = "The nodes take writes and deletes while others are down."
+    large = Key(cluster)
+    cluster.rule = WITHOUT_FAULTS
     await keys.create(first, "?w=3")
+    cluster.rule = "The nodes take writes and deletes while others are down."
     await cluster.kill(first)
+    await large.put(others[0], large_value(cluster))
     await keys.change(others[0])
     await cluster.kill(*others)
     await cluster.start(first)
@@ -217,8 +249,9 @@ async def ring(cluster: Cluster) -> None:
                 sent=sent, expected="each value from three nodes", received=f"the values from the nodes {holders}"
             )
 
-    cluster.rule = "All five nodes agree on a key's owners, so each finds every write."
+    cluster.rule = "Each key has three different owners, so a write with w=3 succeeds through any node."
     values = {(key := Key(cluster)): await key.write(number % 5, "value", "?w=3") for number in range(25)}
+    cluster.rule = "All five nodes agree on a key's owners, so each finds every write."
     reader = cluster.random.choice(cluster.all)
     for key in values:
         await find(key, reader)
@@ -230,12 +263,13 @@ async def ring(cluster: Cluster) -> None:
     await (spare := Key(cluster)).create(survivor)
     await cluster.kill(victims.pop())
     for alive in (3, 2, 1):
-        cluster.rule = "While w nodes are alive, every key can be written and read. No node counts twice."
+        cluster.rule = "While w nodes are alive, every key can be written and read."
         await cluster.kill(victims.pop())
         keys = [Key(cluster) for _ in range(10)]
         await few_at_once(key.change("add", survivor, f"?w={alive}") for key in keys)
         await few_at_once(key.check(survivor, f"?r={alive}") for key in keys)
         if alive < 3:
+            cluster.rule = "No node counts twice, so a quorum above the number of live nodes gets 503."
             await spare.is_refused(survivor, quorum=alive + 1)
 
 
@@ -263,16 +297,18 @@ async def chaos(cluster: Cluster) -> str:
     keys = [Key(cluster) for _ in range(80)]  # about one in ten has no owner among the two survivors
     for kinds, restarted in (["add"], []), (["replace", "add", "delete"], survivors):
         await asyncio.sleep(2)  # the fallbacks may drop their copies meanwhile
-        cluster.rule = "Writes and deletes reach the owners of their key, even if all three were dead."
+        cluster.rule = "Two live nodes of five take writes and deletes for any key."
         await cluster.kill(*victims)
         for key, kind in zip(keys, cycle(kinds)):
             await key.change(kind, survivors[0])
+        if not restarted:
+            await keys[0].put(survivors[0], large_value(cluster))
+        cluster.rule = "Writes and deletes reach the owners of their key, even if all three were dead."
         if restarted:
             await cluster.kill(*restarted)
         await cluster.start(*victims, *restarted)
         for key in keys:
             await cluster.eventually(partial(key.read, victims[0], "?r=3"))
-    cluster.rule = "A write with w=2 stays on two nodes, even if it reaches a fallback during a handoff."
     await write_during_handoff(cluster)
     return count
 
@@ -295,12 +331,14 @@ async def write_during_handoff(cluster: Cluster) -> None:
 
     acknowledged: dict[Key, str] = {}
     keys, (fallback, writer, *returning) = [Key(cluster) for _ in range(30)], cluster.random.sample(cluster.all, 5)
+    cluster.rule = "Two live nodes of five take writes and deletes for any key."
     await cluster.kill(*returning)
     await few_at_once(key.change("add", writer) for key in keys)
     for node in returning:
         cluster.delay(fallback, node, 0.2)
         cluster.cut(writer, node)
     await cluster.start(*returning)
+    cluster.rule = "A write with w=2 stays on two nodes, even if it reaches a fallback during a handoff."
     await asyncio.sleep(1)  # the handoff begins
     await together(map(write, keys))
     for node in returning:

@@ -14,7 +14,7 @@ from lab.faults.redis.wire import Streams
 from lab.processes.kv import Response
 
 from .cluster import Cluster, together
-from .connection import Connection, Reply, as_text
+from .connection import Connection, Reply, as_text, first_difference
 from .failure import Failure, Retriable
 from .node import HOST
 
@@ -70,7 +70,7 @@ class Key:
         if after and after.value.values:
             after.expect(after.value.clock, f"a header {CLOCK}")
             fields[CLOCK] = after.value.clock
-            sent += f" with the clock of a read of {sorted(after.value.values)}"
+            sent += f" with the clock of a read of {listed(after.value.values)}"
         spelling = self.cluster.random.choice([str.lower, str.title])
         fields = {spelling(name): value for name, value in fields.items()}
         data = b"".join(wire.message(f"{method} {self.path}{query} HTTP/1.1", fields, body.encode(), chunked=False))
@@ -78,7 +78,7 @@ class Key:
         with closing(Connection(self.cluster, node)) as connection:
             reply = await connection.exchange(sent, data, read_response, "an HTTP response", split)
         status, values, _, content = reply.value
-        reply.received = f"{status} {sorted(values) if status == 300 else as_text(content)}"
+        reply.received = f"{status} {listed(values) if status == 300 else as_text(content)}"
         return reply
 
     async def put(
@@ -113,12 +113,20 @@ class Key:
 
     async def check(self, node: int, query: str = "") -> Read:
         """Read, and expect exactly the values that the acknowledged writes have left."""
-        reply, values = await self.get(node, query), sorted(self.values)
-        expected = f"300 {values}" if values[1:] else f"200 {as_text(values[0].encode())}" if values else "404"
-        for lost in sorted(self.values - reply.value.values):
-            reply.expect(False, expected, write=as_text(lost[:60].encode()))
-        for extra in sorted(reply.value.values - self.values - self.may_return):
-            reply.expect(False, expected, write=self.replaced_by.get(extra, ""))
+        reply = await self.get(node, query)
+        if len(self.values) > 1:
+            expected = f"300 {listed(self.values)}"
+        else:
+            expected = f"200 {shown(min(self.values))}" if self.values else "404"
+        lost = self.values - reply.value.values
+        extra = reply.value.values - self.values - self.may_return
+        if lost:
+            place = first_difference(min(lost).encode(), min(extra, default="").encode())
+            reply.notes["differs"] = place or f"{shown(min(lost))} is missing"
+            reply.expect(False, expected, write=shown(min(lost)))
+        if extra:
+            reply.notes["differs"] = f"{shown(min(extra))} should not be there"
+            reply.expect(False, expected, write=self.replaced_by.get(min(extra), ""))
         reply.expect(reply.value.values or reply.value.status == 404, expected)
         return reply
 
@@ -129,7 +137,8 @@ class Key:
     async def change(self, kind: str, node: int, query: str = "") -> None:
         """Send one of the WRITES."""
         if kind in ("replace", "add"):
-            await self.write(node, f'{kind} "é"\n', query, self.last_read if kind == "replace" else None)
+            value = f'{self.cluster.draw(kind)} "é"\n.'
+            await self.put(node, value, query, self.last_read if kind == "replace" else None)
         elif kind == "delete" and self.last_read and self.last_read.value.values:
             await self.put(node, None, query, self.last_read)
 
@@ -180,6 +189,16 @@ async def few_at_once(work: Iterable[Coroutine[Any, Any, object]]) -> None:
 
     waiting = iter(work)
     await together(take_turns() for _ in range(4))
+
+
+def shown(value: str) -> str:
+    """Return a value as all reports spell it."""
+    return as_text(value.encode())
+
+
+def listed(values: set[str]) -> str:
+    """Return siblings for a report."""
+    return f"[{', '.join(map(shown, sorted(values)))}]"
 
 
 def expect_status(reply: Read, *statuses: int) -> None:

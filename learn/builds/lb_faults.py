@@ -169,6 +169,8 @@ async def check_refusals(pool: Pool) -> None:
     cluster = pool.cluster
     for layer in 7, 4:
         await pool.start(layer=layer)
+        cluster.rule = "Without faults, each backend gets requests."
+        await pool.reach(*pool.backends)
         cluster.rule = f"At layer {layer}, any request goes on to the next backend if its connection is refused."
         _survivor, *victims = pool.shuffled()
         for backend in victims:

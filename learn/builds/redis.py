@@ -8,12 +8,11 @@ from time import monotonic
 from lab.faults.redis import wire
 from lab.plurals import count_of
 
-from .cluster import QUICK_REPLY_S, Cluster, Load, Stage, together
+from .cluster import QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .connection import as_text
 from .failure import Retriable
 from .redis_client import (
     ERROR,
-    LARGE_BYTES,
     NIL,
     OK,
     PONG,
@@ -28,6 +27,7 @@ from .redis_client import (
 
 BRIEF_MS = 700  # the life of a key that expires during a stage
 LAG_S = 0.2
+HOLD_S = 2.6  # a TTL may be off by 1.5 s and then be rounded down, so only a longer fault shows that it has shifted
 EACH_WRITE = ("SET number", "INCR", "DEL")  # in this order, each of them changes a key
 
 
@@ -78,7 +78,7 @@ async def count_together(cluster: Cluster, counter: str) -> int:
     clients, total, depth, deadline = [Client(cluster, 0) for _ in range(10)], 0, 5, monotonic() + 1.5
     while total < 200 or (total < 50_000 and monotonic() < deadline):
         began, expected = monotonic(), "numbers that no other INCR has got"
-        replies = await together(each.pipeline(depth, "INCR", counter, expected=expected) for each in clients)
+        replies = await together(each.increment(counter, depth, expected) for each in clients)
         unused = set(range(total + 1, (total := total + depth * len(clients)) + 1))
         for reply in replies:
             for number in reply.value:
@@ -93,12 +93,12 @@ async def count_together(cluster: Cluster, counter: str) -> int:
 async def clients(cluster: Cluster) -> str:
     client, key, counter = Client(cluster, 0), cluster.draw("key"), cluster.draw("counter")
     cluster.rule = "A command may arrive in pieces."
-    for value in (cluster.draw("value"), cluster.draw("large").ljust(LARGE_BYTES, ".")):
+    for value in map(cluster.draw_bytes, SIZES):
         await client.call("SET", key, value, gives=OK, split=True)
         await client.call("GET", key, gives=bulk(value))
     cluster.rule = "Commands that arrive together get their replies in order."
     replies = b"".join(map(integer, range(1, 6)))
-    reply = await client.pipeline(5, "INCR", counter, expected=as_text(replies))
+    reply = await client.increment(counter, 5, expected=as_text(replies))
     reply.expect(reply.raw == replies, as_text(replies))
     cluster.rule = "A client that stops in the middle of a command delays nobody."
     await client.exchange("PING, and half a command", wire.encode([b"PING"]) + b"*2\r\n$3", read_reply, as_text(PONG))
@@ -161,22 +161,24 @@ async def crash(cluster: Cluster) -> str:
         await cluster.start(0)
         client.close()
 
-    acknowledged: dict[str, str] = {}
     client, model, brief = Client(cluster, 0), Model(cluster), Model(cluster, (), large=False)
-    cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
+    cluster.rule = "Before any kill, over a thousand writes succeed, and can be read."
     await model.change(client)
-    counter = model.watch(cluster.draw("counter"))  # so many writes that a server may compact its log
+    counter = model.watch(cluster.draw("counter"))
     model.entries[counter] = Entry(b"%d" % await count_together(cluster, counter))
+    acknowledged = await client.write_many()
+    await model.compare(client)
     async with Load(cluster, write) as load:
         await load.progress(30)
         await write_brief_keys(brief, client)
         await cluster.kill(0)
-    await asyncio.sleep(BRIEF_MS / 1000 + 0.1)
+    await asyncio.sleep(HOLD_S)
+    cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
     await restart()
+    await client.expect_all(acknowledged)
+    await model.compare(client, with_ttl=False)
     cluster.rule = "A key expires at the same moment as it would without the restart."
     await brief.compare(client)
-    cluster.rule = "Every acknowledged SET, INCR and DEL survives kill -9, and counts once."
-    await client.expect_all(acknowledged)
     await model.compare(client)
     cluster.rule = "Further restarts lose nothing either, whichever write comes just before kill -9."
     last = model.watch(cluster.draw("last"))
@@ -221,6 +223,42 @@ async def write_during_resync(cluster: Cluster) -> None:
     await cluster.eventually(partial(Client(cluster, 1).expect_all, written))
 
 
+async def hold_the_stream(model: Model, master: Client, replica: Client) -> None:
+    """Isolate the replica while a key expires, so that no DEL of the master can hide a mistake."""
+    cluster = model.cluster
+    key, _ = await master.write("PX", 2000)
+    await write_and_see_copied(cluster)
+    cluster.rule = "The master takes writes while the replica is isolated."
+    cluster.isolate(1)
+    await model.change(master)
+    await write_brief_keys(model, master)
+    await asyncio.sleep(HOLD_S)
+    cluster.rule = "An expired key is missing on the replica, even if that hears nothing from the master."
+    await replica.call("GET", key, gives=NIL)
+    await replica.call("TTL", key, gives=integer(-2))
+    cluster.rule = "A replica that gets the changes late still ends with the master's values and expiry times."
+    cluster.heal()
+    await model.reaches(replica)
+
+
+async def delay_a_resync(master: Client, replica: Client) -> None:
+    """TTL is too coarse for a short delay.  So this reads a key just after the moment of its expiry."""
+    cluster = master.cluster
+    cluster.rule = "A restarted replica catches up over a slow link."
+    await cluster.kill(1)
+    replica.close()
+    key, _ = await master.write("PX", 2000)
+    expired_at = monotonic() + 2.05
+    cluster.delay(0, 1, LAG_S)
+    await cluster.start(1)
+    await write_and_see_copied(cluster)
+    cluster.rule = "A key that came in a slow resync expires at the same moment as on the master."
+    cluster.isolate(1)
+    await asyncio.sleep(expired_at - monotonic())
+    await replica.call("GET", key, gives=NIL)
+    cluster.heal()
+
+
 async def replication(cluster: Cluster) -> None:
     master, replica, model = Client(cluster, 0), Client(cluster, 1), Model(cluster)
     await first_resync(cluster)
@@ -234,17 +272,15 @@ async def replication(cluster: Cluster) -> None:
     for _ in range(2):
         await model.change(master)
         await model.reaches(replica)
-    cluster.rule = "A replica that gets the changes late still ends with the master's data."
-    cluster.isolate(1)
-    await write_brief_keys(model, master)
-    await asyncio.sleep(BRIEF_MS / 1000 + 0.1)
-    cluster.heal()
-    await model.reaches(replica)
-    cluster.rule = "A replica that was down catches up with each kind of write."
+    await hold_the_stream(model, master, replica)
+    await delay_a_resync(master, replica)
+    cluster.rule = "A replica that was down catches up with each kind of write, and with over a thousand keys."
     await cluster.kill(1)
     await model.change(master)
+    written = await master.write_many()
     await cluster.start(1)
     await model.reaches(replica)
+    await cluster.eventually(partial(replica.expect_all, written))
     cluster.rule = "A write during a resync reaches the replica, and counts once."
     await write_during_resync(cluster)
     cluster.rule = "After the master's restart, the replica catches up and follows it again."
@@ -269,6 +305,7 @@ async def replication(cluster: Cluster) -> None:
 async def wait(cluster: Cluster) -> None:
     async def is_confirmed(timeout_ms: int = 0) -> None:
         await master.call("WAIT", 1, timeout_ms, gives=integer(1))
+        cluster.rule = "When WAIT returns 1, the replica has applied all of the client's writes."
         cluster.isolate(1)  # what has not arrived yet must not arrive while we compare
         await model.compare(Client(cluster, 1))
         cluster.heal()
@@ -298,23 +335,26 @@ async def wait(cluster: Cluster) -> None:
         await times_out(replicas=1, gives=0)
         cluster.rule = "While one client waits, the others are served."
         await together([is_confirmed(), serve_others_and_heal()])
-    cluster.rule = "WAIT does not count a replica that lags, or one that is still in its resync."
+    cluster.rule = "WAIT counts a replica on a slow link once it has caught up."
     cluster.delay(0, 1, LAG_S)
     await model.write(master, "SET number", last)
     await asyncio.sleep(1.5 * LAG_S)  # the acknowledgement of that write is on its way
     await model.write(master, "INCR", last)
     await is_confirmed()
+    cluster.rule = "WAIT does not count a dead replica."
     await cluster.kill(1)
     await model.change(master)
     await times_out(replicas=1, gives=0)
+    cluster.rule = "WAIT counts a restarted replica once it has caught up."
     cluster.delay(0, 1, LAG_S)
     await cluster.start(1)
     await is_confirmed()
-    cluster.rule = "After the master's restart, WAIT counts only what the replica has."
+    cluster.rule = "After the master's restart, its writes reach the replica."
     await cluster.kill(0)
     await cluster.start(0)
     master.close()
     await write_and_see_copied(cluster)
+    cluster.rule = "After the master's restart, WAIT counts only what the replica has."
     cluster.isolate(1)
     await master.write()
     await times_out(replicas=1, gives=0)
@@ -360,6 +400,7 @@ async def failover(cluster: Cluster) -> str:
         await old.follow(new.node)
         await old.eventually("GET", key, gives=bulk(value))
         await old.call("SET", key, value, gives=b"-READONLY")
+        cluster.rule = "The new master's WAIT counts the old master, once that has caught up."
         await new.call("WAIT", 1, 0, gives=integer(1))
         confirmed[key] = value
         cluster.rule = "The writes that only the old master had are gone from both nodes."

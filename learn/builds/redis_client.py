@@ -10,14 +10,14 @@ from typing import Any, NamedTuple
 
 from lab.faults.redis import wire
 
-from .cluster import Cluster
-from .connection import Connection, Reply, as_text
+from .cluster import LARGEST_BYTES, MANY_KEYS, Cluster
+from .connection import Connection, Reply, as_text, first_difference
 from .failure import Failure, Retriable
 from .node import HOST
 
 Word = bytes | str | int
 OK, PONG, NIL, ERROR = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"-ERR"
-LARGE_BYTES = 200_000
+PIPELINE_DEPTH = 20
 
 
 def bulk(value: Word) -> bytes:
@@ -44,17 +44,22 @@ class Client(Connection):
             return reply
 
         reply = await self.cluster.eventually(attempt, despite=Retriable)
+        reply.notes["differs"] = first_difference(gives, reply.raw)
         reply.expect(reply.raw.startswith(gives) if is_error else gives in (b"", reply.raw), expected, write=write)
         return reply
 
-    async def pipeline(self, count: int, *command: str, expected: str) -> Reply[list[Any]]:
-        """Send a command `count` times at once, and read all replies."""
+    async def pipeline(self, sent: str, commands: Sequence[Sequence[Word]], expected: str) -> Reply[list[Any]]:
+        """Send commands at once, which `sent` describes, and read all replies."""
 
         async def read_all(streams: wire.Streams) -> list[Any]:
-            return [await read_reply(streams) for _ in range(count)]
+            return [await read_reply(streams) for _ in commands]
 
-        data = wire.encode(wire.as_bytes(command)) * count
-        return await self.exchange(f"{' '.join(command)}, {count} times", data, read_all, expected)
+        data = b"".join(wire.encode(wire.as_bytes(command)) for command in commands)
+        return await self.exchange(sent, data, read_all, expected)
+
+    async def increment(self, key: str, count: int, expected: str) -> Reply[list[Any]]:
+        """Send so many INCRs in one pipeline."""
+        return await self.pipeline(f"INCR {key}, {count} times", [("INCR", key)] * count, expected)
 
     async def eventually(self, *command: Word, gives: bytes) -> None:
         await self.cluster.eventually(partial(self.call, *command, gives=gives))
@@ -64,6 +69,17 @@ class Client(Connection):
         key, value = self.cluster.draw("key"), self.cluster.draw("value")
         await self.call("SET", key, value, *options, gives=OK)
         return key, value
+
+    async def write_many(self) -> dict[str, str]:
+        """Set MANY_KEYS new keys, and return them.  Each is written once, so no later write can hide a lost one."""
+        written: dict[str, str] = {}
+        while len(written) < MANY_KEYS:
+            batch = {self.cluster.draw("k"): self.cluster.draw("value") for _ in range(PIPELINE_DEPTH)}
+            commands = [("SET", key, value) for key, value in batch.items()]
+            reply = await self.pipeline(f"a SET for each of {' '.join(batch)}", commands, "+OK for each")
+            reply.expect(reply.raw == OK * len(batch), "+OK for each")
+            written |= batch
+        return written
 
     async def promote(self) -> None:
         await self.call("REPLICAOF", "NO", "ONE", gives=OK)
@@ -75,7 +91,16 @@ class Client(Connection):
         self.cluster.note("made {} a replica", self.node)
 
     async def missing(self, writes: dict[str, str]) -> list[str]:
-        return [key for key, value in writes.items() if (await self.call("GET", key)).raw != bulk(value)]
+        """Return the keys that do not have these values."""
+        keys = list(writes)
+        commands = [("GET", key) for key in keys]
+        await self.call("GET", keys[0])  # this waits while a server is loading
+        values = []
+        for start in range(0, len(keys), 500):
+            some = commands[start : start + 500]
+            reply = await self.pipeline(f"a GET for each of {len(some)} keys", some, "their values")
+            values += reply.value
+        return [key for key, value in zip(keys, values, strict=True) if value != writes[key].encode()]
 
     async def expect_all(self, writes: dict[str, str]) -> None:
         if lost := await self.missing(writes):
@@ -112,7 +137,8 @@ class Model:
         self.last_writes: dict[str, str] = {}  # for the report
         self.turns = {cluster.draw("key"): pair for pair in product(kinds, repeat=2)}
         if large:
-            self.turns[cluster.draw("large")] = ("SET large", "SET large")
+            self.turns[cluster.draw("key")] = ("SET large", "SET largest")
+            self.turns[cluster.draw("key")] = ("SET largest", "SET large")
 
     def watch(self, key: str) -> str:
         """Add a key that `compare` reads, but that `change` leaves alone.  Return that key."""
@@ -136,9 +162,14 @@ class Model:
         random, old, sent_at = self.random, self.entries.get(key), monotonic()
         number = b"%d" % random.randrange(10**6)
         match kind:
-            case "SET text" | "SET number" | "SET large":
+            case "SET text" | "SET number":
                 text = random.choice([b"", number + b" apples", b'Two "lines"\r\n\xff\0' + number])
-                value = {"SET text": text, "SET number": number, "SET large": number.ljust(LARGE_BYTES, b".")}[kind]
+                value = text if kind == "SET text" else number
+                reply = await client.call("SET", key, value, gives=OK)
+                self.entries[key] = Entry(value)
+            case "SET large" | "SET largest":
+                size = LARGEST_BYTES if kind == "SET largest" else random.randrange(5000, 100_000)
+                value = self.cluster.draw_text(size).encode()
                 reply = await client.call("SET", key, value, gives=OK)
                 self.entries[key] = Entry(value)
             case "SET PX":
@@ -164,12 +195,14 @@ class Model:
         for key in self.turns:
             entry, write = self.entries.get(key), self.last_writes.get(key, "")
             await client.call("GET", key, gives=bulk(entry.value) if entry else NIL, write=write)
+            if not with_ttl:
+                continue
             if entry and entry.expires_between:
                 (earliest, latest), sent_at = entry.expires_between, monotonic()
                 reply = await client.call("TTL", key)
                 low, high = math.floor(earliest - monotonic() - 0.5), math.ceil(latest - sent_at + 0.5)
                 reply.expect(reply.value in range(low, high + 1), f"from :{low} to :{high}", write=write)
-            elif with_ttl:
+            else:
                 await client.call("TTL", key, gives=integer(-1 if entry else -2), write=write)
 
     async def reaches(self, client: Client) -> None:

@@ -65,7 +65,7 @@ CALL_TIMEOUT = 1.0  # seconds
 GOSSIP_INTERVAL = 0.3
 FAILURE_TIMEOUT = 4.0
 REPAIR_INTERVAL = 1.0
-MAX_VALUE_LENGTH = 100_000
+MAX_VALUE_LENGTH = 1_000_000
 MAX_BODY_BYTES = 64 << 20  # a call between nodes may carry many values
 
 

@@ -23,7 +23,25 @@ class Bug(NamedTuple):
         return source
 
 
+COMPACT = "        if self.log.changes_since_snapshot >= SNAPSHOT_EVERY:\n            self.save()\n"
+APPEND = "        self.log.append(change)\n"
+SHIFT = '[*change[:3], change[3] {} now_ms()] if change[0] == "set" and change[3] is not None else change'
+
 BUGS = [
+    Bug("lb", 1, "the end of one direction closes both", "half-close", {"target.write_eof()": "target.close()"}),
+    Bug("lb", 2, "the headers are a dictionary", "may repeat",
+        {"in message.headers if name not in": "in dict(message.headers).items() if name not in"}),
+    Bug("lb", 3, "the weights are ignored", "weighted round robin", {"= port, weight": "= port, 1"}),
+    Bug("lb", 4, "a failed request is never counted off", "has failed",
+        {"        finally:\n": "        except ZeroDivisionError:\n            pass\n        else:\n"}),
+    Bug("lb", 5, "the hash is Python's hash()", "restarted",
+        {'hashlib.sha256(f"{client_ip} {each.port}".encode()).digest()': 'hash(f"{client_ip} {each.port}")'}),
+    Bug("lb", 6, "one probe decides", "stays in rotation", {"CHECKS_TO_CHANGE = 2": "CHECKS_TO_CHANGE = 1"}),
+    Bug("lb", 7, "a POST is retried", "not sent again", {"may_have_arrived = True": "pass"}),
+    Bug("lb", 7, "a refused POST is not retried", "next backend", {"if may_have_arrived and ": "if "}),
+    Bug("lb", 8, "a refused connection is counted off twice", "After the faults",
+        {"            status = HTTPStatus.GATEWAY_TIMEOUT":
+         "            backend.connections -= not may_have_arrived\n            status = HTTPStatus.GATEWAY_TIMEOUT"}),
     Bug("redis", 1, "one command for each connection", "stays open",
         {"encode(reply, client.protocol))": "encode(reply, client.protocol)); break"}),
     Bug("redis", 2, "a value is read up to its line end", "any bytes",
@@ -40,6 +58,12 @@ BUGS = [
         {"self.save()  # this also removes a torn last line": 'self.log.path.write_text("")'}),
     Bug("redis", 5, "a DEL is not logged", "Further restarts",
         {"self.log.append(change)": 'change[0] == "del" or self.log.append(change)'}),
+    Bug("redis", 5, "a compaction loses a write", "survives kill -9", {COMPACT: "", APPEND: APPEND + COMPACT}),
+    Bug("redis", 6, "the stream has durations", "gets the changes late",
+        {"[self.offset, change]": f"[self.offset, {SHIFT.format('-')}]",
+         "self.commit(change)  #": f"self.commit({SHIFT.format('+')})  #"}),
+    Bug("redis", 6, "a replica shows expired keys", "expired key is missing",
+        {"return expired\n": "return expired and not self.following\n"}),
     Bug("redis", 6, "a DEL is not replicated", "Each SET, INCR and DEL",
         {"for replica in self.replicas:": 'for replica in self.replicas if change[0] != "del" else ():'}),
     Bug("redis", 6, "the stream has no expiry times", "Each SET, INCR and DEL",
@@ -110,6 +134,8 @@ BUGS = [
     Bug("kafka", "7c", "nobody compares the epochs", "same records",
         {"if our_epoch != last_epoch or our_end < end:": "if self.log.end < end:",
          'return {"diverged": [our_epoch, our_end]}': 'return {"diverged": [last_epoch, self.log.end]}'}),
+    Bug("kafka", "7c", "a leader does not wait for a proposed follower", "from the moment",
+        {"{*self.state.isr, *self.proposed_isr}": "{*self.state.isr}"}),
     Bug("kafka", "7d", "the controller counts its own pause as silence", "has heard nobody", {"min(gap, 1.0)": "gap"}),
     Bug("kafka", 8, "a retry is taken for a new batch", "last five batches", {"return previous": "return None"}),
     Bug("kafka", 8, "a new leader forgets the sequence numbers", "knows the sequence numbers",

@@ -32,7 +32,7 @@ PROGRAMS = {
     "printed more than 10 MB": ("redis", "while True: print('\\x1b[2J' * 10_000)"),
     "has died: Killed": ("redis", "os.kill(os.getpid(), 9)"),
     r"received +PONG\n problem There was no complete reply": ("redis", r"client().send(b'+PONG\n')"),
-    "the reply does not end": ("kv", r"client().sendall(b'HTTP/1.1 200 OK\r\n\r\n' + bytes(5_000_000))"),
+    "the reply does not end": ("kv", r"client().sendall(b'HTTP/1.1 200 OK\r\n\r\n' + bytes(17_000_000))"),
     "JSON list of strings": ("kv", r"client().send(b'HTTP/1.1 300 M\r\nContent-Length:3\r\n\r\n[1]')"),
     "ApiVersions.apis needs 4 bytes": ("kafka", r"client().send(b'\0\0\0\6' + client.request[8:12] + b'\0\0')"),
 }

@@ -147,5 +147,5 @@ def test_dynamo_deletes_only_what_was_read_and_refuses_bad_requests(tmp_path):
         until(lambda: ask("PUT", "v")[0] == ask("DELETE", "", before)[0] == 204)
         until(lambda: ask()[:2] == (200, "v"))
         until(lambda: (ask("DELETE")[0], ask()[0]) == (204, 404))
-        wrong = ask("PUT", "v" * 100_001), ask("PUT", "v", {"X-Riak-Vclock": "MQ=="}), ask("PATCH")
+        wrong = ask("PUT", "v" * 1_000_001), ask("PUT", "v", {"X-Riak-Vclock": "MQ=="}), ask("PATCH")
         assert [status for status, _, _ in wrong] == [400, 400, 405]
