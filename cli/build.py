@@ -22,9 +22,9 @@ else:
 EPILOG = """
 \b
 Try it:
-  mini build redis
-  mini build redis --starter
-  mini build redis -- python3 my_redis.py
+  mini build lb
+  mini build lb --starter
+  mini build lb -- python3 my_lb.py
   mini build kafka --stage 3 -- ./my-kafka
 """
 
@@ -56,7 +56,7 @@ def build(
     seed: int | None,
     timeout_factor: int,
 ) -> None:
-    """Write your own Redis, Dynamo (kv) or Kafka, in any language, from the first byte to failover.
+    """Write your own load balancer (lb), Redis, Dynamo (kv), Raft or Kafka, in any language.
 
     Without a COMMAND, this shows the stages and a task.  With one, it starts your program and checks stage after stage.
     The exit code is 0 if they pass, and 1 if one fails.

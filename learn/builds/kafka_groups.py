@@ -165,8 +165,9 @@ async def one_member(cluster: Cluster) -> None:
     partitions = await new_partitions(cluster)
     member, neighbour = (Member(Group(cluster, partitions)) for _ in range(2))
     await together(map(join_alone, [member, neighbour]))
-    cluster.rule = "A member may commit, and nobody else while it is in the group."
+    cluster.rule = "A member may commit."
     await member.commit()
+    cluster.rule = "While a group has a member, nobody else may commit."
     await Member(member.group).commit(ErrorCode.UNKNOWN_MEMBER_ID)
     cluster.rule = "A request from an earlier generation gets error 22, and changes nothing."
     earlier = Member(member.group)

@@ -31,9 +31,13 @@ async def http(cluster: Cluster) -> None:
     cluster.rule = "The same key in another bucket is another key."
     await namesake.check(0)
     cluster.rule = "A body may arrive in pieces, and Content-Length counts its bytes."
-    for value in ["é", *(large_value(cluster, size) for size in SIZES[1:])]:
+    await namesake.put(0, "café", split=True)
+    await namesake.check(0)
+    cluster.rule = "A value may have up to 1,000,000 bytes."
+    cluster.reply_s = cluster.large_reply_s
+    for size in SIZES[1:]:
         key = Key(cluster)
-        await key.put(0, value, split=True)
+        await key.put(0, large_value(cluster, size), split=True)
         await key.check(0)
 
 

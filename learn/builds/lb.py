@@ -73,6 +73,7 @@ async def tcp(cluster: Cluster) -> None:
     first = await greeted()
     cluster.rule = "Any bytes pass unchanged in both directions."
     await first.expect(b"ping\n", b"ping\n")
+    cluster.reply_s = cluster.large_reply_s
     for size in SIZES:
         await echo(first, size)
     cluster.rule = "Many connections are served at once, and their bytes do not mix."
@@ -153,6 +154,7 @@ async def check_bodies(pool: Pool) -> None:
     """Send bodies of each size, and with each kind of end."""
     cluster = pool.cluster
     cluster.rule = "A body is any bytes, and has from 0 to 1,000,000 of them."
+    cluster.reply_s = cluster.large_reply_s
     for size in 0, *SIZES:
         await Request(pool, "POST", size=size).succeeds()
     cluster.rule = "A request and a response may arrive in pieces."

@@ -24,7 +24,7 @@ def high_watermark(leader_end: int, follower_ends: dict[int, int], in_sync: list
 
     A log end is the offset that the next record will get.  So a log with the offsets 0, 1 and 2 ends at 3.
 
-    leader_end      the log end of the leader; a follower's may be greater, if the leader counts only what is durable
+    leader_end      the log end of the leader, which must have each committed record too
     follower_ends   the log end of each follower, by the number of its broker; -1 if the leader does not know it yet
     in_sync         the numbers of those followers that are in sync; the leader itself is not in this list
     """

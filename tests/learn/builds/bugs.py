@@ -9,7 +9,7 @@ class Bug(NamedTuple):
     subject: str
     stage: int
     name: str
-    rule: str  # words of the failure's first line
+    rule: str  # words of the broken rule
     edits: dict[str, str]
 
     def __str__(self):
@@ -62,6 +62,10 @@ BUGS = [
     Bug("redis", 6, "the stream has durations", "gets the changes late",
         {"[self.offset, change]": f"[self.offset, {SHIFT.format('-')}]",
          "self.commit(change)  #": f"self.commit({SHIFT.format('+')})  #"}),
+    Bug("redis", 6, "a resync has durations", "slow resync",
+        {"[self.offset, self.keyspace.snapshot()]": "[self.offset, [*self.keyspace.snapshot(), now_ms()]]",
+         "self.commit(change)  #": 'self.commit(change if change[0] != "snapshot" else [*change[:2], '
+         "{key: at - change[3] + now_ms() for key, at in change[2].items()}])  #"}),
     Bug("redis", 6, "a replica shows expired keys", "expired key is missing",
         {"return expired\n": "return expired and not self.following\n"}),
     Bug("redis", 6, "a DEL is not replicated", "Each SET, INCR and DEL",
@@ -74,6 +78,8 @@ BUGS = [
         {"= OrderedDict(values), expires_at": "= self.values | values, expires_at"}),
     Bug("redis", 7, "WAIT counts the connected replicas", "WAIT returns",
         {"acknowledged >= offset for": "acknowledged >= 0 for"}),
+    Bug("redis", 7, "a replica acknowledges its own offset", "counts a restarted replica",
+        {"json_line(masters_offset)": "json_line(self.offset)"}),
     Bug("redis", 8, "a promoted replica keeps following", "master", {"self.following.cancel()": "pass"}),
     Bug("redis", 8, "a full resync is not logged", "full resync",
         {"self.log.append(change)": 'change[0] == "snapshot" or self.log.append(change)'}),
@@ -83,6 +89,8 @@ BUGS = [
     Bug("kv", 3, "the counters are only in memory", "before a restart",
         {'self.actors.setdefault(key, f"{self.name}.{secrets.token_hex(4)}")': "self.name",
          "clock_of(self.read(key)).get(actor, 0) + 1": "self.actors[key] = self.actors.get(key, 0) + 1"}),
+    Bug("kv", 3, "a clock has the last counter, not the highest", "what its client had read",
+        {"max(clock.get(actor, 0), counter)": "counter"}),
     Bug("kv", 4, "a read returns the first answer", "finds the last write",
         {"merge(*copies.values())": "copies[self.name]"}),
     Bug("kv", 4, "one vote is enough", "quorums of 3", {"self.quorum(w,": "self.quorum(1,"}),
@@ -90,6 +98,9 @@ BUGS = [
         {"self.data[key] = merged": 'self.data[key] = merged\n            if all(each["value"] is None for each in merged):'
          "\n                asyncio.get_running_loop().call_later(.5, lambda: self.read(key) is merged and self.drop(key))"}),
     Bug("kv", 5, "calls between nodes have no timeout", "serve quorums", {"CALL_TIMEOUT = 1.0": "CALL_TIMEOUT = None"}),
+    Bug("kv", 5, "only the new version is replicated", "stale read",
+        {'self.quorum(w, "write", key, versions)':
+         'self.quorum(w, "write", key, [each for each in versions if each["value"] == value])'}),
     Bug("kv", 6, "a repair overwrites a concurrent version", "Each node merges",
         {"                self.store.write(key, versions)":
          "                if merge(self.store.read(key), versions) != self.store.read(key):\n"
@@ -98,6 +109,9 @@ BUGS = [
         {"repeat(node.anti_entropy, REPAIR_INTERVAL),": ""}),
     Bug("kv", 7, "the ring uses Python's hash()", "five nodes",
         {"(digest(key), \"\")": "(digest(hash(key)), \"\")"}),
+    Bug("kv", 7, "the preference list repeats nodes", "three different owners",
+        {"list(dict.fromkeys(node for": "list((node for"}),
+    Bug("kv", 8, "a handoff reaches only one owner", "stays on two nodes", {"for owner in owners:": "for owner in owners[:1]:"}),
     Bug("kv", 8, "a fallback never hands its copies off", "reach the owners",
         {"repeat(node.hand_off, REPAIR_INTERVAL),": ""}),
     Bug("kv", 8, "a handoff drops a write that has come in meanwhile", "stays on two nodes",

@@ -8,10 +8,14 @@ import pytest
 
 from mini_infra.learn.builds import log, redis, tasks
 from mini_infra.learn.builds.cluster import Cluster, Options, Stage
+from mini_infra.learn.builds.connection import Reply, as_text, first_difference
+from mini_infra.learn.builds.evidence import evidence_of
 from mini_infra.learn.builds.failure import Failure
-from mini_infra.learn.builds.lanes import Lanes, evidence_of
+from mini_infra.learn.builds.kafka_client import values_from
 from mini_infra.learn.builds.node import members_of
+from mini_infra.learn.builds.page import page
 from mini_infra.learn.builds.report import report
+from mini_infra.learn.builds.story import mentions
 from tests.learn.builds.checking import PYTHON, build
 from tests.learn.nano.rules import FOLDER
 
@@ -90,19 +94,60 @@ async def test_the_report_shows_another_nodes_traceback_despite_resets_and_a_flo
 
 
 async def test_the_page_marks_the_last_attempt_of_the_lost_write_and_output_stays_text(cluster):
-    attempts = [cluster.log.add("request", [node], "SET key <value>") for node in (0, 1)]
-    cluster.nodes[2].output.receive(b"<script>alert(1)</script>\x1b[2J\xff<value>\n")
+    key = cluster.draw("key")
+    for node in 0, 1:
+        cluster.log.add("request", [node], f"SET {key} <value>")
+    cluster.nodes[2].output.receive(key.encode() + b"<script>alert(1)</script>\x1b[2J\xff<value>\n")
     for number in range(1000):
-        cluster.log.add("request", [0], f"GET {number} <value>")
-    cluster.log.add("request", [2], "SET key <value>")  # no retry, because it comes after a read
+        cluster.log.add("request", [0], f"GET {key} {number} <value>")
+    cluster.log.add("request", [2], f"SET {key} <value>")  # no retry, because it comes after a read
     cluster.log.add("failure", [], cluster.rule)
-    page = Lanes(cluster, Failure(0, "<value>", sent="to node 0: GET 500 <value>", received="<img src=x>"))
-    html = page.html()
-    assert "<b>The failed request</b><br>GET 500 " in html
-    assert page.write is attempts[1] and html.count("<b>The lost write</b><br>SET key <mark>&lt;value&gt;</mark>") == 1
-    assert not re.search("<script|<img|<value|\x1b", html) and "\x1b" not in cluster.log.as_text()
-    assert html.count('class="row"') < 450
-    assert all(f'id="{target}"' in html for target in re.findall(r'href="#(.+?)"', html))
+    evidence = evidence_of(
+        cluster, Failure(0, "<value>", sent=f"to node 0: GET {key} 500 <value>", received="<img src=x>")
+    )
+    html = page(evidence)
+    assert evidence.details["write"].endswith(f"to node 1: SET {key} <value>")
+    assert f"GET {key} 500 &lt;value&gt; <small>the failed request" in html and "alert(1)" in html
+    assert not re.search("<script|<img|<value|\x1b", html) and "\x1b" not in evidence.log
+    assert html.count('class="seq-row') < 750
+    assert [html.count(f'id="{target}"') for target in re.findall(r'href="#(.+?)"', html)] == [1]
+
+
+async def test_the_story_has_only_the_failing_key_and_the_links_that_were_cut_at_its_write(cluster):
+    key = cluster.draw("key")
+    other = cluster.draw("key")
+    cluster.cut(2, 0)
+    cluster.delay(1, 2, 0.2)
+    for name in key, other:
+        cluster.log.add("request", [0], f"SET {name} 1")
+        cluster.nodes[1].output.receive(f"handoff: {name}\n".encode())
+    cluster.heal()
+    for _ in range(50):
+        cluster.log.add("request", [1], f"GET {key}")
+    cluster.log.add("failure", [], cluster.rule)
+    evidence = evidence_of(cluster, Failure(1, key, sent=f"to node 1: GET {key}"))
+    story, chart, whole_run = evidence.sections
+    assert evidence.details["faults"].endswith("link 0-2 cut; link 1-2 delayed by 0.2 s")
+    assert evidence.details["then"] == "healed the network"
+    assert f"handoff: {key}" in story and other not in story and other in whole_run
+    assert (story.count('class="seq-cut"'), story.count(f"GET {key}")) == (1, 2)
+    assert re.findall(r'>(link .-.)<|class="(cut|delayed)"', chart) == [
+        ("link 0-2", ""), ("", "cut"), ("link 1-2", ""), ("", "delayed")
+    ]  # fmt: skip
+
+
+def test_a_printed_line_belongs_to_a_partition_unless_it_names_another():
+    ours = ["topic-3-owl-1: leader 2", "topic-3-owl/1", "('topic-3-owl', 1)", "created topic-3-owl"]
+    others = ["topic-3-owl-2: leader 1", "topic-3-owl partition 0", "topic-13-owl-1"]
+    assert [line for line in ours + others if mentions(line, "topic-3-owl-1")] == ours
+
+
+def test_a_report_names_the_first_difference():
+    assert first_difference(b"." * 5000 + b"tea", b"." * 5000) == "after 5,000 bytes: the end in place of tea"
+    assert as_text("é\r\n".encode() + b"\xff") == r"é\r\n\xff"
+    records = [(7, "a"), (8, "b"), (7, "c")]
+    with pytest.raises(Failure, match="offset 7 comes twice: 7:c stands where offset 9 is due"):
+        values_from(7, Reply(1, "Fetch", "", b"", {"records": records}))
 
 
 @pytest.mark.slow
@@ -154,7 +199,7 @@ def test_a_stage_is_repeated_until_it_fails_and_the_failure_keeps_its_evidence(s
     assert "to node 0: SET key precious" in result.output and "--stage 1b --seed 8 --repeat 5" in result.output
     assert list(tmp_path.iterdir()) == [result.evidence]
     assert "precious" in (result.evidence / "node-0/log.jsonl").read_text()
-    assert "The lost write" in (result.evidence / "run.html").read_text()
+    assert "the lost write" in (result.evidence / "run.html").read_text()
     text = (result.evidence / "log.txt").read_text()
     assert re.search(r"request 1 +SET key precious.*reply 1 +\+OK.*killed node 0.*failure", text, re.DOTALL), text
     assert re.search("node 0 +output .*ready", text)

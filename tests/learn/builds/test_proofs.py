@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("stage", range(1, 9) if THOROUGH else [2])
-@pytest.mark.parametrize("server", SERVERS if THOROUGH else ["redis-server"])
+@pytest.mark.parametrize("server", SERVERS if THOROUGH else ["redis-server", "haproxy"])
 def test_a_full_server_passes(server, stage):
     command = [sys.executable, "-m", "tests.learn.builds.launch", server]
     code, output = check(SERVERS[server][0], stage, *command, factor=20 if stage < 3 else 5)
@@ -25,4 +25,4 @@ def test_a_planted_bug_fails_its_stage(bug, tmp_path):
     (file := tmp_path / "mine.py").write_text(bug.planted())
     code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=5 if bug.stage < 3 else 1)
     print(output)
-    assert code == 1 and bug.rule in output.splitlines()[1], output
+    assert code == 1 and bug.rule in " ".join(output.splitlines()[1:3]), output

@@ -14,6 +14,14 @@ from tests.learn.nano.rules import FOLDER
 
 each_subject = pytest.mark.parametrize("subject", SOLUTIONS)
 FIRST_ANSWERS = {
+    "lb": """async def copy(source, target):
+                while data := await source.read(65536):
+                    target.write(data)
+                with suppress(OSError):
+                    target.write_eof()
+            from_backend, to_backend = await asyncio.open_connection(HOST, self.backends[0])
+            with closing(to_backend):
+                await asyncio.gather(copy(reader, to_backend), copy(from_backend, writer))""",
     "redis": 'if words[0].upper() == "PING": return Status("PONG")',
     "kv": """data = vars(self).setdefault("data", {})
         if method == "PUT": data[path] = body; return 204, {}, ""
