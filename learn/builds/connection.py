@@ -23,7 +23,7 @@ def as_text(data: bytes) -> str:
     text = data[:SHOWN_MAX].decode(errors="backslashreplace")
     text = "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text)
     if len(data) > SHOWN_MAX:
-        return f"{text[:SHOWN_MAX]}... ({len(data):,} bytes)"
+        return f"{text[: SHOWN_MAX // 2]}... ({len(data):,} bytes)"
     return text
 
 

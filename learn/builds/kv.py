@@ -88,10 +88,12 @@ async def crash(cluster: Cluster) -> str:
     keys, large = Keys(cluster), Key(cluster)
     cluster.rule = "Before any kill, a write succeeds, and can be read."
     await keys.create(0)
-    await large.put(0, large_value(cluster))
-    for extra_keys in 0, MANY_KEYS:
+    for is_second_round in False, True:
+        if is_second_round:
+            cluster.rule = "A node takes over a thousand keys, and the largest value."
+            await few_at_once(write() for _ in range(MANY_KEYS))
+            await large.put(0, large_value(cluster))
         cluster.rule = "A PUT or DELETE replaces exactly what its client had read, while other clients write."
-        await few_at_once(write() for _ in range(extra_keys))
         async with Load(cluster, write) as load:
             await load.progress(20)
             await keys.change(0)

@@ -63,12 +63,12 @@ class Pool:
             shares[backend.node] = 0
         expect_shares(await self.spread(shares.total()), shares, "one after the other")
 
-    async def reach(self, *backends: HttpBackend) -> None:
-        """Send requests until each of these backends has served one.  Fail if that takes 15 rounds."""
+    async def reach(self, *backends: HttpBackend, rounds: int = 15) -> None:
+        """Send requests until each of these backends has served one.  Fail if that takes more `rounds`."""
         served: list[int] = []
         for backend in backends:
             while backend.node not in served:
-                if len(served) == 15 * self.weights.total():
+                if len(served) == rounds * self.weights.total():
                     sent = f"{len(served)} requests, one after the other"
                     raise Failure(BALANCER, sent=sent, expected=f"some at node {backend.node}", received=tally(served))
                 served.append(await Request(self).succeeds())

@@ -66,7 +66,7 @@ async def health_checks(cluster: Cluster) -> None:
     set_health(silent, None)
     steady.probe_times_s.clear()
     cluster.rule = "A backend stays in rotation unless two probes in a row fail."
-    await during_probes(flaky, 3, partial(pool.reach, flaky))
+    await during_probes(flaky, 3, partial(pool.reach, flaky, rounds=2))
     cluster.rule = "A backend whose probes get 503 leaves the rotation."
     await cluster.eventually(partial(expect_out, pool, failing))
     cluster.rule = "A backend that is out is still probed, and stays out unless two probes in a row pass."
@@ -267,7 +267,7 @@ async def chaos(cluster: Cluster) -> str:
         await asyncio.sleep(TIMEOUT_S + 0.5)
         frozen.restart()
         await load.progress(40)
-    cluster.rule = "After the faults, each backend gets requests again."
+    cluster.rule = "After the faults, each backend is in rotation and has a count of 0, so each gets requests."
     await cluster.eventually(partial(pool.reach, *pool.backends))
     cluster.rule = "After the faults, the count of each backend's open requests is right."
     await cluster.eventually(partial(expect_least_busy, pool, releases=5))

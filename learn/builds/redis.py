@@ -247,10 +247,12 @@ async def delay_a_resync(master: Client, replica: Client) -> None:
     cluster.rule = "A restarted replica catches up over a slow link."
     await cluster.kill(1)
     replica.close()
+    cluster.isolate(1)
+    await cluster.start(1)
     key, _ = await master.write("PX", 2000)
     expired_at = monotonic() + 2.05
+    cluster.heal()
     cluster.delay(0, 1, LAG_S)
-    await cluster.start(1)
     await write_and_see_copied(cluster)
     cluster.rule = "A key that came in a slow resync expires at the same moment as on the master."
     cluster.isolate(1)
