@@ -56,6 +56,7 @@ def lane(name: str, top: int, changes: Sequence[tuple[int, str]]) -> Iterator[st
     yield f'<text x="-58" y="{top + 17}">{name}</text>'
     for state, same in groupby(changes, key=lambda change: change[1]):
         left, _ = next(same)
-        yield f'<rect class="{state.split()[0]}" x="{left}" y="{top}" width="{WIDTH - left}" height="25"/>'
+        word = state.split()[0]
+        yield f'<rect class="{word}" x="{left}" y="{top}" width="{WIDTH - left}" height="25"/>'
         if state != "healthy":
-            yield f'<text class="state" x="{left + 3}" y="{top + 10}">{state}</text>'
+            yield f'<text class="state" x="{left + 3}" y="{top + 10}">{word}</text>'

@@ -58,7 +58,7 @@ class Story:
         shown = self._unfolded(entries)
         for is_shown, group in groupby(entries, key=shown.__contains__):
             stretch = list(group)
-            if is_shown or len(stretch) < NEAR:
+            if is_shown:
                 rows += self._rows(stretch, write_id=LOST_WRITE)
             else:
                 rows.append(self._folded("More of this story", stretch))
@@ -92,7 +92,9 @@ class Story:
             if entry in self._marked():
                 shown.update(entries[max(0, index - NEAR) : index + NEAR + 1])
         printed = [entry for entry in entries if entry.kind in ("output", "traceback")]
-        return shown.union(printed[-NEAR:])
+        shown.update(printed[-NEAR:])
+        stretches = [list(group) for _, group in groupby(entries, key=shown.__contains__)]
+        return shown.union(*(stretch for stretch in stretches if len(stretch) < NEAR))  # too short for a fold
 
     # -- their rows
 
@@ -119,7 +121,7 @@ class Story:
                 timed.append((entry.time_s, Banner(f"This rule is broken: {entry.text}", tone="bad")))
             elif entry.kind != "fault":
                 tone: Tone = "bad" if entry.kind == "traceback" else "plain"
-                timed.append((entry.time_s, Note(entry.who, label(entry.text), tone=tone)))
+                timed.append((entry.time_s, Note(entry.who, label(entry.text), detail=f"printed by {entry.who}", tone=tone)))
         timed.sort(key=lambda pair: pair[0])
         return [replace(row, time=f"{time_s:.3f}") for time_s, row in timed]
 
@@ -159,7 +161,7 @@ def without_repeats(entries: Sequence[Entry], kept: Sequence[Entry]) -> list[Ent
     last: dict[str, tuple[str, str]] = {}
     result = []
     for entry in entries:
-        if entry.kind != "request":
+        if entry.kind != "request" or entry.caller is not None:
             result.append(entry)
         elif last.get(entry.who) != (entry.text, entry.reply) or entry in kept:
             last[entry.who] = (entry.text, entry.reply)
