@@ -26,7 +26,6 @@ QUICK_REPLY_S = 1.5  # in the first stages, where a missing reply is the usual m
 POLL_S = 0.03
 LARGEST_BYTES = 1_000_000  # of a value, a record or a body, in all tasks
 SIZES = (1, 5000, 70_000, LARGEST_BYTES)  # beyond the usual buffers of 4 KB and 64 KB
-MANY_KEYS = 1100  # so many that a server may compact its log, or send a snapshot in parts
 STARTS = "The program starts, and listens on its port."
 
 

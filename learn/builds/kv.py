@@ -6,10 +6,11 @@ from functools import partial
 from itertools import cycle
 from time import monotonic
 
-from .cluster import EVENTUALLY_S, LARGEST_BYTES, MANY_KEYS, QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
+from .cluster import EVENTUALLY_S, LARGEST_BYTES, QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .failure import Failure, NoReply, Retriable
 from .kv_client import SLOW_S, Key, Keys, Read, expect_all, expect_status, few_at_once, words_of
 
+MANY_KEYS = 250  # more would be unfair to a repair that compares all keys each second
 WITHOUT_FAULTS = "While all nodes are up, a write with w=3 succeeds, and can be read."
 
 
@@ -90,7 +91,7 @@ async def crash(cluster: Cluster) -> str:
     await keys.create(0)
     for is_second_round in False, True:
         if is_second_round:
-            cluster.rule = "A node takes over a thousand keys, and the largest value."
+            cluster.rule = "A node takes hundreds of keys, and the largest value."
             await few_at_once(write() for _ in range(MANY_KEYS))
             await large.put(0, large_value(cluster))
         cluster.rule = "A PUT or DELETE replaces exactly what its client had read, while other clients write."

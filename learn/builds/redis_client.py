@@ -10,13 +10,14 @@ from typing import Any, NamedTuple
 
 from lab.faults.redis import wire
 
-from .cluster import LARGEST_BYTES, MANY_KEYS, Cluster
+from .cluster import LARGEST_BYTES, Cluster
 from .connection import Connection, Reply, as_text, first_difference
 from .failure import Failure, Retriable
 from .node import HOST
 
 Word = bytes | str | int
 OK, PONG, NIL, ERROR = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"-ERR"
+MANY_KEYS = 1100  # so many that a server may compact its log, or send a snapshot in parts
 PIPELINE_DEPTH = 20
 
 
