@@ -1,1 +1,1 @@
-"""Six servers of one file each.  README.md introduces them.  No file imports another."""
+"""Seven servers of one file each.  README.md introduces them.  No file imports another."""

@@ -443,7 +443,7 @@ class Node:
         raise TimeoutError
 
 
-# ---- 5. RESP, the protocol of Redis.  The nodes use it too: they send each other `RAFT json`.
+# ---- 5. RESP, the protocol of Redis.  The nodes use it too: they send each other `RAFT json`, and trust it.
 
 
 async def read_command(reader: StreamReader) -> list[str]:
@@ -509,7 +509,8 @@ async def serve(node: Node, reader: StreamReader, writer: StreamWriter) -> None:
                 else:
                     writer.write(await execute(node, session, name, arguments))
                     await writer.drain()
-        except (ValueError, asyncio.LimitOverrunError):
+        except (ValueError, TypeError, KeyError, AttributeError, asyncio.LimitOverrunError) as error:
+            say(f"cannot handle a message: {str(error)[:80]}")
             writer.write(b"-ERR Protocol error\r\n")
 
 

@@ -52,6 +52,8 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
         lines = [
             line for line in re.findall(r"(?m)^    (.*)", program.log.read_text()) if not re.search("slow|leaky", line)
         ]
+        if server == "raft":
+            until(lambda: program.log.read_text().count("] follows") >= 2)
         type_them = partial(run, sys.executable if server == "rabbit" else "sh", "-c", "\n".join(lines))
         shown = type_them()
         if server == "dynamo" and expected[-1] not in shown.stdout:  # a call has timed out, so the read may be stale
