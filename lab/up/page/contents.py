@@ -7,7 +7,7 @@ from pathlib import Path
 
 FIRST_PAGE = "learn/README.md"
 SERVERS = ("miniredis", "ratelimit", "lb", "kvstore", "minirabbit", "raft", "minikafka")
-BUILDS = [f"learn/builds/{name}.md" for name in ("README", "lb", "redis", "kv", "kafka")]
+BUILDS = [f"learn/builds/{name}.md" for name in ("README", "lb", "redis", "kv", "raft", "kafka")]
 PARTS = {
     "Chapters": [FIRST_PAGE, "learn/[1-9]-*.md", "learn/which-one.md"],
     "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md"],

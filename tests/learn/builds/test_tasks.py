@@ -13,6 +13,7 @@ from tests.learn.builds.checking import PYTHON, build, check
 from tests.learn.nano.rules import FOLDER
 
 each_subject = pytest.mark.parametrize("subject", SOLUTIONS)
+each_subject_on_sockets = pytest.mark.parametrize("subject", [name for name in SOLUTIONS if name != "raft"])
 FIRST_ANSWERS = {
     "lb": """async def copy(source, target):
                 while data := await source.read(65536):
@@ -30,7 +31,7 @@ FIRST_ANSWERS = {
 }
 
 
-@each_subject
+@each_subject_on_sockets
 def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter(subject):
     assert list(checker.stages_of(subject)) == [label for stage in "12345678" for label in tasks.labels(subject, stage)]
     for stage in range(1, 9):
@@ -40,7 +41,7 @@ def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter
     assert all(words in build(subject).output for words in ("--peers", "Stage 1: ", *tasks.titles(subject).values()))
 
 
-@each_subject
+@each_subject_on_sockets
 def test_each_stage_has_a_bug_that_can_be_planted(subject):
     planted = {str(bug.stage): compile(bug.planted(), bug.name, "exec") for bug in BUGS if bug.subject == subject}
     assert list(planted) == list(tasks.titles(subject))
@@ -73,7 +74,7 @@ def test_wrong_arguments_are_a_usage_error(words):
 
 
 @pytest.mark.slow
-@each_subject
+@each_subject_on_sockets
 def test_the_starter_fails_stage_1_and_passes_it_with_a_few_lines(subject, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     build(subject, "--starter")
