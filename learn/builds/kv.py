@@ -14,10 +14,24 @@ MANY_KEYS = 250  # more would be unfair to a repair that compares all keys each 
 WITHOUT_FAULTS = "While all nodes are up, a write with w=3 succeeds, and can be read."
 
 
-def large_value(cluster: Cluster, size: int = LARGEST_BYTES) -> str:
-    """Return a new value of so many bytes.  Half of them belong to letters that a server must not decode in halves."""
-    letters = "\r\n\r\n" + "€" * (size // 6)
-    return cluster.draw_text(size - len(letters.encode())) + letters
+async def write_large(cluster: Cluster, node: int, query: str = "", size: int = LARGEST_BYTES) -> Key:
+    """Write a value of so many bytes, in pieces, and return its key.
+
+    A retry takes a new key.  Otherwise each would add a large sibling, and make the next timeout more likely.
+    """
+
+    async def attempt() -> Key:
+        key = Key(cluster)
+        letters = "\r\n\r\n" + "€" * 1000  # the last piece begins in the middle of a letter
+        value = cluster.draw_text(size - len(letters.encode())) + letters
+        reply = await key.request(node, "PUT", query, value, split=True)
+        if reply.value.status == 503:
+            await asyncio.sleep(1)
+        expect_status(reply, 204)
+        key.values.add(value)
+        return key
+
+    return await cluster.eventually(attempt, despite=Retriable)
 
 
 async def http(cluster: Cluster) -> None:
@@ -37,8 +51,7 @@ async def http(cluster: Cluster) -> None:
     cluster.rule = "A value may have up to 1,000,000 bytes."
     cluster.reply_s = cluster.large_reply_s
     for size in SIZES[1:]:
-        key = Key(cluster)
-        await key.put(0, large_value(cluster, size), split=True)
+        key = await write_large(cluster, 0, size=size)
         await key.check(0)
 
 
@@ -93,7 +106,7 @@ async def crash(cluster: Cluster) -> str:
         if is_second_round:
             cluster.rule = "A node takes hundreds of keys, and the largest value."
             await few_at_once(write() for _ in range(MANY_KEYS))
-            await large.put(0, large_value(cluster))
+            large = await write_large(cluster, 0)
         cluster.rule = "A PUT or DELETE replaces exactly what its client had read, while other clients write."
         async with Load(cluster, write) as load:
             await load.progress(20)
@@ -118,7 +131,7 @@ async def crash(cluster: Cluster) -> str:
 
 async def quorums(cluster: Cluster) -> None:
     cluster.rule = "What is written through one node can be read and replaced through another."
-    await (large := Key(cluster)).put(1, large_value(cluster), "?w=3")
+    large = await write_large(cluster, 1, "?w=3")
     await large.check(2)
     await write_with_old_clocks(cluster, [0, 1, 2])
     for victim, second, survivor in (0, 1, 2), (1, 2, 0), (2, 0, 1):
@@ -197,12 +210,11 @@ async def repair(cluster: Cluster) -> None:
             await large.check(node, "?r=1")
 
     keys, (first, *others) = Keys(cluster), cluster.random.sample(cluster.all, 3)
-    large = Key(cluster)
     cluster.rule = WITHOUT_FAULTS
     await keys.create(first, "?w=3")
     cluster.rule = "The nodes take writes and deletes while others are down."
     await cluster.kill(first)
-    await large.put(others[0], large_value(cluster))
+    large = await write_large(cluster, others[0])
     await keys.change(others[0])
     await cluster.kill(*others)
     await cluster.start(first)
@@ -309,7 +321,7 @@ async def chaos(cluster: Cluster) -> str:
         for key, kind in zip(keys, cycle(kinds)):
             await key.change(kind, survivors[0])
         if not restarted:
-            await keys[0].put(survivors[0], large_value(cluster))
+            keys.append(await write_large(cluster, survivors[0]))
         cluster.rule = "Writes and deletes reach the owners of their key, even if all three were dead."
         if restarted:
             await cluster.kill(*restarted)
