@@ -121,7 +121,8 @@ class Story:
                 timed.append((entry.time_s, Banner(f"This rule is broken: {entry.text}", tone="bad")))
             elif entry.kind != "fault":
                 tone: Tone = "bad" if entry.kind == "traceback" else "plain"
-                timed.append((entry.time_s, Note(entry.who, label(entry.text), detail=f"printed by {entry.who}", tone=tone)))
+                note = Note(entry.who, label(entry.text), detail=f"printed by {entry.who}", tone=tone)
+                timed.append((entry.time_s, note))
         timed.sort(key=lambda pair: pair[0])
         return [replace(row, time=f"{time_s:.3f}") for time_s, row in timed]
 
