@@ -20,6 +20,7 @@ SERVERS = {  # the number of nodes, and what the printed commands must show
     "lb": (4, ["OK from backend", "Internal Server Error"]),
     "dynamo": (5, ["300 Multiple", '["eggs", "milk"]']),
     "rabbit": (1, ["pack order 1"]),
+    "raft": (3, ["hello\n", "term "]),
     "kafka": (4, ["3 brokers", "9\n10\n"]),
 }
 STARTS = [b"", b"*1\r\n$", b"AMQP\0\0\x09\x01", b"\0\0\0\x20\0\0\0\x03", b"PUT / HTTP/1.1\r\nContent-Length: "]
@@ -51,6 +52,8 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
         lines = [
             line for line in re.findall(r"(?m)^    (.*)", program.log.read_text()) if not re.search("slow|leaky", line)
         ]
+        if server == "raft":
+            until(lambda: program.log.read_text().count("] follows") >= 2)
         type_them = partial(run, sys.executable if server == "rabbit" else "sh", "-c", "\n".join(lines))
         shown = type_them()
         if server == "dynamo" and expected[-1] not in shown.stdout:  # a call has timed out, so the read may be stale
