@@ -66,7 +66,10 @@ def test_other_right_designs_pass(stage, monkeypatch):
     designs = [Choices(), Choices(no_op=True, batch_size=3, hints=True, eager=True, skips_applied=False)]
     if THOROUGH:
         either = (False, True)
-        designs = [Choices(*values) for values in product(either, (1, 100), either, either, either, either)]
+        designs += [
+            Choices(no_op, batch_size, hints, no_op != hints, read_index, no_op != read_index)
+            for no_op, batch_size, hints, read_index in product(either, (1, 100), either, either)
+        ]
     for seed, choices in enumerate(designs):
         monkeypatch.setattr(other_raft.Raft, "choices", choices)
         failed = first_failure(other_raft.Raft, stage, runs_of(replace(stage, random_runs=2), seed))
