@@ -235,9 +235,9 @@ async def least_connections(cluster: Cluster) -> None:
         await Request(pool, "POST", act).fails(502)
         await pool.reach(*pool.backends)  # a count that is off by one would starve a backend of an idle pool
         await expect_least_busy(pool, releases=3)
-    await pool.start("weighted_least_connections", weights=cluster.random.sample([1, 2, 4], 3))
-    cluster.rule = "A backend with twice the weight holds twice the requests."
-    await expect_least_busy(pool, releases=3)
+    await pool.start("weighted_least_connections", weights=cluster.random.sample([1, 2, 6], 3))
+    cluster.rule = "A request goes to the backend with the lowest count divided by its weight."
+    await expect_least_busy(pool, releases=1)
 
 
 async def ip_hash(cluster: Cluster) -> str:

@@ -161,7 +161,14 @@ async def retries(cluster: Cluster) -> None:
         await pool.reach(*pool.backends)
         await expect_no_half_response(Request(pool, method, Act.BREAK_OFF, size=70_000))
     await pool.reach(*pool.backends)
+    sick, *others = pool.shuffled()
+    set_health(sick, 500)  # it leaves the rotation during the timeouts
     await check_timeouts(pool)
+    cluster.rule = "A backend whose probes fail leaves the rotation, and the others stay."
+    await cluster.eventually(partial(expect_out, pool, sick))
+    await pool.reach(*others)
+    cluster.rule = "A retry does not go to a backend that is out of rotation."
+    await Request(pool, "GET", Act.HANG_UP, Act.HANG_UP).fails(502)
 
 
 async def check_refusals(pool: Pool) -> None:

@@ -58,6 +58,7 @@ class Held:
             self.clients[request] = asyncio.create_task(request.succeeds())
             if not at_once:
                 await self._wait_for_arrivals()
+                self._expect_last_pick()
         await self._wait_for_arrivals()
         if Counter(self._nodes()) != shares:
             raise WrongBackend(
@@ -88,6 +89,21 @@ class Held:
             request.plan.released.set()
             client.cancel()
         await asyncio.gather(*self.clients.values(), return_exceptions=True)
+
+    def _expect_last_pick(self) -> None:
+        """Expect the newest request at a backend that was the least busy, either without that request or with it."""
+        *earlier, picked = self._nodes()
+        right: set[int] = set()
+        for added in 0, 1:
+            loads = {node: (earlier.count(node) + added) / weight for node, weight in self.pool.weights.items()}
+            right.update(node for node, load in loads.items() if load == min(loads.values()))
+        if picked not in right:
+            raise WrongBackend(
+                BALANCER,
+                sent=f"a request, while the backends held {tally(earlier)}",
+                expected=" or ".join(f"at node {node}" for node in sorted(right)),
+                received=f"at node {picked}",
+            )
 
     def _nodes(self) -> list[int]:
         return [request.nodes[0] for request in self.clients]
