@@ -79,7 +79,7 @@ class Partition:
 
     async def describe(self, broker: int, in_sync: int | None = None) -> tuple[int, Response]:
         """Return the healthy node that leads according to one broker, and the partition's part of that Metadata."""
-        reply = await ask(self.cluster, broker, "Metadata", about([self]), topics=[{"name": self.topic}], auto_create=1)
+        reply = await ask(self.cluster, broker, "Metadata", topics=[{"name": self.topic}], auto_create=1)
         expect(part(reply, "topics", name=self.topic))
         state, listed = expect(self.within(reply)), [each["node_id"] for each in reply.value["brokers"]]
         reply.received = state.received

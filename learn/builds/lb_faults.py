@@ -168,7 +168,9 @@ async def retries(cluster: Cluster) -> None:
     await cluster.eventually(partial(expect_out, pool, sick))
     await pool.reach(*others)
     cluster.rule = "A retry does not go to a backend that is out of rotation."
-    await Request(pool, "GET", Act.HANG_UP, Act.HANG_UP).fails(502)
+    request = Request(pool, "GET", Act.HANG_UP, Act.HANG_UP)
+    reply = await request.send()
+    reply.expect(sick.node not in request.nodes, f"no attempt at node {sick.node}")
 
 
 async def check_refusals(pool: Pool) -> None:

@@ -86,13 +86,13 @@ class Story:
         return entry.kind in ("output", "traceback") and any(mentions(entry.text, name) for name in self.names)
 
     def _unfolded(self, entries: list[Entry]) -> set[Entry]:
-        """Return the entries near the lost write, the failed request and the end, and the last lines that were printed."""
+        """Return the entries near the lost write, the failed request and the end, and the last output and faults."""
         shown = set(entries[-NEAR:])
         for index, entry in enumerate(entries):
             if entry in self._marked():
                 shown.update(entries[max(0, index - NEAR) : index + NEAR + 1])
-        printed = [entry for entry in entries if entry.kind in ("output", "traceback")]
-        shown.update(printed[-NEAR:])
+        for kind in "output", "traceback", "fault":
+            shown.update([entry for entry in entries if entry.kind == kind][-NEAR:])
         stretches = [list(group) for _, group in groupby(entries, key=shown.__contains__)]
         return shown.union(*(stretch for stretch in stretches if len(stretch) < NEAR))  # too short for a fold
 
