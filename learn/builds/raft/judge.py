@@ -28,6 +28,7 @@ class NodeState:
     log: list[Entry] = field(default_factory=list)  # from index 1, so with the entries that the snapshot stands for
     snapshot_index: int = 0
     applied: int = 0
+    ever_applied: int = 0  # also before a restart, since a node may save its commit index
 
 
 def position_at(log: list[Entry], index: int) -> Position:
@@ -125,15 +126,15 @@ class Judge:
         """Check that a node may send a message, and that the message tells the truth."""
         if message.source != node.id or message.target == node.id or message.target >= len(self.nodes):
             raise Violation(Rule.FORMAT, f'"from" must be {node.id}, and "to" must be another member.')
+        if message.kind == "request_vote" and node.role != "candidate":
+            raise Violation(Rule.CANDIDATE, f"It asks for a vote, but must be a {node.role} in term {node.term}.")
+        if message.term != node.term:
+            raise Violation(Rule.TERM, f"Its {message.kind} has term {message.term}, but its term must be {node.term}.")
         if message.kind in FROM_A_LEADER and node.role != "leader":
             problem = f"It sends {message.kind}, but must be a {node.role} in term {node.term}."
             if node.role == "candidate":
                 problem += f" Of {len(self.nodes)} nodes, it has the votes of {sorted(node.votes)} in that term."
             raise Violation(Rule.MAJORITY, problem)
-        if message.kind == "request_vote" and node.role != "candidate":
-            raise Violation(Rule.CANDIDATE, f"It asks for a vote, but must be a {node.role} in term {node.term}.")
-        if message.term != node.term:
-            raise Violation(Rule.TERM, f"Its {message.kind} has term {message.term}, but its term must be {node.term}.")
 
         end = position_at(node.log, len(node.log))
         if message.kind == "request_vote" and message.position != end:
@@ -210,7 +211,7 @@ class Judge:
             if not reply.is_yes:
                 return [before.log] if fits else [before.log, before.log[: index - 1]]  # a conflict may go at once
             log = merged(before.log, index, message.entries)
-        if index < reply.match_index <= before.applied:  # applied entries match any leader's, without a proof
+        if index < reply.match_index <= before.ever_applied:  # applied entries match any leader's, without a proof
             return [log, before.log]
         proved = index + len(message.entries)
         if reply.match_index != proved:
@@ -276,6 +277,7 @@ class Judge:
             self.check_committed(node, index, f"It applies index {index}")
             node.applied = index
         node.applied = max(node.applied, node.snapshot_index)
+        node.ever_applied = max(node.ever_applied, node.applied)
 
     def check_committed(self, node: NodeState, index: int, claim: str) -> None:
         """Check that a node's entry at an index is committed.  `claim` begins the sentence that says otherwise."""

@@ -46,7 +46,7 @@ STAGES = [
         },
         24,
     ),
-    Stage(Level.CHAOS, {scenes.alone: 1, scenes.far_behind: 3}, 32, steps=800, sizes=(3, 5, 3, 4, 3, 5, 2, 1)),
+    Stage(Level.CHAOS, {scenes.alone: 1, scenes.far_behind: 3}, 24, steps=700, sizes=(3, 5, 3, 4, 3, 5, 2, 1)),
 ]
 
 

@@ -55,6 +55,8 @@ FURTHER = [
     Bug("a candidate never tries again", 1, Rule.CANDIDATE, '== "leader":\n            return', '!= "follower": return'),
     Bug("a repeated request is refused", 1, Rule.GRANT, 'in (None, message["from"])', "is None"),
     Bug("a refusal resets the timer", 1, Rule.TIMER, "if granted:", 'self.output["reset_timer"] = True\n        if granted:'),
+    Bug("the term of a reply is ignored", 2, Rule.TERM,
+        'if event.get("term"', 'if "success" not in event and event.get("term"'),
     Bug("a leader needs all votes", 2, Rule.HEARTBEAT, ">= self.majority:", "> len(self.others):"),
     Bug("a candidate names its own term", 1, Rule.LAST_ENTRY, "term=self.log.last_term", "term=self.term"),
     Bug("the previous term is the leader's", 2, Rule.OWN_LOG, "self.log.term_at(previous)", "self.term"),

@@ -10,7 +10,7 @@ from mini_infra.learn.builds.raft.shrinking import replay, shrink
 from mini_infra.learn.builds.raft.stages import STAGES, runs_of
 from tests.effort import THOROUGH
 from tests.learn.builds.raft import other_raft
-from tests.learn.builds.raft.bugs import CLASSIC, FURTHER
+from tests.learn.builds.raft.bugs import CLASSIC, FURTHER, OTHER
 from tests.learn.builds.raft.in_process import first_failure, raft_in
 from tests.learn.builds.raft.other_raft import Choices
 
@@ -74,3 +74,23 @@ def test_other_right_designs_pass(stage, monkeypatch):
         monkeypatch.setattr(other_raft.Raft, "choices", choices)
         failed = first_failure(other_raft.Raft, stage, runs_of(replace(stage, random_runs=2), seed))
         assert failed is None, (choices, failed.violation.problem)
+
+
+LATER_WORK = {  # for each stage, a piece of other_raft.py that a learner has not written before it, and what is there
+    3: ('"log": log, ', ""),
+    4: ("self.commit = index", "pass"),
+    5: ('"term": self.term, "voted_for": self.vote, ', ""),
+    6: ('if command["number"] > number:', "if True:"),
+    7: ("if self.applied == self.base:", "if True:"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("done", range(2, 7))
+def test_a_stage_needs_nothing_of_the_later_ones(done):
+    source = OTHER.read_text()
+    for number in range(done + 1, 8):
+        source = source.replace(*LATER_WORK[number])
+    stage, following = [replace(stage, random_runs=2) for stage in STAGES[done - 1 : done + 1]]
+    assert first_failure(raft_in(source), stage, runs_of(stage, 1)) is None
+    assert first_failure(raft_in(source), following, runs_of(following, 1)) is not None
