@@ -86,13 +86,13 @@ class Story:
         return entry.kind in ("output", "traceback") and any(mentions(entry.text, name) for name in self.names)
 
     def _unfolded(self, entries: list[Entry]) -> set[Entry]:
-        """Return the entries near the lost write, the failed request and the end, and the last lines that were printed."""
+        """Return the entries near the lost write, the failed request and the end, and the last output and faults."""
         shown = set(entries[-NEAR:])
         for index, entry in enumerate(entries):
             if entry in self._marked():
                 shown.update(entries[max(0, index - NEAR) : index + NEAR + 1])
-        printed = [entry for entry in entries if entry.kind in ("output", "traceback")]
-        shown.update(printed[-NEAR:])
+        for kind in "output", "traceback", "fault":
+            shown.update([entry for entry in entries if entry.kind == kind][-NEAR:])
         stretches = [list(group) for _, group in groupby(entries, key=shown.__contains__)]
         return shown.union(*(stretch for stretch in stretches if len(stretch) < NEAR))  # too short for a fold
 
@@ -121,7 +121,8 @@ class Story:
                 timed.append((entry.time_s, Banner(f"This rule is broken: {entry.text}", tone="bad")))
             elif entry.kind != "fault":
                 tone: Tone = "bad" if entry.kind == "traceback" else "plain"
-                timed.append((entry.time_s, Note(entry.who, label(entry.text), detail=f"printed by {entry.who}", tone=tone)))
+                note = Note(entry.who, label(entry.text), detail=f"printed by {entry.who}", tone=tone)
+                timed.append((entry.time_s, note))
         timed.sort(key=lambda pair: pair[0])
         return [replace(row, time=f"{time_s:.3f}") for time_s, row in timed]
 
