@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 
 import pytest
 
@@ -63,7 +64,10 @@ def test_a_call_has_its_arguments_lines_values_and_outcome(record):
 def test_a_chain_goes_through_a_thread_and_ends_at_a_timer(record):
     async def main():
         half(2)
-        await asyncio.to_thread(int)
+        may_end = threading.Event()  # if the thread ended at once, Python 3.14 would not suspend this coroutine
+        ended = asyncio.get_running_loop().run_in_executor(None, may_end.wait)
+        may_end.set()
+        await ended
         half(4)
         await asyncio.sleep(0.001)
         half(6)
