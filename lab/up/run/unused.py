@@ -31,7 +31,9 @@ class ClientWatch:
     def __init__(self, lab: Lab, log: Path) -> None:
         self._lab = lab
         self._log = log
-        self._members = list(lab.members.values())
+        # A Redis that only serves the limiter needs no client of the command.
+        behind_others = {name for server in lab.servers.values() if not server.peers for name in server.beside}
+        self._members = [member for member in lab.members.values() if member.server.name not in behind_others]
         log.write_text("")
 
     def notices(self, clients: Sequence[str]) -> Iterator[str]:
