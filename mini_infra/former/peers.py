@@ -1,5 +1,6 @@
 """The names of `lab.peers` that took every server for a Redis unless they were told otherwise."""
 
+import socket  # noqa: F401  a release has offered this name here
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
