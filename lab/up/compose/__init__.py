@@ -62,6 +62,10 @@ def read_compose(
     if not paths:
         return None
     services = read_services(paths, variables)
+    if not services:
+        raise ComposeError(
+            f"{paths[0]}: has no `services:`; if it is in the format of version 1, put all under that key"
+        )
 
     # Select.  A service that is asked for enables its profiles.
     needed = selecting.needed_for(names, services)
@@ -108,7 +112,7 @@ def _clients(translator: Translator) -> Iterator[str]:
     """Yield the services whose variables name one of our servers.  Those that the project builds come first."""
     services = translator.descriptions
     for name in sorted(translator.for_docker, key=lambda name: "build" not in services[name]):
-        with suppress(ComposeError):
+        with suppress(ComposeError, OSError):
             if Application(name, translator.network).uses & translator.tables.keys():
                 yield name
 
@@ -116,7 +120,7 @@ def _clients(translator: Translator) -> Iterator[str]:
 def _why_nothing_starts(file: Path, names: Sequence[str], services: Services, enabled: set[str]) -> Iterator[str]:
     """Yield the lines of the error for a run without any server."""
     scope = f" for {', '.join(names)}" if names else ""
-    yield f"{file}: has no Redis, Kafka or RabbitMQ to start{scope}"
+    yield f"{file}: has no Redis, Kafka or RabbitMQ that mini can start{scope}"
     for name, service in services.items():
         if name not in enabled and service.get("profiles") and selecting.kind_of(service):
             yield f"{name} is in a profile: name the service, or add --profile {service['profiles'][0]}"

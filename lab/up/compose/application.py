@@ -55,6 +55,14 @@ class Application:
             self.notes.append(f"left out, as paths of the container: {', '.join(paths)}")
         self.written = {variable: value for variable, value in variables.items() if variable not in paths}
         self.changed = rewritten(self.written, self._find_port)
+        self._note_quoted_servers()
+
+    def _note_quoted_servers(self) -> None:
+        """Name the variables in which a server stands in quotes, as in JSON.  Only the application knows that form."""
+        for variable, value in (self.written | self.changed).items():
+            for name in self._network.services:
+                if f'"{name}"' in value:
+                    self.notes.append(f"{variable} may name {name} as a host, in a form that is not rewritten")
 
     def _find_port(self, address: Address) -> str | None:
         """Return the port of this machine for an address, or None if it has none."""

@@ -36,7 +36,7 @@ IMAGES = (
 )
 
 OTHER_BROKERS = re.compile(
-    r"redis/redis-stack(-server)?|redislabs/(redis(mod|earch|graph|timeseries)?|rejson|rebloom|client-libs-test)"
+    r"redis/redis-stack(-server)?|redislabs/redis(mod|earch|graph|timeseries)?"
     r"|valkey/valkey-bundle|(eqalpha|bitnami)/keydb|dragonflydb/dragonfly|(redpandadata|vectorized)/redpanda|cloudamqp/lavinmq"
 )
 """The brokers that have features which ours lack.  They stop a run that needs them."""

@@ -87,8 +87,9 @@ def _of_application(lab: Lab, application: "Application", say: Say) -> dict[str,
             )
         elif variable in ("REDIS_HOST", "RABBITMQ_HOST"):  # our variable for the port may mean another server
             implied[variable.replace("HOST", "PORT")] = str(port)
-    if changed:
-        say(f"{application.name}: rewrote the addresses in {', '.join(changed)}")
+    different = [name for name, value in changed.items() if value != application.written[name]]
+    if different:
+        say(f"{application.name}: rewrote the addresses in {', '.join(different)}")
     else:
         say(f"{application.name}: no address in its variables was rewritten")
     return implied | application.written | changed

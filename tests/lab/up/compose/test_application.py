@@ -100,6 +100,11 @@ def test_an_address_that_cannot_be_reached_is_named_without_its_secret(web):
     ]
 
 
+def test_a_host_in_json_is_named(web):
+    (note,) = web(NODES='[{"name": "redis", "port": 6379}]').notes
+    assert note.startswith("NODES may name redis as a host")
+
+
 def test_a_missing_env_file_is_named_and_a_required_variable_is_an_error(translate, refusal):
     notes = translate(SERVICES + "  web: {image: shop, env_file: gone.env}", as_service="web").notes
     assert "gone.env does not exist" in notes[-1]

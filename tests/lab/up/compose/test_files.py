@@ -89,6 +89,7 @@ EXPLODING = "".join(f"x-{n + 1}: &a{n + 1} [{f'*a{n},' * 9}]\n" for n in range(1
         ({".env": "A=1\nB='open"}, "line 2: expected NAME=value"),
         ({"compose.yaml": "services:\n  a: {}\n  a: {}"}, "line 3: a occurs twice"),
         ({"compose.yaml": "services:\n\ta: {}"}, "compose.yaml, line 2: "),
+        ({"compose.yaml": "cache: {image: redis}"}, "has no `services:`"),
         ({"compose.yaml": ""}, "is no compose file"),
         ({"compose.yaml": "services: [a]"}, "is no compose file"),
         ({"compose.yaml": "services: {a: {extends: a}}"}, "nested too deeply"),

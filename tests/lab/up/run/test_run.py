@@ -188,7 +188,7 @@ def test_probes_and_peers_are_no_clients_and_a_restart_forgets_none():
     assert ended.returncode == 0, ended
     unused = re.findall(r"No client has connected to (.*)\.", ended.stderr)
     assert sorted(unused) == ["broker", "master and replica", "mq", "redis"]
-    assert "`--port mq=5672`" in ended.stderr
+    assert "Read AMQP_URL, or add `--port mq=5672`" in ended.stderr and "Read REDIS_URL_REDIS," in ended.stderr
     assert (ended.stdout + ended.stderr).count("used: gone") == 1
 
 
