@@ -32,7 +32,7 @@ Mode = Literal["enabled", "draining", "disabled"]
 
 
 class IdleConnection(Protocol):
-    """An unused connection to a backend."""
+    """A connection to a backend that can take a request."""
 
     def retire(self) -> None:
         """Close the connection, and remove it from its backend."""
@@ -59,6 +59,7 @@ class Backend:
         self.active = 0  # requests in flight, or connections at L4
         self.idle: dict[IdleConnection, None] = {}  # unused connections, the most recently used one last
         self.private: dict[Hashable, IdleConnection] = {}  # those on which a client has logged in, by that client
+        self.sessions: dict[IdleConnection, None] = {}  # connections in HTTP/2, which all requests share
         self.tunnels: WeakSet[TunnelEnd] = WeakSet()
         self.times = ResponseTimes()
         self.requests = self.failures = 0
@@ -94,7 +95,9 @@ class Backend:
         return "ejected" if now < self.ejection.until else "up"
 
     def close_idle(self, keep: int = 0) -> None:
-        """Close unused connections, the oldest first, until `keep` are left."""
+        """Close unused connections, the oldest first, until `keep` are left.  Those in HTTP/2 finish their streams."""
+        for session in list(self.sessions):
+            session.retire()
         while len(self.idle) + len(self.private) > max(keep, 0):
             next(iter(self.idle or self.private.values())).retire()
 

@@ -210,7 +210,7 @@ class Dispatch(ABC, Generic[Connection]):
         self._has_blamed, ejection, check = True, self.backend.ejection, self.settings.check
         # An HTTP check finds out whether the suspicion is right.  Without one, a later request has to confirm it.
         failed_again = ejection.answered_at < ejection.since < self.began
-        self.blame(reason, now, confirmed=failed_again and (check is None or check.path is None))
+        self.blame(reason, now, confirmed=failed_again and (check is None or not check.sends_request))
         ejection.silent = silent
 
     def blame(self, reason: str, now: float, confirmed: bool = True) -> None:

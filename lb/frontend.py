@@ -14,7 +14,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from copy import copy
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields
+from typing import TYPE_CHECKING
 
 from ratelimit.matching.client_address import Proxies
 from serving.background import Background
@@ -23,15 +24,20 @@ from serving.open_connections import OpenConnections
 from .admin.access_log import AccessLog
 from .cache.caches import Caches
 from .config.configuration import ListenerConfig
+from .config.consistency import pools_used
 from .config.listeners import RouteTimeouts
 from .config.pools import PoolSettings
 from .l7.stores import Stores
 from .legs.leg import Leg, Newcomers
 from .pool import Pool
 
+if TYPE_CHECKING:
+    from .l7.forward import Forward
+
 SIMPLE_KEYS = {
     "listen", "socket_mode", "mode", "http2", "pool", "tls", "client_authorities", "accept_proxy", "trusted_proxies",
     "max_head", "max_target", "max_body", "head_timeout", "body_timeout", "idle_timeout", "error_pages", "redirect_status",
+    "written_keys",
 }  # fmt: skip
 """A listener that sets no other key is simple: it sends every request to its pool unchanged.  See fast/shortcut.py."""
 
@@ -78,6 +84,8 @@ class Frontend:
         "_variants",
         "caches",
         "config",
+        "forward_types",
+        "has_http2_pool",
         "is_simple",
         "now",
         "pools",
@@ -95,7 +103,10 @@ class Frontend:
         # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.
         self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
         others = [getattr(self.settings, each.name) for each in fields(self.settings) if each.name not in SIMPLE_KEYS]
-        self.is_simple = not self.restricts and all(value in (None, ()) for value in others)
+        pool_settings = {name: settings for name, (_, settings) in pools.items()}
+        self.has_http2_pool = any(pool_settings[name].http2 for name in pools_used(self.settings, pool_settings))
+        self.is_simple = not (self.restricts or self.has_http2_pool) and all(value in (None, ()) for value in others)
+        self.forward_types: dict[str, type[Forward]] = {}  # of the pools that speak HTTP/2; server.py fills it
         self._variants: dict[RouteTimeouts, Frontend] = {}
 
     def with_timeouts(self, timeouts: RouteTimeouts | None) -> Frontend:
@@ -105,8 +116,7 @@ class Frontend:
         if timeouts not in self._variants:
             self._variants[timeouts] = variant = copy(self)
             variant.pools = {
-                name: (pool, replace(settings, timeouts=replace(settings.timeouts, **timeouts.given())))
-                for name, (pool, settings) in self.pools.items()
+                name: (pool, settings.with_timeouts(timeouts.given())) for name, (pool, settings) in self.pools.items()
             }
         return self._variants[timeouts]
 

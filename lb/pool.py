@@ -234,7 +234,7 @@ class Pool:
             return
 
         # A passing check ends an ejection, if it could have seen the failure.  A frozen process passes a TCP check.
-        could_see = check.path is not None or not (ejection.silent or check.port)
+        could_see = check.sends_request or not (ejection.silent or check.port)
         if trouble is None and could_see and ejection.since < began and now < ejection.until and backend.health.up:
             self.readmit(backend, now)
 

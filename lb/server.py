@@ -30,7 +30,7 @@ from serving.program import StartError
 
 from .admin.access_log import AccessLog
 from .backend import Backend
-from .config.configuration import ConfigError, Configuration, Files
+from .config.configuration import ConfigError, Configuration, Files, ListenerConfig
 from .config.pools import BackendSettings, Check, PoolSettings
 from .config.typed_settings import LbSettings
 from .discovery.following import POLL_SECONDS, Discovery
@@ -190,12 +190,7 @@ class Server:
             if name not in self.pools:
                 pool.configure(settings, discovered[name], self.shared.now())
             pools[name] = pool, settings
-        frontends = [
-            ProxyFrontend(config, self.shared)
-            if config.settings.forward_proxy
-            else Frontend(config, pools, self.shared)
-            for config in configuration.listeners
-        ]
+        frontends = [self._new_frontend(config, pools) for config in configuration.listeners]
         listeners = await self._listen(frontends)
 
         # Switch.
@@ -224,6 +219,16 @@ class Server:
         if isinstance(store := self.shared.stores.limits, MemoryStore):
             rules = [listener.rules for listener in configuration.listeners if listener.rules is not None]
             store.keep_only({policy.limit for each in rules for policy in each.policies()})
+
+    def _new_frontend(self, config: ListenerConfig, pools: dict[str, tuple[Pool, PoolSettings]]) -> Frontend:
+        if config.settings.forward_proxy:
+            return ProxyFrontend(config, self.shared)
+        frontend = Frontend(config, pools, self.shared)
+        if frontend.has_http2_pool:  # only then is the library `h2` loaded
+            from .http2.forward import Http2Forward
+
+            frontend.forward_types = {name: Http2Forward for name, (_, settings) in pools.items() if settings.http2}
+        return frontend
 
     def _new_pool(self, name: str) -> Pool:
         return Pool(name, self._machine.random, self._machine.secret, asyncio.get_running_loop().call_soon)

@@ -1,6 +1,7 @@
 """The access log: a line for each request, TCP connection and UDP session, in the Common Log Format or as JSON.
 
     127.0.0.1 - - [01/Mar/2026:09:30:00 +0000] "GET /a HTTP/1.1" 200 512
+    127.0.0.1 - - [01/Mar/2026:09:30:00 +0000] "POST /shop.Orders/Get HTTP/2.0" 200 17 grpc-status=0
 
 A request only appends a tuple to a list.  The lines are made and written in batches, which saves a system call for each
 request; `kill -9` loses the last batch.  A log that cannot be written does not stop the traffic.
@@ -35,6 +36,7 @@ class AccessLog:
         self._write, self._now, self._wall_ms = write, now, wall_ms
         self._lines = _json_lines if as_json else _common_lines
         self._entries: list[Entry] = []
+        self._grpc_statuses: dict[int, int] = {}  # by the index of the entry
         self._timer: asyncio.TimerHandle | None = None
         self._failing = False
         self.lost = 0  # lines that could not be written
@@ -53,6 +55,10 @@ class AccessLog:
         """Queue the entry of a connection or a UDP session that ends now.  It has no request id."""
         self.add((client.encode(), asked, status, sent, began, self._now(), tried, b"", trouble))
 
+    def mark_next_as_call(self, grpc_status: int) -> None:
+        """Give the next entry the status of a gRPC call.  It is kept apart, so that other requests do not pay for it."""
+        self._grpc_statuses[len(self._entries)] = grpc_status
+
     def add(self, entry: Entry) -> None:
         """Queue one line of the access log.  Lines are written in batches, so a request does not wait for the disk."""
         self._entries.append(entry)
@@ -66,10 +72,12 @@ class AccessLog:
         if self._timer is not None:
             self._timer.cancel()
         entries, self._entries, self._timer = self._entries, [], None
+        grpc_statuses = self._grpc_statuses
+        self._grpc_statuses = {}
         if not entries or self._write is None:
             return
         try:
-            self._write(self._lines(entries, self._wall_ms() / 1000 - self._now()))
+            self._write(self._lines(entries, self._wall_ms() / 1000 - self._now(), grpc_statuses))
             self._failing = False
         except OSError as error:
             if not self._failing:
@@ -78,21 +86,24 @@ class AccessLog:
             self.lost += len(entries)
 
 
-def _common_lines(entries: list[Entry], wall_offset: float) -> bytes:
+def _common_lines(entries: list[Entry], wall_offset: float, grpc_statuses: dict[int, int]) -> bytes:
     """Return lines of the Common Log Format.  It has whole seconds only, so a batch shares the time of its last entry."""
     stamp = datetime.fromtimestamp(entries[-1][5] + wall_offset, UTC).strftime("%d/%b/%Y:%H:%M:%S +0000")
     line = b"%b - - [" + stamp.encode() + b'] "%b" %d %d\n'
     if b"".join([entry[1] for entry in entries]).translate(None, SAFE):  # this is quicker than a search
         entries = [(entry[0], UNSAFE.sub(_escape, entry[1]), *entry[2:]) for entry in entries]
-    return b"".join([line % entry[:4] for entry in entries])
+    lines = [line % entry[:4] for entry in entries]
+    for index, status in grpc_statuses.items():
+        lines[index] = b"%b grpc-status=%d\n" % (lines[index].rstrip(), status)
+    return b"".join(lines)
 
 
 def _escape(match: re.Match[bytes]) -> bytes:
     return b"\\x%02X" % match[0][0]
 
 
-def _json_lines(entries: list[Entry], wall_offset: float) -> bytes:
-    lines = []
+def _json_lines(entries: list[Entry], wall_offset: float, grpc_statuses: dict[int, int]) -> bytes:
+    lines: list[str] = []
     for client, asked, status, sent, began, ended, tried, request_id, error in entries:
         line = {
             "time": datetime.fromtimestamp(ended + wall_offset, UTC).isoformat(timespec="milliseconds"),
@@ -105,5 +116,7 @@ def _json_lines(entries: list[Entry], wall_offset: float) -> bytes:
             "id": request_id.decode(errors="backslashreplace") or None,
             "error": error or None,
         }
+        if len(lines) in grpc_statuses:
+            line["grpc-status"] = grpc_statuses[len(lines)]
         lines.append(json.dumps(line) + "\n")
     return "".join(lines).encode()

@@ -28,9 +28,14 @@ THIS_MACHINE = {"127.0.0.1", "localhost", "0.0.0.0"}
 NOT_IN_A_FORWARD_PROXY = ("pool", "redirect", "answer", "routes", "backend_host", "idempotency", "http2")
 IN_OTHER_MODES = {
     "http2": '; mode tcp passes HTTP/2 through, and its tls then needs alpn = "h2"',
-    "alpn": "; mode http offers h2 to clients if http2 = true, and has no HTTP/2 to backends",
+    "alpn": "; mode http negotiates h2 by itself, in a listener or a pool with http2 = true",
 }
 """What to write in place of a key that has no effect in a mode."""
+NOT_WITH_HTTP2 = {
+    "send_proxy": "a PROXY header names one client, but with http2 all clients share a connection",
+    "max_connections": "with http2 a connection carries many requests; limit them with max_requests",
+    "end_tunnels": "a pool with http2 carries no WebSockets, and lets its calls finish",
+}
 
 
 def contradictions(listeners: Sequence[ListenerSettings], pools: Pools) -> Mistakes:
@@ -162,10 +167,10 @@ def _pool_errors(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> 
         yield (*key_path, "hash_by"), "only ip_hash, ring_hash and maglev look at a key"
     if 0 < pool.load_factor < 1:
         yield (*key_path, "load_factor"), "expected 0, or 1 and more: not all backends can stay below the average"
-    check = pool.check
-    if check is not None and check.path is None and (check.body or check.host or check.status != Check().status):
-        yield (*key_path, "check"), "status, body and host need a path"
+    if pool.check is not None:
+        yield from _check_errors((*key_path, "check"), pool.check, pool)
 
+    yield from _http2_errors(key_path, pool, pools)
     yield from _transport_errors(key_path, pool, users)
 
     # The fallback.
@@ -174,6 +179,32 @@ def _pool_errors(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> 
         yield (*key_path, "fallback_pool"), "the fallbacks lead back to this pool"
     if pool.fallback_pool is not None and pool.fallback_answer is not None:
         yield (*key_path, "fallback_answer"), "give either fallback_pool or fallback_answer"
+
+
+def _check_errors(key_path: Place, check: Check, pool: PoolSettings) -> Mistakes:
+    has_expectations = check.body or check.status != Check().status
+    if not check.grpc:
+        if check.path is None and (has_expectations or check.host):
+            yield key_path, "status, body and host need a path"
+        if check.service:
+            yield (*key_path, "service"), "a service needs grpc = true"
+    elif check.path is not None or has_expectations:
+        yield (*key_path, "grpc"), "a gRPC check has no path, status or body"
+    elif pool.tls is not None and not (pool.http2 or pool.tls.alpn == "h2" or check.port):
+        yield (*key_path, "grpc"), 'inside TLS this needs http2 = true, or in mode tcp alpn = "h2"'
+
+
+def _http2_errors(key_path: Place, pool: PoolSettings, pools: Pools) -> Mistakes:
+    fallback = pools.get(pool.fallback_pool or "")
+    if fallback is not None and fallback.http2 != pool.http2:
+        yield (*key_path, "fallback_pool"), "a pool and its fallback must both have http2, or neither"
+    if not pool.http2:
+        return
+    for name, reason in NOT_WITH_HTTP2.items():
+        if getattr(pool, name):
+            yield (*key_path, name), reason
+    if pool.tls is not None and pool.tls.alpn not in (None, "h2"):
+        yield (*key_path, "tls", "alpn"), "a pool with http2 asks for h2"
 
 
 def _transport_errors(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Mistakes:
@@ -192,7 +223,7 @@ def _transport_errors(key_path: Place, pool: PoolSettings, users: Sequence[Liste
             yield (*key_path, "tls", "private_key"), "a key needs a certificate beside it"
         if tls.authorities is not None and not tls.verify:
             yield (*key_path, "tls", "authorities"), "this has no effect with verify = false"
-        if tls.alpn not in (None, "http/1.1"):
+        if tls.alpn not in (None, "http/1.1") and not pool.http2:
             if {"http", "tcp"} <= {user.mode for user in users}:
                 yield (
                     (*key_path, "tls", "alpn"),

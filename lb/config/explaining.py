@@ -159,9 +159,14 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
     timeouts = {name: getattr(pool.timeouts, name) for name in keys_of(Timeouts)}
     if changed := {name: seconds for name, seconds in timeouts.items() if seconds != getattr(Timeouts(), name)}:
         yield _timeouts(changed)
+    if pool.http2:
+        yield "Backends are asked in HTTP/2.  Only the timeouts that the file names end an open gRPC call."
     if check := pool.check:
         how = f"GET {check.path}" if check.path else "a TCP connection"
-        how += " inside TLS" * bool(pool.tls and check.path and not check.port)
+        if check.grpc:
+            how = "a call of grpc.health.v1"
+        if pool.tls and check.sends_request and not check.port:
+            how += " inside TLS"
         yield f"Backends are checked by {how} every {check.interval:g} s (rise {check.rise}, fall {check.fall})."
     if pool.ejection.failures:
         yield f"A backend is ejected for {pool.ejection.time:g} s at failure {pool.ejection.failures} in a row."

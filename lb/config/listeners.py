@@ -1,6 +1,6 @@
 """The settings of a listener in lb.toml: `[[listeners]]` and the tables inside it.  Times are in seconds."""
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import Literal
 
@@ -218,6 +218,7 @@ class ListenerSettings(Handling):
     tls: tuple[Certificate, ...] = key(Certificate, [], "Certificates with which TLS is terminated.", STREAMS)
     forward_proxy: ForwardProxy | None = key(ForwardProxy, None, "Makes the listener a forward proxy.", HTTP)
     routes: tuple[Route, ...] = key(Route, [], "The first route that matches counts.", STREAMS)
+    written_keys: frozenset[str] = field(default=frozenset(), compare=False)  # a gRPC call ignores default timeouts
 
     def route_numbers_for(self, host: str, path: str) -> list[int]:
         """Return the indexes in `routes` of those that may match a host in lower case and a normalised path."""

@@ -34,7 +34,7 @@ UNSUPPORTED = {
     "replace_prefix": "unknown; a route replaces a prefix if it has both strip_prefix and add_prefix",
     "ssl": "unknown; write tls, in a listener for its clients, or in a pool for its backends",
     "alpn": "unknown; it belongs in the tls table of a listener or a pool",
-    "http2": 'unknown; it belongs in [[listeners]].  There is no HTTP/2 to backends, so gRPC needs mode = "tcp"',
+    "http2": "unknown; it belongs in [[listeners]] for clients, and in [pools.NAME] for backends",
     "backup": "unknown; a backend that serves only when the others fail has standby = true",
 }
 """Keys that people look for, and what they are told."""

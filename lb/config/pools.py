@@ -1,7 +1,8 @@
 """The settings of a pool in lb.toml: `[pools.NAME]` and the tables inside it.  Times are in seconds."""
 
 import ssl
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from math import inf
 
 from mini_former import keep_former_names
 from ratelimit.config.toml_reading import choice, number, text, truth
@@ -38,6 +39,7 @@ SESSION_MARK = key_source("cookie", "cookie:NAME", "header:NAME", "source")
 TARGET = matching(r"/[!-~]*", 'a path such as "/health"')
 SECRET = matching(r".{16,}", "16 characters or more")
 PROTOCOL = matching(r"[\w./+-]{1,255}", 'the name of one protocol, such as "h2"')
+SERVICE = matching(r"[!-~]{0,127}", 'a name such as "shop.Orders", of at most 127 characters')
 SERVER_NAME = matching(rf"{LABELS}\.?", 'a name such as "api.example.org", without a port')
 
 
@@ -55,6 +57,8 @@ class Check:
     """Active health checks: health/checks.py."""
 
     path: str | None = key(TARGET, None, "What to GET.  Without it a check only opens a TCP connection.")
+    grpc: bool = key(truth, False, "Calls grpc.health.v1 in place of a GET, and expects SERVING.", STREAMS)
+    service: str = key(SERVICE, "", "The service that this call asks about, if not the whole server.", STREAMS)
     host: bytes | None = key(authority, None, "The Host field, if it is not the backend's address.")
     port: int | None = key(number(1, 65535), None, "The port to ask, if it is not the backend's own.")
     status: frozenset[int] = key(statuses, ["2xx", "3xx"], "The statuses that pass.")
@@ -64,6 +68,11 @@ class Check:
     rise: int = key(COUNT, 2, "This many passes in a row bring a backend up.")
     fall: int = key(COUNT, 3, "This many failures in a row bring it down.")
     jitter: float = key(real(0, 0.9), 0.1, "An interval is shorter by up to this share, at random.")
+
+    @property
+    def sends_request(self) -> bool:
+        """Whether a probe needs a response, and not only a connection."""
+        return self.path is not None or self.grpc
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +116,10 @@ class Timeouts:
     total: float = key(timeout, "never", "For all attempts and the whole answer, but not for a tunnel.", HTTP)
     tunnel: float = key(timeout, "1h", "Between bytes of a TCP connection or a WebSocket.", STREAMS)
     keep_alive: float = key(duration_or_off, "4s", "For an unused connection: less than the backend's, or 0.", HTTP)
+
+
+CALL_TIMEOUTS = Timeouts(first_byte=inf, idle=inf)
+"""The defaults for a gRPC call."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,6 +173,7 @@ class PoolSettings:
     max_requests: int = key(LIMIT, 0, "Requests in flight for each backend; 0 for no limit.", HTTP)
     max_connections: int = key(LIMIT, 0, "Connections to each backend, unused ones too; 0 for no limit.")
     queue: int = key(number(0, 10_000), 100, "This many requests may wait for room; further ones get 503.")
+    http2: bool = key(truth, False, "The balancer speaks HTTP/2 to the backends, as gRPC needs.", HTTP)
     send_proxy: str | None = key(choice("v1", "v2"), None, "The PROXY header for backends: v1 or v2.", STREAMS)
     end_tunnels: bool = key(truth, False, "A backend that is disabled or removed loses its tunnels at once.", STREAMS)
     tls: BackendTls | None = key(BackendTls, None, "TLS to the backends; none without this table.", STREAMS)
@@ -171,6 +185,12 @@ class PoolSettings:
     retry: Retry = key(Retry, {}, "Retries on other backends.")
     timeouts: Timeouts = key(Timeouts, {}, "How long the balancer waits.")
     sticky: Sticky | None = key(Sticky, None, "Sticky sessions; none without this table.")
+    call_timeouts: Timeouts = CALL_TIMEOUTS  # reading.py adds those of `timeouts` that are written in the file
+
+    def with_timeouts(self, written: dict[str, float]) -> "PoolSettings":
+        """Return these settings with the `written` timeouts, which hold for requests and for gRPC calls."""
+        timeouts = replace(self.timeouts, **written)
+        return replace(self, timeouts=timeouts, call_timeouts=replace(self.call_timeouts, **written))
 
 
 keep_former_names(globals())

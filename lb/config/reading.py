@@ -90,7 +90,7 @@ class _ConfigReader(Reading):
             self.error(("pools",), "expected tables with names, such as [pools.web]")
             raw_pools = {}
         listeners = [self.table(("listeners", i), raw, ListenerSettings) for i, raw in enumerate(raw_listeners)]
-        pools = {name: self.table(("pools", name), raw, PoolSettings) for name, raw in raw_pools.items()}
+        pools = {name: self.pool(("pools", name), raw) for name, raw in raw_pools.items()}
 
         # Check what the tables say together.
         for key_path, reason in contradictions(listeners, pools):
@@ -110,7 +110,8 @@ class _ConfigReader(Reading):
                     discovered[name] = read_backends(self.files.read(pool.backends_file))
             if pool.tls is not None and self.files.backend_tls is not None:
                 with self.loading(("pools", name, "tls"), ""):
-                    pools[name] = replace(pool, tls=replace(pool.tls, context=self.files.backend_tls(pool.tls)))
+                    tls = replace(pool.tls, alpn="h2") if pool.http2 else pool.tls
+                    pools[name] = replace(pool, tls=replace(tls, context=self.files.backend_tls(tls)))
         if self.errors:
             raise ConfigError("\n".join(self.messages()))
         warnings = Reading(self.name, self.lines)
@@ -131,7 +132,17 @@ class _ConfigReader(Reading):
                 found[name] = None
                 if isinstance(raw, dict) and name not in raw:
                     self.error(place, f"the key {name} is missing")
+        if kind is ListenerSettings:
+            found["written_keys"] = frozenset(found)
         return kind(**found)
+
+    def pool(self, place: Place, raw: Any) -> PoolSettings:
+        """Read a pool, and note for its gRPC calls which timeouts are written."""
+        pool = self.table(place, raw, PoolSettings)
+        if not pool.http2 or not isinstance(raw.get("timeouts"), dict):
+            return pool
+        written = [name for name in keys_of(Timeouts) if name in raw["timeouts"]]
+        return pool.with_timeouts({name: getattr(pool.timeouts, name) for name in written})
 
     def reader(self, place: Place, key: Key) -> Callable[[Any], Any]:
         """Return the function that reads the value of `key`, be it a plain value, a table or a list of tables."""

@@ -33,22 +33,25 @@ async def keep_checking(pool: Pool, backend: Backend, check: Check, now: Callabl
     while True:
         began = now()
         with suppress(OSError):  # a probe that the balancer cannot make says nothing about the backend
-            failure = await probe(backend, check, pool.settings.send_proxy, pool.settings.tls)
+            failure = await probe(backend, check, pool.settings.send_proxy, pool.settings.tls, pool.settings.http2)
             pool.checked(backend, failure, now(), began)
         await asyncio.sleep(began + backend.health.interval(check, pool.random) - now())
 
 
-async def probe(backend: Backend, check: Check, send_proxy: str | None, tls: BackendTls | None = None) -> str | None:
+async def probe(
+    backend: Backend, check: Check, send_proxy: str | None, tls: BackendTls | None = None, http2: bool = False
+) -> str | None:
     """Ask `backend` once.  Returns None if it has passed, and otherwise the reason why it has not.
 
     Raises OSError if the balancer is out of files or memory.
     """
     address = backend.address
     preface = proxy_protocol.encode(send_proxy, None) if send_proxy else b""
-    if check.port:  # another port is another service, which gets neither a PROXY header nor TLS
+    if check.port:  # another port is another service, which gets no PROXY header, no TLS, and a GET in HTTP/1
         address = Address(address.host_name, check.port)
         preface = b""
         tls = None
+        http2 = False
     if tls and tls.server_name:
         host = tls.server_name
     elif isinstance(address, UnixAddress):
@@ -65,6 +68,10 @@ async def probe(backend: Backend, check: Check, send_proxy: str | None, tls: Bac
             try:
                 if writer.is_closing():
                     return "the connection was reset"
+                if check.grpc or (http2 and check.path is not None):
+                    from .http2_probes import Http2Probe  # other pools do not need the library `h2`
+
+                    return await Http2Probe(stream, writer, check).ask(check.host or host.encode(), tls is not None)
                 if check.path is None:
                     return None
                 head = RequestHead(b"GET", check.path.encode(), check.host or host.encode(), (), {})

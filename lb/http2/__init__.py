@@ -1,1 +1,1 @@
-"""HTTP/2 to clients.  Each stream becomes an ordinary exchange, and the backends still speak HTTP/1.1."""
+"""HTTP/2 to clients and to backends.  Each stream is an ordinary exchange, so the two sides choose their versions freely."""

@@ -11,6 +11,7 @@ Sources: RFC 9113 §4 (frames), §10.5 (denial of service); RFC 7541 (HPACK).
 """
 
 from collections.abc import Iterable
+from copy import copy
 from functools import lru_cache
 from typing import Any
 
@@ -49,7 +50,7 @@ UNCHECKED = H2Configuration(
 
 
 class Violation(Exception):
-    """The client has broken a rule or a limit, and its whole connection must end."""
+    """The peer has broken a rule or a limit, and its whole connection must end."""
 
     def __init__(self, code: ErrorCodes, reason: str) -> None:
         super().__init__(reason)
@@ -65,15 +66,24 @@ class Codec(H2Connection):
 
     MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
     decoder: "_Decoder"
+    is_client = False
+    may_repeat_settings = False
+    """Whether only distinct settings count for SETTINGS_MAX.  gRPC tunes its windows for as long as a connection lives."""
 
     def __init__(self, block_bytes_max: int, fast_paths: bool = True) -> None:
-        super().__init__(UNCHECKED)
+        config = copy(UNCHECKED)
+        config.client_side = self.is_client
+        super().__init__(config)
         self.encoder, self.decoder = _Encoder(), _Decoder(block_bytes_max)
         self.decoder.fast_paths = fast_paths
         self.buffer, self.block_bytes = bytearray(), 0
-        self._has_preface, self._settings = False, 0
+        self.decoder.reads_responses = self.is_client
+        self._has_preface = self.is_client  # a server sends none
+        self._settings = 0
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: block_bytes_max}
-        self.local_settings = Settings(client=False, initial_values=limits)
+        if self.is_client:
+            limits[SettingCodes.ENABLE_PUSH] = 0
+        self.local_settings = Settings(client=self.is_client, initial_values=limits)
         self.initiate_connection()
         # For one stream too many `h2` would end the connection, although the client may not know the limit yet.
         del self.local_settings[SettingCodes.MAX_CONCURRENT_STREAMS]
@@ -106,13 +116,24 @@ class Codec(H2Connection):
             if buffer[4] & 0x04:  # END_HEADERS
                 self.block_bytes = 0
         elif kind == SettingsFrame.type:
+            if self.may_repeat_settings:
+                self._settings = len(self.remote_settings)
             self._settings += length // SETTING_BYTES
             if self._settings > SETTINGS_MAX:
                 raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "too many settings")
         elif kind == GoAwayFrame.type and not any(buffer[5:HEADER_BYTES]) and not self.block_bytes:
-            del buffer[:size]  # after a GOAWAY, `h2` would not let the open streams finish
-            return [ConnectionTerminated()]
+            return [self._take_goaway(size)]
         return self._feed(size)
+
+    def _take_goaway(self, size: int) -> ConnectionTerminated:
+        """Read a GOAWAY without `h2`, which would not let the open streams finish."""
+        payload = self.buffer[HEADER_BYTES:size]
+        del self.buffer[:size]
+        if self.is_client and len(payload) < 8:  # a wrong id would repeat requests that were executed
+            raise Violation(ErrorCodes.FRAME_SIZE_ERROR, "a GOAWAY is too short")
+        event = ConnectionTerminated()
+        event.last_stream_id = int.from_bytes(payload[:4]) & self.HIGHEST_ALLOWED_STREAM_ID
+        return event
 
     def _feed(self, size: int) -> list[Event]:
         data = self.buffer[:size]
@@ -127,6 +148,13 @@ class Codec(H2Connection):
         return GoAwayFrame(last_stream_id=self.highest_inbound_stream_id).serialize()
 
 
+class BackendCodec(Codec):
+    """The client's side of one connection, as the balancer needs it towards a backend."""
+
+    is_client = True
+    may_repeat_settings = True
+
+
 class _Decoder(Decoder):
     """Keeps the last header block in `fields`, and shows `h2` an empty one.
 
@@ -136,6 +164,7 @@ class _Decoder(Decoder):
     fields: Fields = ()
     decoded = 0  # bytes of all blocks so far
     fast_paths = True
+    reads_responses = False
 
     def decode(self, data: bytes, raw: bool = True) -> Iterable[HeaderTuple]:
         try:
@@ -145,6 +174,8 @@ class _Decoder(Decoder):
         except HPACKError:
             raise Violation(ErrorCodes.COMPRESSION_ERROR, "a header block cannot be decoded") from None
         self.decoded += len(data) + FIELD_BYTES * len(self.fields)
+        if self.reads_responses and self.fields and self.fields[0][0] == b":status":
+            return [HeaderTuple(*self.fields[0])]  # `h2` must know whether the response is an interim one
         return ()
 
 

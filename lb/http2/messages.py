@@ -4,29 +4,35 @@ HTTP/2 gives each name and each value a length, so they can hold any byte.  A ba
 passed on, the backend would see a field, or a whole request, that the balancer has not seen.
 
 So a request is checked in two steps.  This file makes sure that each field becomes exactly one line.  Then the lines are read
-by the parser of HTTP/1, which refuses all that it refuses of an HTTP/1 client.
+by the parser of HTTP/1, which refuses all that it refuses of an HTTP/1 client.  A backend's response is checked likewise.
 
 Source: RFC 9113 §8.1.1 (malformed messages), §8.2 (fields), §8.3 (pseudo-header fields).
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
-from itertools import takewhile
+from functools import lru_cache
+from http.client import responses
+from itertools import chain, takewhile
 
 from h2.errors import ErrorCodes
 
 from ..config.listeners import ListenerSettings
 from ..fast.usual_heads import usual_request
-from ..wire.heads import HOP_BY_HOP, BadMessage, Field, Fields, RequestHead
-from ..wire.http1 import CHUNKED, encode_last_chunk, parse_request
-from ..wire.reader import ChunkedBody
+from ..wire.heads import HOP_BY_HOP, BadMessage, Field, Fields, RequestHead, ResponseHead
+from ..wire.http1 import CHUNKED, encode_fields, encode_last_chunk, parse_request, parse_response
+from ..wire.reader import CACHED_BYTES_MAX, ChunkedBody
+from .codec import FIELD_BYTES
 
 PSEUDO_NAMES = {b":method", b":scheme", b":authority", b":path"}
 NAME = re.compile(rb"[^\x00-\x20:A-Z]+")
 LINE_END = re.compile(rb"[\r\n]")
 GRPC_TYPE = re.compile(rb"application/grpc($|[+;])")
 """The Content-Type of gRPC.  That of gRPC-Web, which works over HTTP/1, does not match."""
-NO_GRPC = 'mini lb has no HTTP/2 to backends, so it cannot balance gRPC by call; use a listener with mode = "tcp"'
+NO_GRPC = (
+    'gRPC needs HTTP/2 to the backends; give the pool of mini lb http2 = true, or use a listener with mode = "tcp"'
+)
 GRPC_REFUSAL = ((b"content-type", b"application/grpc"), (b"grpc-status", b"12"), (b"grpc-message", NO_GRPC.encode()))
 """The fields of the error UNIMPLEMENTED.  gRPC sends its errors with the status 200."""
 
@@ -99,6 +105,45 @@ def request_trailers(block: Fields) -> Fields:
 def response_fields(fields: Fields) -> list[Field]:
     """Return the fields of a response as HTTP/2 demands them: in lower case, and none about the connection."""
     return [(lower, value.strip()) for name, value in fields if (lower := name.lower()) not in HOP_BY_HOP]
+
+
+def request_block(head: RequestHead, fields: Fields, secure: bool) -> list[Field]:
+    """Return the header block of a request for a backend, with `fields` in place of its own fields."""
+    scheme = b"https" if secure else b"http"
+    block = [(b":method", head.method), (b":scheme", scheme), (b":path", head.target), (b":authority", head.authority)]
+    if head.takes_trailers:
+        block.append((b"te", b"trailers"))
+    return block + response_fields(fields)
+
+
+def block_size(block: Sequence[Field]) -> int:
+    """Return the size of a header block as SETTINGS_MAX_HEADER_LIST_SIZE counts it."""
+    return FIELD_BYTES * len(block) + sum(map(len, chain.from_iterable(block)))
+
+
+def response_head(block: Fields) -> ResponseHead:
+    """Return the response in a backend's header block.  Raises BadMessage."""
+    return _cached_head(block) if block_size(block) <= CACHED_BYTES_MAX else _parse_head(block)
+
+
+def response_trailers(block: Fields) -> Fields:
+    """Return the trailers in a backend's header block.  Raises BadMessage."""
+    return _cached_trailers(block) if block_size(block) <= CACHED_BYTES_MAX else request_trailers(block)
+
+
+def _parse_head(block: Fields) -> ResponseHead:
+    status = dict(block[:1]).get(b":status", b"")
+    if len(status) != 3 or not status.isdigit():
+        raise BadMessage(502, ":status is missing or malformed")
+    fields = block[1:]
+    _check_lines(fields)
+    reason = responses.get(int(status), "").encode()
+    return parse_response(b"HTTP/1.1 %b %b\r\n%b\r\n" % (status, reason, encode_fields(fields)))
+
+
+# Most gRPC calls get the same head and the same trailers.
+_cached_head = lru_cache(256)(_parse_head)
+_cached_trailers = lru_cache(256)(request_trailers)
 
 
 def _check_lines(fields: Fields) -> None:

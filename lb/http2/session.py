@@ -16,6 +16,7 @@ request lower it.  Time and complete responses raise it.  When it is used up, th
 A client pays only for what it has caused.  It may answer our DATA with a PING, or with a WINDOW_UPDATE whenever it reads,
 even long after the stream has ended.  So DATA earns *free frames*.  They do not expire, and they pay for no reset.
 A reset after the response has begun is free: the client has waited for the backend, and only does not want the body.
+So is the reset of a gRPC call that has waited for a while, since that is how a deadline ends it (grpc/calls.py).
 
     the connection waits for ...                         for at most       and then
     its first request, or the rest of a header block     head_timeout      it is closed
@@ -34,13 +35,14 @@ from h2 import events
 from h2.errors import ErrorCodes
 from h2.exceptions import StreamClosedError
 
+from ..grpc.calls import CallStream
 from ..l7.forward import logs_in_on_connection
 from ..l7.forwarding_fields import Caller
 from ..l7.interfaces import Failure
 from ..l7.routes import host_of
 from ..wire.heads import BadMessage, RequestHead
 from .codec import STREAMS_MAX, WINDOW_BYTES, Codec, Violation
-from .messages import StreamError
+from .messages import StreamError, is_grpc
 from .stream import Stream
 
 if TYPE_CHECKING:
@@ -74,6 +76,7 @@ class Session:
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
         self._credit, self._credit_at = float(CREDIT_MAX), leg.now()
         self._idle_deadline, self._head_deadline = leg.deadline, inf
+        self.read_at = leg.now()  # when bytes last came from the socket
         self._delivery_progress = self._free_frames = 0
         self._draining = self._stopped = self._will_flush = False
         self.writing_paused = self._reading_paused = False
@@ -85,6 +88,8 @@ class Session:
         """Take bytes from the client, and work on as many frames as one turn allows."""
         if self._stopped:
             return
+        if data:
+            self.read_at = self.leg.now()
         self.codec.buffer += data
         try:
             self._read_frames()
@@ -130,7 +135,7 @@ class Session:
             case events.TrailersReceived() if stream is not None:
                 stream.end_received(self.codec.decoder.fields)
             case events.StreamReset() if stream is not None:  # by the client, or by `h2` for a fault of the client
-                if not stream.response_began:
+                if stream.is_rapid_reset():
                     self._spend_credit(RESET_COST)
                 self._forget(stream)
             case events.WindowUpdated() | events.RemoteSettingsChanged():
@@ -151,7 +156,9 @@ class Session:
             self.codec.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
             return
         self._shared.extra_streams += bool(self.streams)
-        self.streams[stream_id] = stream = Stream(self, stream_id, has_body)
+        is_call = self.leg.port.frontend.has_http2_pool and is_grpc(self.codec.decoder.fields)
+        stream_type = CallStream if is_call else Stream
+        self.streams[stream_id] = stream = stream_type(self, stream_id, has_body)
         self._idle_deadline = inf
         stream.begin(self.codec.decoder.fields)
 
@@ -286,10 +293,10 @@ class Session:
         self._credit += RESET_COST
         self._forget(stream)
 
-    def reset(self, stream: Stream, code: ErrorCodes) -> None:
-        """End a stream with RST_STREAM, unless it has ended."""
+    def reset(self, stream: Stream, code: ErrorCodes, blameless: bool = False) -> None:
+        """End a stream with RST_STREAM, unless it has ended.  If it is `blameless`, the client pays for no code."""
         if stream.id in self.streams:
-            if code in BLAMELESS:
+            if blameless or code in BLAMELESS:
                 self.expect_frames(WINDOW_BYTES)  # some of the request's body may be on its way
             else:
                 self._spend_credit(RESET_COST)

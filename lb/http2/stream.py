@@ -63,6 +63,8 @@ class Stream:
         self._exchange: Exchange | None = None  # until it has given us the end of the response
         self._head = UNREADABLE
         self.body_deadline = self.output_deadline = inf
+        self._body_timeout = self._frontend.settings.body_timeout
+        self._output_timeout = self._frontend.settings.idle_timeout
 
         # The request.
         self._input = bytearray()  # what has come of the body while the exchange was paused
@@ -94,7 +96,12 @@ class Stream:
         exchange = self._new_exchange(b"" if self._head.length == 0 else None)
         if fault is not None:
             self._refuse(fault)
-        elif has_body and is_grpc(block):
+        else:
+            self._start(exchange, block)
+
+    def _start(self, exchange: Exchange, block: Fields) -> None:
+        """Start the exchange of a valid request, or hold it back until its body can be measured."""
+        if self._trailers is None and is_grpc(block):
             self._refuse_grpc(exchange)
         elif self._head.length is None and not self._head.expects_continue:
             self._measuring = True
@@ -105,9 +112,12 @@ class Stream:
     def _new_exchange(self, body: bytes | None) -> Exchange:
         """Make and return the exchange of the request.  `body` is None if it is streamed."""
         self._paused = self._forwarding = body is None
-        exchange_type = FastExchange if self._frontend.shared.fast_paths else Exchange
+        exchange_type = self._exchange_type()
         self._exchange = exchange_type(self, self._frontend, self._session.caller, self._head, body)
         return self._exchange
+
+    def _exchange_type(self) -> type[Exchange]:
+        return FastExchange if self._frontend.shared.fast_paths else Exchange
 
     def _start_buffered_request(self) -> None:
         """Start the request that was held back.  It gets a length if its body has ended; but trailers need chunks."""
@@ -155,7 +165,7 @@ class Stream:
         if exchange is None:
             return
         if self._progress >= PROGRESS_BYTES:
-            self._expect_body(self._frontend.settings.body_timeout)
+            self._expect_body(self._body_timeout)
         if data:
             exchange.request_data(data)
         if self._trailers is not None and self._forwarding and self._exchange is exchange:
@@ -178,7 +188,7 @@ class Stream:
     def resume_request(self) -> None:
         if self._paused and self._exchange is not None:
             self._paused = False
-            self._expect_body(self._frontend.settings.body_timeout)
+            self._expect_body(self._body_timeout)
             self._forward_body()
 
     # From calls to frames
@@ -232,7 +242,7 @@ class Stream:
         """Ask for a turn to send, and pause the backend if the stream or the whole connection is at its high-water mark."""
         self._session.offer(self)
         if self.output_deadline == inf:
-            self.output_deadline = self._session.deadline_in(self._frontend.settings.idle_timeout)
+            self.output_deadline = self._session.deadline_in(self._output_timeout)
         is_full = self._queued - self._sent >= HIGH_WATER_BYTES or len(self._output) >= HIGH_WATER_PIECES
         if self._exchange is not None and (is_full or self._session.writing_paused):
             self._exchange.pause_answer()
@@ -282,6 +292,10 @@ class Stream:
 
     # The ends
 
+    def is_rapid_reset(self) -> bool:
+        """Return whether the client must pay for the reset that has just come."""
+        return not self.response_began
+
     def _close_if_done(self) -> None:
         if self._response_ended and self._trailers is not None:
             self._session.finished(self)
@@ -294,7 +308,7 @@ class Stream:
         if now >= self.output_deadline:
             before, self._checked = self._checked, self._delivery_progress()
             if self._checked != before:
-                self.output_deadline = now + self._frontend.settings.idle_timeout
+                self.output_deadline = now + self._output_timeout
             else:
                 self._refuse(StreamError("the client does not read the answer", ErrorCodes.CANCEL, 408))
         elif now >= self.body_deadline:

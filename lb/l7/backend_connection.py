@@ -12,7 +12,6 @@ connection is closed if the name has moved.  No request waits for that lookup, a
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
@@ -67,6 +66,16 @@ def take_idle(backend: Backend, used_since: float, caller: Caller | None = None)
     return None
 
 
+async def has_moved(leg: Leg, backend: Backend, resolve: Callable[[str], Awaitable[list[str]]]) -> bool:
+    """Return whether the name of `backend` no longer has the address to which `leg` is connected."""
+    try:
+        peer = leg.transport.get_extra_info("peername")
+        found = [address.partition("%")[0] for address in await resolve(backend.address.host)]
+    except OSError:
+        return False
+    return bool(peer and found) and peer[0].partition("%")[0] not in found
+
+
 class BackendConnection(Leg):
     """One connection to `backend`."""
 
@@ -103,11 +112,8 @@ class BackendConnection(Leg):
             self._resolve_at = self.now() + RESOLVE_INTERVAL_S
 
     async def _drain_if_moved(self) -> None:
-        with suppress(OSError):
-            peer = self.transport.get_extra_info("peername")
-            found = [address.partition("%")[0] for address in await self._resolve(self._backend.address.host)]
-            if peer and found and peer[0].partition("%")[0] not in found:
-                self.drain()
+        if await has_moved(self, self._backend, self._resolve):
+            self.drain()
         self._resolve_at = self.now() + RESOLVE_INTERVAL_S
 
     # From calls to bytes

@@ -197,7 +197,9 @@ class Exchange:
 
     def forward(self, asker: Downstream) -> Forward:
         """Return the step that gets a response from the request's pool for `asker`."""
-        self._forward = Forward(self, asker, self.chosen_pool(), self._began)
+        pool = self.chosen_pool()
+        forward_type = self.frontend.forward_types.get(pool, Forward)
+        self._forward = forward_type(self, asker, pool, self._began)
         return self._forward
 
     def _count_hop(self) -> bool:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import re
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from serving.resolver import resolve
 
@@ -26,13 +26,14 @@ from ..fast.responses import FastBackendConnection
 from ..retries import KEPT_BYTES_MAX, is_repeatable
 from ..sticky import CookieSessions
 from ..wire import proxy_protocol
-from ..wire.heads import Body, Fields, ResponseHead
+from ..wire.heads import Body, Fields, RequestHead, ResponseHead
 from .backend_connection import BackendConnection, Fault, take_idle
 from .edits import without_cookie
 from .interfaces import Downstream, Failure
 
 if TYPE_CHECKING:
     from .exchange import Exchange
+    from .forwarding_fields import Caller
 
 RECENT_SECONDS = 1.0
 CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE)
@@ -44,7 +45,24 @@ def logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
     return CONNECTION_LOGIN.search(credentials) is not None
 
 
-class Forward(Dispatch[BackendConnection]):
+class Carrier(Protocol):
+    """What carries one attempt to its backend: a BackendConnection, or a stream of HTTP/2."""
+
+    owner: Caller | None
+
+    @property
+    def is_crowded(self) -> bool: ...
+    def request_head(
+        self, forward: Forward, head: RequestHead, fields: Fields, body: Body | None, now: float, block: bytes = b""
+    ) -> None: ...
+    def request_data(self, data: bytes) -> None: ...
+    def request_end(self, trailers: Fields) -> None: ...
+    def pause_answer(self) -> None: ...
+    def resume_answer(self) -> None: ...
+    def give_up(self) -> None: ...
+
+
+class Forward(Dispatch[Carrier]):
     """The attempts of one request.
 
     asker        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
@@ -60,7 +78,7 @@ class Forward(Dispatch[BackendConnection]):
         self.deadline = began + self.settings.timeouts.total
         self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
         self.sent = False
-        self._connection: BackendConnection | None = None
+        self._connection: Carrier | None = None
         self._kept = b""  # what has been sent of a streamed body
         self._trailers: Fields | None = None  # of a streamed body that has ended
 
@@ -81,7 +99,7 @@ class Forward(Dispatch[BackendConnection]):
         else:
             self.dial(backend)
 
-    async def open(self, backend: Backend) -> BackendConnection:
+    async def open(self, backend: Backend) -> Carrier:
         """Return a new connection to `backend`.  Raises OSError."""
         shared = self.frontend.shared
         connection_type = FastBackendConnection if shared.fast_paths else BackendConnection
@@ -97,7 +115,7 @@ class Forward(Dispatch[BackendConnection]):
         connection.follow_name(resolve)
         return connection
 
-    def connected(self, connection: BackendConnection, now: float) -> None:
+    def connected(self, connection: Carrier, now: float) -> None:
         """Send the request on `connection`."""
         exchange = self._exchange
         sessions = self.pool.sessions
@@ -117,7 +135,7 @@ class Forward(Dispatch[BackendConnection]):
         if body is None:
             self._continue_body(connection)
 
-    def _continue_body(self, connection: BackendConnection) -> None:
+    def _continue_body(self, connection: Carrier) -> None:
         """Send again what an earlier attempt has sent of a streamed body, and then ask for the rest."""
         if self._kept:
             connection.request_data(self._kept)

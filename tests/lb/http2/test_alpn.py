@@ -30,9 +30,9 @@ async def test_both_handshakes_choose_the_protocol_that_alpn_names(rig, key, cho
 @pytest.mark.parametrize(
     ("listener", "pool", "reason"),
     [
-        (H2, "", "no effect in mode http; mode http offers h2"),
-        ("", H2, "no HTTP/2 to backends"),
-        ("", "http2 = true", "no HTTP/2 to backends"),
+        (H2, "", "no effect in mode http; mode http negotiates h2"),
+        ("", H2, "a pool with http2 = true"),
+        (TCP, "http2 = true", "no effect in mode tcp"),
         (TCP + "http2 = true", "", 'needs alpn = "h2"'),
         (TCP + 'alpn = "h2"', "", "belongs in the tls table"),
         (TCP, 'tls.alpn = "h2,http/1.1"', "the name of one protocol"),

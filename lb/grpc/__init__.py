@@ -1,0 +1,1 @@
+"""gRPC: what a call needs beyond HTTP/2.  Start with README.md."""

@@ -1,0 +1,213 @@
+"""A gRPC call takes the steps of every request.  This file has what differs in three of them.
+
+    CallStream ──▶ CallExchange ──▶ CallForward ──▶ BackendStream
+    no buffering   errors, the log  the breaker
+
+A call may rightly be silent for hours, and its client sets its own deadline.  So only the timeouts that are written in
+lb.toml apply to an open call, and the defaults do not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from math import inf
+from typing import TYPE_CHECKING
+
+from h2.errors import ErrorCodes
+
+from ratelimit.stores.circuit_breaker import State
+
+from ..config.pools import Timeouts
+from ..http2.backend_stream import BackendStream
+from ..http2.forward import Http2Forward
+from ..http2.messages import NO_GRPC
+from ..http2.stream import Stream
+from ..l7.exchange import Exchange
+from ..l7.forward import Carrier, Forward
+from ..l7.idempotency import IdempotentRequest
+from ..l7.interfaces import Downstream, Failure
+from ..wire.heads import Body, Fields, ResponseHead, without
+from .status import CONTENT_TYPE, Status, own_trailers, status_in
+
+if TYPE_CHECKING:
+    from ..http2.session import Session
+
+RAPID_RESET_SECONDS = 0.01
+"""A call that is reset after this time has probably met its deadline, which is not the client's fault."""
+TRIAL_SECONDS = 1.0
+"""A call passes the trial of a half-open breaker with its first message, or by not failing for this long."""
+
+
+class CallStream(Stream):
+    """The client's stream of a call."""
+
+    def __init__(self, session: Session, stream_id: int, has_body: bool) -> None:
+        super().__init__(session, stream_id, has_body)
+        self._arrived_at = session.read_at
+        self._codec.may_repeat_settings = True
+        written = self._frontend.settings.written_keys
+        if "body_timeout" not in written:
+            self._body_timeout = inf
+        if "idle_timeout" not in written:
+            self._output_timeout = inf
+
+    def _exchange_type(self) -> type[Exchange]:
+        return CallExchange
+
+    def _start(self, exchange: Exchange, block: Fields) -> None:
+        """Start at once, since the client may wait for a response before it sends more."""
+        exchange.start()
+
+    def is_rapid_reset(self) -> bool:
+        """Return whether a reset has come right after the head.  Time in our own buffer does not count."""
+        return super().is_rapid_reset() and self._session.read_at - self._arrived_at < RAPID_RESET_SECONDS
+
+    def send_end(self, trailers: Fields) -> None:
+        if self.id in self._session.streams:  # after a reset, the status was only made for the log
+            super().send_end(trailers)
+
+    def send_cancel(self) -> None:
+        """Reset the stream with CANCEL, as the backend has done."""
+        self._exchange = None
+        self._session.reset(self, ErrorCodes.CANCEL, blameless=True)
+
+
+class CallExchange(Exchange):
+    """The first step of a call.  It turns the balancer's own responses into a status, and logs the status."""
+
+    _downstream: CallStream
+    _grpc_status: int = Status.CANCELLED  # unless the call ends in another way
+
+    def _send_upstream(self) -> None:
+        _, settings = self.frontend.pools[self.chosen_pool()]
+        idempotency = self.handling.idempotency or self.frontend.settings.idempotency
+        if not settings.http2:
+            self.answer_abort(Failure(501, NO_GRPC))
+        elif idempotency is not None and IdempotentRequest.applies(self.asked, idempotency):
+            self.answer_abort(Failure(501, "the balancer cannot store a gRPC call under an idempotency key"))
+        else:
+            forward = self.forward(self)
+            self.go_on_with(forward)
+            forward.seek(self.frontend.now())
+
+    def forward(self, asker: Downstream) -> Forward:
+        self._forward = CallForward(self, asker, self.chosen_pool(), self._began)
+        return self._forward
+
+    def answer(self, head: ResponseHead, body: bytes, trouble: str = "") -> None:
+        """Send a response of the balancer itself as trailers only.  The log keeps its status of HTTP."""
+        trailers = own_trailers(head.status, trouble or f"the balancer answers this route with {head.status}")
+        self._status = head.status
+        self._grpc_status = status_in(trailers)
+        self._finish(trouble)
+        fields = without(self._fields_of(head), {b"content-type", b"content-length"})
+        self._downstream.send_head(ResponseHead(200, b"", (), {}), (CONTENT_TYPE, *fields, *trailers), b"")
+
+    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+        if body is not None:
+            self._grpc_status = status_in(head.fields)
+        super().answer_head(head, body)
+
+    def answer_end(self, trailers: Fields) -> None:
+        self._grpc_status = status_in(trailers)
+        super().answer_end(trailers)
+
+    def answer_abort(self, failure: Failure) -> None:
+        """End the call with a status.  Unlike the status of HTTP, it can follow a part of the response."""
+        if not self._status:
+            self.answer(ResponseHead(failure.status, b"", (), {}), b"", failure.reason)
+            return
+        trailers = own_trailers(failure.status, failure.reason)
+        self._grpc_status = status_in(trailers)
+        self._finish(failure.reason)
+        self._downstream.send_end(trailers)
+
+    def cancelled_by_backend(self) -> None:
+        """Pass a CANCEL on.  Only the client knows whether it means that the call's deadline has passed."""
+        self._stop_steps()
+        self._status = self._status or 502
+        self._finish("the backend has cancelled the call")
+        self._downstream.send_cancel()
+
+    def _finish(self, error: str) -> None:
+        self.frontend.shared.log.mark_next_as_call(self._grpc_status)
+        super()._finish(error)
+
+
+class CallForward(Http2Forward):
+    """The attempts of a call.  The breaker judges it by its `grpc-status`, of which only UNAVAILABLE is a failure."""
+
+    _exchange: CallExchange
+    _connection: BackendStream | None
+    _trial: asyncio.TimerHandle | None = None  # while the call is the trial of a half-open breaker
+    _is_unavailable = False  # the response has only trailers, which say UNAVAILABLE
+
+    @property
+    def timeouts(self) -> Timeouts:
+        return self.settings.call_timeouts
+
+    def with_empty_body(self, head: ResponseHead) -> ResponseHead:
+        """Return a response of trailers only as it is."""
+        return head
+
+    def connected(self, connection: Carrier, now: float) -> None:
+        if self._ticket is not None and self._trial is None:
+            breaker, _ = self._ticket
+            if breaker.state is State.HALF_OPEN:
+                self._time_trial()
+        super().connected(connection, now)
+
+    def _time_trial(self) -> None:
+        self._trial = asyncio.get_running_loop().call_later(TRIAL_SECONDS, self._end_trial)
+
+    def _end_trial(self) -> None:
+        """Let a call that may never end pass its trial, unless a timeout will decide."""
+        stream = self._connection
+        if stream is None or (stream.awaits_head and min(self.timeouts.first_byte, self.deadline) < inf):
+            self._time_trial()
+        else:
+            self._judge(Status.OK)
+
+    def _judge(self, status: int) -> None:
+        """Tell the breaker the outcome of the call, unless it has been told."""
+        assert self.backend is not None
+        self._report_to_breaker(self.backend, status != Status.UNAVAILABLE)
+
+    def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+        if body is not None and head.status == 200:
+            status = status_in(head.fields)
+            self._is_unavailable = status == Status.UNAVAILABLE
+            self._judge(status)
+        super().answer_head(head, body, now)
+
+    def answered(self, now: float, status: int = 0) -> None:
+        """Note the response time.  A 200 says nothing about the outcome, so the breaker's ticket is kept for the trailers."""
+        if status != 200:
+            super().answered(now, status)
+            return
+        ticket = self._ticket
+        self._ticket = None
+        super().answered(now, 503 if self._is_unavailable else 200)  # a quick error must not attract more calls
+        self._ticket = ticket
+
+    def answer_data(self, data: bytes) -> None:
+        if self._trial is not None:
+            self._judge(Status.OK)
+        super().answer_data(data)
+
+    def answer_end(self, trailers: Fields) -> None:
+        if self._ticket is not None:
+            self._judge(status_in(trailers))
+        super().answer_end(trailers)
+
+    def attempt_reset(self, code: int) -> None:
+        if code == ErrorCodes.CANCEL:
+            self._exchange.cancelled_by_backend()
+        else:
+            super().attempt_reset(code)
+
+    def release(self) -> None:
+        if self._trial is not None:
+            self._trial.cancel()
+            self._trial = None
+        super().release()

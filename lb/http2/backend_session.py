@@ -1,0 +1,321 @@
+"""An HTTP/2 connection to a backend.  The requests of all clients share it, each in its own stream.
+
+    connecting ── the backend's SETTINGS ──▶ open ── GOAWAY, or `drain` ──▶ draining ── its last stream ends ──▶ closed
+
+No request is sent before the SETTINGS.  They say how many streams the backend allows, and they show that its process runs.
+
+A GOAWAY names the last stream that the backend may have executed.  Later streams can safely go to another backend, and the
+earlier ones finish here.  A shutdown often has two GOAWAYs: a warning with the highest id, and then the real id.
+
+The socket is never paused for a slow client, since that would stall all streams.  Flow control stalls only one.
+
+Source: RFC 9113 §5.1.2 (concurrency), §6.8 (GOAWAY), §8.7 (safe retries).  Next: backend_stream.py.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from math import inf
+from typing import TYPE_CHECKING
+
+from h2 import events
+from h2.errors import ErrorCodes
+from h2.exceptions import StreamClosedError
+
+from ratelimit.timeout import PauseAwareTimeout
+from serving.resolver import is_ip_address, resolve
+
+from ..backend import Backend, reason_of
+from ..config.pools import PoolSettings
+from ..frontend import Shared
+from ..l7.backend_connection import HEAD_BYTES_MAX, RESOLVE_INTERVAL_S, Fault, has_moved
+from ..legs.leg import Leg
+from .codec import STREAMS_MAX, BackendCodec, Violation
+
+if TYPE_CHECKING:
+    from .backend_stream import BackendStream
+
+FRAMES_PER_TURN = 48
+BLOCK_BYTES_PER_TURN = 16 * 1024
+UNREAD_BYTES_MAX = 8 * 1024 * 1024
+"""The connection ends if this much output waits.  Backpressure stops only DATA, and not heads or acknowledgements."""
+RESETS_MAX = 500
+"""A connection is replaced after we have reset so many streams.  Backends guard against rapid resets too, and `h2` must
+still remember each of these streams when a frozen backend wakes up and responds."""
+LAST_STREAM_ID = 2**31 - 1
+
+
+class BackendSession(Leg):
+    """One connection to `backend`.  It is in `backend.sessions` while it is connecting or open."""
+
+    def __init__(self, shared: Shared, backend: Backend, settings: PoolSettings, streams_max: int) -> None:
+        super().__init__(shared.upstreams, shared.now)
+        self.codec = BackendCodec(HEAD_BYTES_MAX, shared.fast_paths)
+        self.settings = settings
+        self.streams_max = streams_max  # a guess, until the SETTINGS have come
+        self._backend = backend
+        self._background = shared.background
+        self._streams: dict[int, BackendStream] = {}
+        self._turns: dict[BackendStream, None] = {}  # the streams that want to send, in the order of their turns
+        self._will_flush = False
+
+        self.is_open = False
+        self._settled = asyncio.Event()  # it is set when connecting has ended, in whichever way
+        self._error: OSError | None = None  # why it has never carried a request
+        self._waiters = 0
+        self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
+        self._resets = 0
+        self._idle_deadline = inf
+        self._resolve_at = inf
+        backend.sessions[self] = None
+        self._background.start(self._connect(), "connecting to a backend")
+
+    # Connecting
+
+    async def _connect(self) -> None:
+        """Connect, and wait for the SETTINGS.  This has its own task, since any of the waiting requests may be cancelled."""
+        host, port = self._backend.address
+        try:
+            with PauseAwareTimeout(self.settings.timeouts.connect):
+                await self.connect(host, port, b"", self.settings.tls)
+                self.flush_soon()
+                await self._settled.wait()
+        except OSError as error:
+            self._error = error
+            self._fail(reason_of(error), Fault.BACKEND)
+        if port and not is_ip_address(host):
+            self._resolve_at = self.now() + RESOLVE_INTERVAL_S
+
+    async def wait_until_connected(self) -> None:
+        """Reserve a stream until connecting has ended.  Raises OSError if it has failed."""
+        self._waiters += 1
+        try:
+            await self._settled.wait()
+        finally:
+            self._waiters -= 1
+        if self._error is not None:
+            raise self._error
+
+    @property
+    def has_room(self) -> bool:
+        """Whether one more request fits."""
+        reserved = 0 if self.is_open else self._waiters
+        return len(self._streams) + reserved < self.streams_max
+
+    def _settings_received(self) -> None:
+        self.streams_max = min(self.codec.remote_settings.max_concurrent_streams, STREAMS_MAX)
+        if not self.streams_max:
+            self._goaway_received(LAST_STREAM_ID)
+        elif not self._settled.is_set():
+            self.is_open = self in self._backend.sessions
+            self._settled.set()
+            self._idle_deadline = self.watch(self.now() + self.settings.timeouts.connect)
+
+    async def _drain_if_moved(self) -> None:
+        if await has_moved(self, self._backend, resolve):
+            self.drain()
+        self._resolve_at = self.now() + RESOLVE_INTERVAL_S
+
+    # Streams
+
+    def add(self, stream: BackendStream, now: float) -> int:
+        """Return the id for a new stream, which must send its head at once."""
+        stream_id = self.codec.get_next_available_stream_id()
+        self._streams[stream_id] = stream
+        self._idle_deadline = inf
+        if stream_id == LAST_STREAM_ID or self._backend.mode == "disabled":
+            self.drain()
+        if now >= self._resolve_at:
+            self._resolve_at = inf
+            self._background.start(self._drain_if_moved(), "resolving a backend's name")
+        self.flush_soon()
+        return stream_id
+
+    def remove(self, stream: BackendStream, reset: bool) -> None:
+        """Forget a stream.  With `reset`, the backend is told to stop its work on it."""
+        del self._streams[stream.id]
+        self._turns.pop(stream, None)
+        if reset and not self.closing:
+            with suppress(StreamClosedError):
+                self.codec.reset_stream(stream.id, ErrorCodes.CANCEL)
+                self._resets += 1
+            if self._resets >= RESETS_MAX:
+                self.drain()
+        if not self._streams:
+            self._may_be_stale = True
+            self._idle_deadline = self.watch(self.now() + self.settings.timeouts.keep_alive)
+        self.flush_soon()
+
+    # Reading
+
+    def received(self, data: bytes) -> None:
+        self._may_be_stale = False
+        self.codec.buffer += data
+        self.go_on()
+
+    def go_on(self) -> None:
+        """Work on as many frames as one turn allows."""
+        decoder = self.codec.decoder
+        decoded_max = decoder.decoded + BLOCK_BYTES_PER_TURN
+        self.flush_soon()
+        for _ in range(FRAMES_PER_TURN):
+            if not self._read_frame():
+                return
+            if decoder.decoded >= decoded_max:
+                break
+        self.give_way()
+
+    def _read_frame(self) -> bool:
+        """Act on the next frame, and return whether there was one."""
+        try:
+            found = self.codec.next_events()
+        except Violation as violation:
+            if self._settled.is_set():
+                self._fail(f"the answer is malformed: {violation}", Fault.BACKEND)
+            else:
+                self._fail("the backend does not speak HTTP/2", Fault.BACKEND)
+            return False
+        if found:
+            self._dispatch(found[0])  # the other events only repeat the frame's flags
+        return found is not None
+
+    def _dispatch(self, event: events.Event) -> None:
+        stream = self._streams.get(getattr(event, "stream_id", 0))
+        if stream is not None:
+            stream.event_received(event)
+        elif isinstance(event, events.ConnectionTerminated):
+            self._goaway_received(event.last_stream_id or 0)
+        elif isinstance(event, events.RemoteSettingsChanged):
+            self._settings_received()
+            self._offer_all()
+        elif isinstance(event, events.WindowUpdated):
+            self._offer_all()
+
+    def _goaway_received(self, last_stream_id: int) -> None:
+        """Open no more streams, and hand back the requests that the backend has not executed."""
+        if not self.codec.highest_outbound_stream_id:
+            self._fail("the backend takes no requests", Fault.BACKEND)
+            return
+        self.drain()
+        for stream in list(self._streams.values()):
+            if stream.id > last_stream_id:
+                stream.refused()
+
+    # Writing
+
+    def offer(self, stream: BackendStream) -> None:
+        """Give `stream` a turn to send."""
+        self._turns[stream] = None
+        self.flush_soon()
+
+    def _offer_all(self) -> None:
+        for stream in self._streams.values():
+            if stream.has_output:
+                self.offer(stream)
+
+    def flush_soon(self) -> None:
+        """Write at the end of this turn of the loop, so that the frames of many streams share one system call."""
+        if not self._will_flush:
+            self._will_flush = True
+            self.loop.call_soon(self._flush_frames)
+
+    def _flush_frames(self) -> None:
+        if self.closing:
+            return
+        for _ in range(FRAMES_PER_TURN):
+            if not self._turns or self.is_crowded:
+                break
+            stream = next(iter(self._turns))
+            del self._turns[stream]
+            stream.send_frame()
+        self._will_flush = False
+        is_drained = self._settled.is_set() and not self.is_open and not self._streams
+        if is_drained:
+            self.codec.close_connection()
+        data = self.codec.data_to_send()
+        if data:
+            self.write(data)
+        if is_drained:
+            self.close()
+        elif self.is_crowded and self.unread_bytes > UNREAD_BYTES_MAX:
+            self._fail("the backend does not read", Fault.BACKEND)
+        elif self._turns and not self.is_crowded:
+            self.flush_soon()
+
+    def relieved(self) -> None:
+        self.flush_soon()
+
+    # Deadlines
+
+    def watch(self, deadline: float) -> float:
+        """See that `timed_out` is called by `deadline`, and return it."""
+        if deadline < self.deadline:
+            self.expire_at(deadline)
+        return deadline
+
+    def timed_out(self) -> None:
+        """Act on the deadlines that have passed, and set the one timer to the earliest of the others."""
+        now = self.now()
+        if now >= self._idle_deadline:
+            self.drain()
+            return
+        for stream in list(self._streams.values()):
+            if now >= stream.deadline:
+                stream.timed_out()
+        self.expire_at(min((stream.deadline for stream in self._streams.values()), default=self._idle_deadline))
+
+    # The ends
+
+    def drain(self) -> None:
+        """Open no more streams, and close the connection after the last one."""
+        self._backend.sessions.pop(self, None)
+        if self.is_open:
+            self.is_open = False
+            self.flush_soon()
+
+    def retire(self) -> None:
+        """Drain the connection, since its backend is out of service.  A connect goes on for the requests that wait for it."""
+        if self.is_open:
+            self.drain()
+
+    def input_ended(self) -> None:
+        self._ended("the backend has closed the connection")
+
+    def lost(self, why: Exception | str | None) -> None:
+        super().lost(why)
+        if isinstance(why, OSError):  # our write may have failed before the backend's GOAWAY was read
+            self.codec.buffer += self.last_input()
+            self._ended(reason_of(why))
+        else:
+            self._fail(f"the connection was closed: {why}", Fault.NOT_THE_BACKEND)
+
+    def _ended(self, reason: str) -> None:
+        """Read the backend's last frames, and fail the streams that are then left."""
+        self.drain()
+        while self._streams and self._read_frame():
+            pass
+        self._fail(reason, Fault.STALE_CONNECTION if self._may_be_stale else Fault.BACKEND)
+
+    def _fail(self, reason: str, fault: Fault) -> None:
+        """End the connection, and tell the requests that use it or wait for it."""
+        self.drain()
+        if not self.codec.highest_outbound_stream_id and fault is not Fault.NOT_THE_BACKEND:
+            self._error = self._error or ConnectionError(reason)
+        self._settled.set()
+        self.codec.buffer.clear()
+        if self._open and not self.closing:
+            self.abort(reason)
+        for stream in list(self._streams.values()):
+            stream.fail(502, reason, fault)
+
+
+def session_with_room(shared: Shared, backend: Backend, settings: PoolSettings) -> BackendSession:
+    """Return the oldest connection to `backend` that has room for a request, or a new one.  It may still be connecting."""
+    streams_max = STREAMS_MAX
+    for session in backend.sessions:
+        assert isinstance(session, BackendSession)
+        if session.has_room and session.settings.tls is settings.tls:
+            return session
+        streams_max = session.streams_max
+    return BackendSession(shared, backend, settings, streams_max)

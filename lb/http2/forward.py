@@ -1,0 +1,108 @@
+"""The retry step for a pool with `http2 = true`.  An attempt takes a stream, where l7/forward.py takes a connection.
+
+HTTP/2 adds one rule to those of retries.py.  With REFUSED_STREAM or GOAWAY, a backend guarantees that it has not executed a
+request.  So even a POST may be sent again, if its body was kept.  This loads no backend twice, and so it costs no budget.
+
+Source: RFC 9113 §8.7.
+"""
+
+from dataclasses import replace
+
+from ..backend import Backend
+from ..config.pools import Timeouts
+from ..l7.backend_connection import Fault
+from ..l7.forward import Forward, logs_in_on_connection
+from ..l7.interfaces import Failure
+from ..retries import KEPT_BYTES_MAX
+from ..wire.heads import ResponseHead
+from .backend_session import session_with_room
+from .backend_stream import BackendStream
+
+REFUSALS_MAX = 10
+"""A request fails when it has been refused this often."""
+
+
+class Http2Forward(Forward):
+    """The attempts of one request at backends that speak HTTP/2."""
+
+    _body_is_kept = True
+    _refusals = 0
+
+    @property
+    def timeouts(self) -> Timeouts:
+        """The timeouts of this request."""
+        return self.settings.timeouts
+
+    def seek(self, now: float) -> None:
+        """Choose a backend, unless the request needs a connection of its own."""
+        head = self._exchange.head
+        if head.upgrade or logs_in_on_connection(head.values):
+            self.asker.answer_abort(Failure(501, "an upgrade or a login of the connection needs a pool without http2"))
+        else:
+            super().seek(now)
+
+    def use(self, backend: Backend, now: float) -> None:
+        """Send the request on an open connection that has room, or else wait for a new one."""
+        session = session_with_room(self.frontend.shared, backend, self.settings)
+        if session.is_open:
+            self.connected(BackendStream(session, self), now)
+        else:
+            self.dial(backend)
+
+    async def open(self, backend: Backend) -> BackendStream:
+        """Return a stream to `backend`.  Requests that arrive together wait for the same connection.  Raises OSError."""
+        while True:
+            session = session_with_room(self.frontend.shared, backend, self.settings)
+            if session.is_open:
+                return BackendStream(session, self)
+            await session.wait_until_connected()
+
+    def request_data(self, data: bytes) -> None:
+        """Send a piece of the body, and keep it for another attempt, whatever the method is."""
+        assert self._connection is not None, "the request is paused while there is no stream"
+        if self._body_is_kept and len(self._kept) + len(data) <= KEPT_BYTES_MAX:
+            self._kept += data
+        else:
+            self._body_is_kept = False
+            self.repeatable = False
+            self._kept = b""
+        self._connection.request_data(data)
+
+    # Calls from the backend's stream
+
+    def with_empty_body(self, head: ResponseHead) -> ResponseHead:
+        """Return a head that has ended its stream, with the Content-Length that a client of HTTP/1 needs."""
+        if head.length is not None:
+            return head
+        length = {b"content-length": b"0"}
+        return replace(head, fields=(*head.fields, *length.items()), values=head.values | length, length=0)
+
+    def answer_data(self, data: bytes) -> None:
+        """Pass a piece of the response on.  No further attempt can follow, so no more of the request is kept."""
+        self._body_is_kept = False
+        self.asker.answer_data(data)
+
+    def attempt_reset(self, code: int) -> None:
+        """Fail an attempt whose stream the backend has reset.  Its other streams may be well, so it is not blamed."""
+        self.attempt_failed(Failure(502, f"the backend has reset the stream with code {code:d}"), Fault.UNKNOWN)
+
+    def attempt_refused(self) -> None:
+        """Send a request that was not executed to another backend, or to the same one if its tier has no other."""
+        assert self.backend is not None
+        self._refusals += 1
+        if not self._body_is_kept or self._refusals >= REFUSALS_MAX:
+            self.attempt_failed(Failure(503, "the backend has refused the request"), Fault.NOT_THE_BACKEND)
+            return
+        now = self.frontend.now()
+        self._connection = None
+        self.asker.pause_request()
+        if all(backend in self.tried for backend in self.pool.tier((), now)):
+            self.use(self.backend, now)  # a GOAWAY may only mean that the connection was too old
+        else:
+            self.release()
+            self.seek(now)
+
+    def has_attempts_left(self, now: float) -> bool:
+        """Return whether another attempt is allowed and possible.  Refused attempts do not count."""
+        allowed = len(self.tried) - self._refusals < self.settings.retry.attempts and now < self.deadline
+        return allowed and bool(self.pool.tier(self.tried, now))
