@@ -28,6 +28,7 @@ from serving.resolver import is_ip_address, resolve
 
 from ..backend import Backend, reason_of
 from ..config.pools import PoolSettings
+from ..fast.frames import FITS_H2, FastBackendCodec
 from ..frontend import Shared
 from ..l7.backend_connection import HEAD_BYTES_MAX, RESOLVE_INTERVAL_S, Fault, has_moved
 from ..legs.leg import Leg
@@ -51,7 +52,8 @@ class BackendSession(Leg):
 
     def __init__(self, shared: Shared, backend: Backend, settings: PoolSettings, streams_max: int) -> None:
         super().__init__(shared.upstreams, shared.now)
-        self.codec = BackendCodec(HEAD_BYTES_MAX, shared.fast_paths)
+        codec_type = FastBackendCodec if shared.fast_paths and FITS_H2 else BackendCodec
+        self.codec = codec_type(HEAD_BYTES_MAX, shared.fast_paths)
         self.settings = settings
         self.streams_max = streams_max  # a guess, until the SETTINGS have come
         self._backend = backend

@@ -83,6 +83,8 @@ class BackendStream:
 
     def request_data(self, data: bytes) -> None:
         """Queue a piece of the body, and pause the client if the backend does not keep up."""
+        if self._closed:  # its head was too long
+            return
         self._output += data
         self._session.offer(self)
         if self.is_crowded:

@@ -138,7 +138,9 @@ def _parse_head(block: Fields) -> ResponseHead:
     fields = block[1:]
     _check_lines(fields)
     reason = responses.get(int(status), "").encode()
-    return parse_response(b"HTTP/1.1 %b %b\r\n%b\r\n" % (status, reason, encode_fields(fields)))
+    head = parse_response(b"HTTP/1.1 %b %b\r\n%b\r\n" % (status, reason, encode_fields(fields)))
+    head.chunked = head.length is None  # as with chunks, a body that breaks off cannot be taken for a whole one
+    return head
 
 
 # Most gRPC calls get the same head and the same trailers.

@@ -35,6 +35,7 @@ from h2 import events
 from h2.errors import ErrorCodes
 from h2.exceptions import StreamClosedError
 
+from ..fast.frames import FITS_H2, FastCodec
 from ..grpc.calls import CallStream
 from ..l7.forward import logs_in_on_connection
 from ..l7.forwarding_fields import Caller
@@ -71,7 +72,9 @@ class Session:
         self.leg, self.caller = leg, Caller(leg.endpoints, secure=leg.tls is not None)
         self._shared = leg.port.frontend.shared
         block_bytes_max = 2 * leg.port.frontend.settings.max_head  # up to here, a long head gets 431
-        self.codec = Codec(block_bytes_max, self._shared.fast_paths)
+        is_fast = self._shared.fast_paths and FITS_H2 and leg.port.frontend.has_http2_pool
+        codec_type = FastCodec if is_fast else Codec
+        self.codec = codec_type(block_bytes_max, self._shared.fast_paths)
         self.streams: dict[int, Stream] = {}
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
         self._credit, self._credit_at = float(CREDIT_MAX), leg.now()

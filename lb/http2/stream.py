@@ -20,10 +20,12 @@ Source: RFC 9113 §5.2 (flow control), §8.1 (a message as frames).
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
 
 from h2.errors import ErrorCodes
+from h2.exceptions import StreamClosedError
 
 from mini_former import keep_former_names
 
@@ -220,7 +222,8 @@ class Stream:
         self._exchange, self._ending, self.body_deadline = None, trailers, inf
         self._refill_window()
         if self._trailers is None:  # a client that has its response may stop reading, and would miss further refills
-            self._codec.increment_flow_control_window(2**30, self.id)
+            with suppress(StreamClosedError):  # the frame that we are refusing may be the last one
+                self._codec.increment_flow_control_window(2**30, self.id)
         if self._response_ended:
             self._close_if_done()
         else:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from lab.faults.lb.simulated import drawn_plan, lb_run
+from lab.faults.lb.simulated import drawn_plan, grpc_run, lb_run
 from lab.faults.planted import Bug, Change
 from lb.backend import Backend
 from lb.balancing.ip_hash import IpHash
@@ -11,6 +11,8 @@ from lb.balancing.least_connections import LeastConnections
 from lb.dispatch import Dispatch
 from lb.health.checks import Health
 from lb.health.ejection import Ejection
+from lb.http2.backend_session import BackendSession
+from lb.http2.forward import Http2Forward
 from lb.l7.backend_connection import BackendConnection
 from lb.l7.client_connection import ClientConnection
 from lb.l7.forward import Forward
@@ -90,6 +92,14 @@ BUGS = [
     Bug("stop-cuts-requests", "A graceful shutdown does not wait for the requests in flight.",
         Change(Server.stop, "clients.stop(self.settings.drain_seconds)", "clients.stop(0)"),
         verdict="failed that should not", needs=under("slow", "slow_reader", stops="one"), seed=1),
+
+    # gRPC
+    Bug("goaway-repeats-accepted-call", "The last call that a GOAWAY accepts is sent to another backend too.",
+        Change(BackendSession._goaway_received, "stream.id > last_stream_id", "stream.id >= last_stream_id"),
+        verdict="was executed twice", needs=grpc_run, seed=1),
+    Bug("refused-call-lost", "A call that a backend has refused is treated like any failed POST.",
+        Change(Http2Forward.attempt_refused, "not self._body_is_kept", "not self.repeatable"),
+        verdict="was lost", needs=grpc_run, seed=1),
 
     # Health checks and ejection
     Bug("bad-request-ejects-all", "One bad request is blamed on every backend that it tries.",

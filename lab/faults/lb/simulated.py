@@ -17,6 +17,7 @@ from lab.faults.lb import backend as lb_backend
 from lab.faults.lb import scenario
 from lab.faults.lb.checker import Fault
 from lab.faults.lb.clients import HABITS, layer_of
+from lab.faults.lb.grpc_calls import GrpcRun
 from lab.faults.lb.invariants import Watcher
 from lab.faults.restarts import draw_stops, groups_of, stop_in_order, until_sigterm
 from lab.faults.simulated import Stage, meet_all
@@ -201,11 +202,8 @@ def draw_shape(world: World) -> scenario.Plan:
     )
 
 
-async def lb_run(world: World, plan: scenario.Plan) -> None:
-    """Play one seed.  Raises Violated if the balancer has broken a guarantee."""
-    world.note(f"plan {plan}")
-    # The network stays quick, since the checker accepts a timeout only where the nemesis has caused one.  Leftover bytes
-    # come with the end of their response: after the next request, no proxy could tell them from its response.
+def _make_network_quick(world: World) -> None:
+    """Limit the network's delays, since the checkers accept a timeout only where the nemesis has caused one."""
     drawn = world.network.options
     world.network.options = replace(
         drawn,
@@ -213,6 +211,13 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
         latency_mean_s=min(drawn.latency_mean_s, 0.002),
         window_bytes=max(drawn.window_bytes, 32_000),
     )
+
+
+async def lb_run(world: World, plan: scenario.Plan) -> None:
+    """Play one seed.  Raises Violated if the balancer has broken a guarantee."""
+    world.note(f"plan {plan}")
+    _make_network_quick(world)
+    # Leftover bytes come with the end of their response: after the next request, no proxy could tell them from its response.
     if "leftover" in plan.faults:
         world.network.options = replace(world.network.options, split=0.0, window_bytes=2_000_000)
     stage = SimulatedStage(world, plan)
@@ -225,9 +230,17 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
         raise Violated("\n".join(violations))
 
 
+async def grpc_run(world: World) -> None:
+    """Play gRPC calls on a quick network.  Raises Violated if the balancer has broken a guarantee."""
+    _make_network_quick(world)
+    await GrpcRun(world, balancer_on).run()
+
+
 async def judge_lb(world: World) -> None:
-    """Play the plan that the seed of `world` draws."""
+    """Play the plan that the seed of `world` draws.  Half of the seeds then go on with gRPC."""
     await lb_run(world, draw_shape(world))
+    if world.draw("grpc", (False, True)):
+        await grpc_run(world)
 
 
 JUDGE = judge_lb

@@ -8,7 +8,7 @@ from lb.health.probes import probe
 from ratelimit.stores.redis import RedisStore
 from tests.contracts.cases import Scenario
 from tests.contracts.overload.bursts import BLAMES, BURST, burst, out_of_files
-from tests.contracts.servers.lb.lifecycle import Shop, post
+from tests.contracts.servers.lb.lifecycle import Multiplexed, Shop, post
 
 
 class Checked(Shop):
@@ -24,6 +24,10 @@ class Limited(Checked):
 
 class Narrow(Checked):
     pool = f"{Checked.pool}\nmax_requests = 10"
+
+
+class NarrowMultiplexed(Multiplexed):
+    pool = f"{Narrow.pool}\nhttp2 = true"
 
 
 async def status(_=None):
@@ -72,6 +76,8 @@ OVERLOAD = {
     "limits in a store": Scenario(Limited, exactly_the_limit_passes),
     "waiting_max": Scenario(Limited, a_full_link_leaves_the_limits_on),
     "queue": Scenario(Narrow, a_full_queue_refuses_at_once),
+    "queue in HTTP/2": Scenario(NarrowMultiplexed, a_full_queue_refuses_at_once),
+    "no files in HTTP/2": Scenario(NarrowMultiplexed, a_balancer_without_files_blames_no_backend),
     "no files": Scenario(Checked, a_balancer_without_files_blames_no_backend),
 }
 PLANTED_BUGS = [

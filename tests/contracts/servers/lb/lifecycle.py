@@ -5,6 +5,7 @@ from contextlib import closing, suppress
 from functools import partial
 
 from lab.faults.frame import wait_until
+from lab.faults.lb import grpc_peers
 from lab.faults.lb.wire import BROKEN, message, read_body, read_head
 from lab.faults.planted import Change
 from lab.faults.redis.host import _server_on
@@ -24,6 +25,7 @@ from serving.readers import read_arguments
 from tests.contracts.cases import Clocks, Names, Ready, Scenario, Stop
 from tests.contracts.scenarios import started_with_items, within
 from tests.contracts.subject import Refused, Subject
+from tests.lb.http2 import client as http2
 
 LISTENER = '[[listeners]]\nlisten = "n1:80"\npool = "web"\nidempotency.who = "anyone"\n'
 REGISTRY = "redis://registry"
@@ -136,6 +138,33 @@ class Registered(Shop):
             self.world.spawn("b1", Echo(self, self.world.start("b1", lambda _: asyncio.Event().wait())).start())
 
 
+class Multiplexed(Listed):
+    """Its backends speak HTTP/2."""
+
+    listener = "http2 = true"
+    pool = f"{Listed.pool}\nhttp2 = true"
+
+    def build(self, host, request_stop):
+        return grpc_peers.Server(self._answer) if host.name.startswith("b") else super().build(host, request_stop)
+
+    async def _answer(self, call):
+        await asyncio.sleep(self.work_s)
+        await grpc_peers.echo(call)
+
+
+async def a_stop_with_a_call_in_flight(subject):
+    await subject.start()
+    subject.work_s = 0.5
+    client = http2.Client(*await asyncio.open_connection("n1", 80))
+    with closing(client.writer):
+        call = asyncio.create_task(client.ask(http2.fields("POST", "/", grpc_peers.GRPC), b"hi"))
+        await asyncio.sleep(0.1)
+        async with within(3, "the stop"):
+            await subject.stop("n1")
+        response = await call
+    assert (response.body, response.heads[-1]) == (b"hi", {"grpc-status": "0"})
+
+
 async def echo_all(subject):
     status, _, body = await post(80, "/", b",".join(sorted(subject.owed)))
     if status != 200:
@@ -193,6 +222,8 @@ async def a_limit_refills_in_a_night(subject):
 
 STOPS = {
     "a shop": Stop(Shop),
+    "backends in HTTP/2": Stop(Multiplexed),
+    "a gRPC call": Scenario(Multiplexed, a_stop_with_a_call_in_flight),
     "a key whose client has left": Scenario(Listed, partial(a_stop_with_a_key_in_flight, lag_s=2)),
     "a store that is gone": Scenario(Listed, partial(a_stop_with_a_key_in_flight, lag_s=60)),
 }
@@ -200,10 +231,12 @@ CLOCKS = {
     "a shop": Clocks(Shop, a_lease_ends, BLAMES),
     "pauses": Scenario(Touchy, pauses_at_every_step),
     "pauses with leases": Scenario(Shop, pauses_at_every_step),
+    "pauses in HTTP/2": Scenario(Multiplexed, pauses_at_every_step),
     "a night": Scenario(Limited, a_limit_refills_in_a_night),
 }
 NAMES = {
     "backends": Names(Listed, ("b1",), Shop.is_whole),
+    "backends in HTTP/2": Names(Multiplexed, ("b1",), Shop.is_whole),
     "the registry": Names(Shop, ("registry",), Shop.is_whole),
     "the store": Names(Listed, ("store",), Shop.is_whole, fails_over=False),
 }

@@ -1,0 +1,385 @@
+"""Pools with `http2 = true`: gRPC calls, and ordinary requests."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+from grpclib.client import Channel as GrpclibChannel
+from grpclib.health.service import Health
+from grpclib.health.v1.health_grpc import HealthStub
+from grpclib.health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
+from grpclib.server import Server as GrpclibServer
+from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
+
+from lab.faults.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, Channel, Server, echo
+from lb.config.configuration import ConfigError
+from lb.config.pools import Check
+from lb.config.reading import read_configuration
+from lb.health.probes import probe
+from lb.machine import files_in
+from tests.lb.http2 import client as raw
+from tests.lb.http2.client import ON
+from tests.lb.rig import HOST, now, on_sockets, simulated
+from tests.lb.test_dialling import serving
+
+UNAVAILABLE = (("grpc-status", "14"),)
+
+
+async def start(rig, *handlers, listener="", pool="", streams_max=100, **options):
+    """Return a channel to a new balancer, and a backend for each handler."""
+    servers = [Server(handler, streams_max) for handler in handlers]
+    for server in servers:
+
+        async def script(peer, server=server):
+            server.accept(peer.reader, peer.writer)
+            await server.channels[-1].reading
+
+        await rig.origin(script=script)
+    await rig.start(ON + listener, ON + pool, **options)
+    peer = await rig.connect()
+    return Channel(peer.reader, peer.writer), *servers
+
+
+async def silent(call):
+    pass
+
+
+async def refuses(call):
+    await call.result()
+    call.reset(ErrorCodes.REFUSED_STREAM)
+
+
+def responds(head, body=None, trailers=None):
+    async def handler(call):
+        call.channel.codec.config.validate_outbound_headers = False
+        call.send_fields(head, last=body is None)
+        if body is not None:
+            await call.send(body, last=trailers is None)
+        if trailers is not None:
+            call.send_fields(trailers, last=True)
+
+    return handler
+
+
+# Calls
+
+
+@simulated
+async def test_the_calls_of_one_channel_are_balanced_and_share_connections(rig):
+    channel, *servers = await start(rig, echo, echo, echo)
+    assert await asyncio.gather(*(channel.unary(b"hi") for _ in range(90))) == [(b"hi", "0")] * 90
+    assert [(len(each.calls), len(each.channels)) for each in servers] == [(30, 1)] * 3
+
+
+@simulated
+async def test_a_full_connection_gets_a_second_one_and_unused_ones_are_closed(rig):
+    channel, server = await start(rig, silent, streams_max=2)
+    calls = [channel.begin() for _ in range(7)]
+    await asyncio.sleep(1)
+    assert sorted(len(each.calls) for each in server.channels) == [1, 2, 2, 2]
+    for call in calls:
+        call.reset()
+    await asyncio.sleep(1)
+    assert all(call.is_reset for call in server.calls)
+    await asyncio.sleep(4)
+    assert len(rig.server.shared.upstreams) == 0
+
+
+@simulated
+async def test_a_message_passes_at_once_also_after_hours_of_pings_and_settings(rig):
+    channel, server = await start(rig, echo)
+    call = channel.begin(metadata=[("user", "ada")])
+    for _ in range(300):
+        began = now()
+        await call.send(b"hi")
+        assert await call.read() == b"hi" and now() - began < 0.5
+        for end in channel, server.channels[0]:
+            end.codec.ping(bytes(8))
+            end.codec.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 70_000})
+        await asyncio.sleep(1)
+    await asyncio.sleep(7200)
+    await call.send(b"", last=True)
+    assert (await call.result(), server.calls[0].fields["user"]) == ((b"", "0"), "ada")
+
+
+@pytest.mark.parametrize(
+    ("listener", "pool", "ends_request"),
+    [
+        ("", 'timeouts.first_byte = "1m"', True),
+        ("", 'timeouts.idle = "1m"', False),
+        ("", 'timeouts.total = "1m"', True),
+        ('body_timeout = "1m"', "", False),
+        ('routes = [{ pool = "web", timeouts.first_byte = "1m" }]', "", True),
+    ],
+)
+@simulated
+async def test_a_written_timeout_ends_a_call(rig, listener, pool, ends_request):
+    channel, _ = await start(rig, silent, listener=listener, pool=pool)
+    began = now()
+    call = channel.begin()
+    await call.send(b"hi", last=ends_request)
+    assert (await call.result(), round(now() - began)) == ((b"", "4"), 60)
+
+
+@simulated
+async def test_a_slow_reader_stalls_both_directions_of_only_its_own_call(rig):
+    channel, server = await start(rig, echo)
+    body = bytes(range(256)) * 8000
+    call = channel.begin()
+    sending = asyncio.create_task(call.send(body, last=True))
+    await asyncio.sleep(600)
+    assert server.calls[0].sent < 300_000 and call.sent < 600_000
+    assert (await channel.unary(b"hi"), len(server.channels)) == ((b"hi", "0"), 1)
+    assert await call.result() == (body, "0")
+    await sending
+
+
+@pytest.mark.parametrize(("seconds", "goaway"), [(0.05, None), (0, ErrorCodes.ENHANCE_YOUR_CALM)])
+@simulated
+async def test_deadlines_do_not_end_a_channel_but_immediate_resets_do(rig, seconds, goaway):
+    await start(rig, silent)
+    client = await raw.connect(rig)
+    for _ in range(7):
+        ids = [client.begin(raw.fields("POST", "/", GRPC), end=False) for _ in range(90)]
+        await asyncio.sleep(seconds)
+        client.write(b"".join(map(raw.reset, ids)))
+    await client.read_for(1)
+    assert (client.goaway and client.goaway.error_code) == goaway
+
+
+@pytest.mark.parametrize(
+    ("listener", "status"),
+    [
+        ('deny = "0.0.0.0/0"', "7"),
+        ('limit = "1/hour"', "8"),
+        ("max_body = 1", "8"),
+        ("routes = [{ answer.status = 404 }]", "12"),
+        ('idempotency = { who = "anyone", required = true }', "12"),
+        ('routes = [{ pool = "old" }]\n[pools.old]\nbackends = [1]', "12"),
+        ('routes = [{ pool = "gone" }]\n[pools.gone]\nbackends = [1]\nhttp2 = true', "14"),
+    ],
+)
+@simulated
+async def test_a_refusal_is_a_status_for_the_client_and_the_log(rig, listener, status):
+    channel, _ = await start(rig, echo, listener=listener)
+    await channel.unary(b"hi")
+    assert (await channel.unary(b"hi"), rig.log()[-1]["grpc-status"]) == ((b"", status), int(status))
+
+
+@simulated
+async def test_only_the_lines_of_calls_have_a_status(rig):
+    channel, _ = await start(rig, echo, access_log_format="common")
+    await rig.ask()
+    await channel.unary(b"hi")
+    assert [line.split('" ')[1] for line in rig.log_text().splitlines()] == ["200 0", "200 2 grpc-status=0"]
+
+
+@simulated
+async def test_sticky_calls_stay_and_a_disabled_backend_finishes_its_stream(rig):
+    channel, first, second = await start(rig, echo, echo, pool='sticky.by = "header:user"')
+    user = [("user", "ada")]
+    call = channel.begin(metadata=user)
+    await channel.unary(metadata=user)
+    rig.pool.set_mode(rig.backend(rig.origins[0]), "disabled", now())
+    await channel.unary(metadata=user)
+    await call.send(b"hi", last=True)
+    assert (await call.result(), len(first.calls), len(second.calls)) == ((b"hi", "0"), 2, 1)
+
+
+# Retries and the breaker
+
+
+@pytest.mark.parametrize(("size", "status"), [(65_536, "0"), (65_537, "14")])
+@simulated
+async def test_a_refused_call_moves_for_free_if_its_body_is_kept(rig, size, status):
+    channel, *_ = await start(rig, refuses, echo, pool="retry.attempts = 1")
+    assert await channel.unary(bytes(size)) == (bytes(size) if status == "0" else b"", status)
+    assert (rig.pool.budget.spent, rig.backend(rig.origins[0]).failures) == (0, 0)
+
+
+@simulated
+async def test_refusals_do_not_go_on_forever(rig):
+    channel, server = await start(rig, refuses)
+    assert (await channel.unary(), len(server.calls)) == ((b"", "14"), 10)
+
+
+@simulated
+async def test_a_call_before_the_second_goaway_finishes_and_one_beyond_it_is_sent_again(rig):
+    channel, server = await start(rig, silent)
+    results = asyncio.gather(channel.unary(b"a"), channel.unary(b"b"))
+    await asyncio.sleep(1)
+    server.handler = echo
+    for last_accepted in ANY_STREAM, 1:
+        server.channels[0].go_away(last_accepted)
+        await asyncio.sleep(1)
+    await echo(server.calls[0])
+    assert (await results, len(server.calls)) == ([(b"a", "0"), (b"b", "0")], 3)
+
+
+@pytest.mark.parametrize("handler", [silent, echo])
+@pytest.mark.parametrize(
+    ("code", "status"), [(None, "14"), (ErrorCodes.INTERNAL_ERROR, "14"), (ErrorCodes.CANCEL, None)]
+)
+@simulated
+async def test_a_call_that_breaks_off_is_not_repeated(rig, handler, code, status):
+    channel, first, second = await start(rig, handler, echo)
+    call = channel.begin()
+    await asyncio.sleep(1)
+    if code is None:
+        first.channels[0].writer.transport.abort()
+    else:
+        first.calls[0].reset(code)
+    assert (await call.result(), second.calls) == ((b"", status), [])
+
+
+@pytest.mark.parametrize(
+    ("handler", "state"),
+    [
+        (responds(HEAD + UNAVAILABLE), "open"),
+        (responds(HEAD, b"hi", UNAVAILABLE), "open"),
+        (responds((*HEAD, ("grpc-status", "5"))), "up"),
+    ],
+)
+@simulated
+async def test_only_unavailable_counts_for_the_breaker_and_it_ejects_nobody(rig, handler, state):
+    channel, _ = await start(rig, handler, pool="breaker.failures = 2")
+    for _ in range(2):
+        await channel.unary()
+    backend = rig.backend(rig.origins[0])
+    assert (backend.state(now()), backend.failures) == (state, 0)
+
+
+@pytest.mark.parametrize(
+    ("handler", "pool", "state"),
+    [(silent, "", "up"), (silent, "timeouts.first_byte = 2", "open"), (responds(HEAD + UNAVAILABLE), "", "open")],
+)
+@simulated
+async def test_no_call_holds_the_trial_of_a_breaker(rig, handler, pool, state):
+    channel, server = await start(rig, responds(HEAD + UNAVAILABLE), pool=f"breaker.failures = 1\n{pool}")
+    await channel.unary()
+    await asyncio.sleep(6)
+    server.handler = handler
+    await channel.begin().send(b"hi", last=True)
+    await asyncio.sleep(3)
+    assert rig.backend(rig.origins[0]).state(now()) == state
+
+
+# Ordinary requests
+
+
+@pytest.mark.parametrize("listener", ["", "cache = {}", 'idempotency.who = "anyone"'])
+@pytest.mark.parametrize("size", [0, 5, 300_000])
+@simulated
+async def test_a_client_of_http1_can_use_the_pool(rig, listener, size):
+    await start(rig, echo, listener=listener)
+    response = await rig.ask("POST", fields='Idempotency-Key: "a"\r\n', body=bytes(size))
+    assert (response.status, response.body) == (200, bytes(size))
+
+
+@pytest.mark.parametrize(("size", "fetches"), [(100_000, 1), (900_000, 2)])
+@simulated
+async def test_a_response_is_cached_if_it_fits(rig, size, fetches):
+    handler = responds([(":status", "200"), ("cache-control", "max-age=99")], bytes(size))
+    _, server = await start(rig, handler, listener='cache.max_object = "200KB"')
+    assert ([len((await rig.ask()).body) for _ in range(2)], len(server.calls)) == ([size] * 2, fetches)
+
+
+@pytest.mark.parametrize(
+    ("method", "handler", "status"),
+    [
+        ("GET", responds([(":status", "404")]), 404),
+        ("GET", responds([(":status", "204")], b""), 204),
+        ("HEAD", responds([*HEAD, ("content-length", "9")], b""), 200),
+        ("GET", responds([*HEAD, ("content-length", "9")]), 502),
+        ("GET", responds([(":status", "204")], b"body"), 502),
+        ("GET", responds([*HEAD, ("a", "b\r\nc: d")]), 502),
+        ("GET", responds([GRPC]), 502),
+        ("GET", silent, 504),
+    ],
+)
+@simulated
+async def test_a_response_without_a_body_ends_and_a_malformed_one_is_refused(rig, method, handler, status):
+    await start(rig, handler)
+    assert (await rig.ask(method)).status == status
+
+
+@simulated
+async def test_an_interim_response_passes(rig):
+    async def hints(call):
+        call.send_fields([(":status", "103")])
+        await echo(call)
+
+    await start(rig, hints)
+    assert (await rig.ask()).interim == (103,)
+
+
+@pytest.mark.parametrize("fields", ["Authorization: NTLM abc\r\n", "Connection: upgrade\r\nUpgrade: websocket\r\n"])
+@simulated
+async def test_a_request_that_needs_its_own_connection_is_refused(rig, fields):
+    await start(rig, echo)
+    assert (await rig.ask(fields=fields)).status == 501
+
+
+@simulated
+async def test_a_backend_of_http1_is_named_as_such_and_a_reload_fixes_the_pool(rig):
+    await rig.origin()
+    await rig.start(pool=ON)
+    assert b"does not speak HTTP/2" in (await rig.ask()).body
+    await rig.reload()
+    assert await rig.who() == "a"
+
+
+# Checks and settings
+
+
+@pytest.mark.parametrize(
+    ("check", "handler", "state"),
+    [
+        ("grpc = true", responds(HEAD, b"\0\0\0\0\2\x08\1", OK), "up"),
+        ("grpc = true", responds(HEAD, b"\0\0\0\0\2\x08\2", OK), "down"),
+        ("grpc = true", silent, "down"),
+        ('path = "/", body = "well"', responds(HEAD, b"well"), "up"),
+        ('path = "/", body = "well"', responds(HEAD, b"sick"), "down"),
+        ('path = "/"', responds([(":status", "500")]), "down"),
+    ],
+)
+@simulated
+async def test_a_check_speaks_http2(rig, check, handler, state):
+    await start(rig, handler, pool=f"check = {{ {check} }}")
+    await asyncio.sleep(10)
+    assert rig.backend(rig.origins[0]).state(now()) == state
+
+
+@on_sockets
+async def test_grpclib_is_called_and_checked_inside_tls(rig):
+    context = serving(rig)
+    context.set_alpn_protocols(["h2"])
+    async with GrpclibServer([Health()]) as server:
+        await server.start(HOST, 0, ssl=context)
+        port = server._server.sockets[0].getsockname()[1]
+        await rig.start(ON, ON + 'tls = { server_name = "a.test", authorities = "a.test.pem" }', [port])
+        with closing(GrpclibChannel(HOST, rig.port)) as channel:
+            assert (await HealthStub(channel).Check(HealthCheckRequest())).status == HealthCheckResponse.SERVING
+        (backend,) = rig.pool.backends.values()
+        checks = [Check(grpc=True, service=name, timeout=30) for name in ("", "unknown")]
+        failures = [await probe(backend, check, None, rig.pool.settings.tls) for check in checks]
+        assert failures == [None, "the grpc-status is 5"]
+        backend.close_idle()
+
+
+@pytest.mark.parametrize(
+    ("pool", "reason"),
+    [
+        ('send_proxy = "v1"', "all clients share a connection"),
+        ("max_connections = 1", "limit them with max_requests"),
+        ("end_tunnels = true", "no WebSockets"),
+        ('fallback_pool = "old"\n[pools.old]\nbackends = [3]', "must both have http2"),
+        ('check = { grpc = true, path = "/" }', "has no path"),
+        ('check.service = "shop"', "needs grpc = true"),
+    ],
+)
+def test_a_setting_that_cannot_work_refuses_the_start(tmp_path, pool, reason):
+    content = f'[[listeners]]\nlisten = 1\npool = "web"\n[pools.web]\nbackends = [2]\n{ON}{pool}'
+    with pytest.raises(ConfigError, match=reason):
+        read_configuration(content, files_in(tmp_path))
