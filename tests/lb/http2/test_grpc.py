@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from random import Random
 
 import pytest
 from grpclib.client import Channel as GrpclibChannel
@@ -22,6 +23,7 @@ from tests.lb.http2 import client as raw
 from tests.lb.http2.client import ON
 from tests.lb.rig import HOST, now, on_sockets, simulated
 from tests.lb.test_dialling import serving
+from tests.lb.test_wire import corrupted
 
 UNAVAILABLE = (("grpc-status", "14"),)
 
@@ -328,6 +330,35 @@ async def test_a_backend_of_http1_is_named_as_such_and_a_reload_fixes_the_pool(r
     assert b"does not speak HTTP/2" in (await rig.ask()).body
     await rig.reload()
     assert await rig.who() == "a"
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+@simulated
+async def test_corrupt_frames_of_a_backend_never_end_the_channel(rig, fast_paths):
+    random = Random(1)
+
+    async def babbles(call):
+        frames = [raw.headers(call.id, HEAD, False), raw.data(call.id, b"hi"), raw.headers(call.id, OK)]
+        frames.insert(random.randrange(4), random.choice([*frames, raw.PING, raw.window(call.id, 2**31 - 1)]))
+        call.channel.writer.write(corrupted(b"".join(frames), random))
+        call.channel.writer.close()
+
+    await start(rig, babbles, fast_paths=fast_paths)
+    client = await raw.connect(rig)
+    client._decoder.decode = lambda _: HEAD  # a corrupt value may be valid HTTP, and yet no UTF-8
+    for _ in range(60):
+        assert (await client.ask(raw.fields("POST", "/", GRPC), b"hi")).ended
+
+
+@simulated
+async def test_a_last_frame_beyond_max_body_ends_only_its_stream_in_any_pool(rig):
+    await rig.origin()
+    await rig.start(ON + "max_body = 1")
+    client = await raw.connect(rig)
+    stream_id = client.begin(raw.fields("HEAD"), end=False)
+    await asyncio.sleep(2)
+    client.write(raw.data(stream_id, b"hi", end=True))
+    assert [(await client.response(stream_id)).outcome, (await client.ask()).outcome] == [413, 200]
 
 
 # Checks and settings
