@@ -16,7 +16,6 @@ from h2.errors import ErrorCodes
 from lab.faults.frame import Violated
 from lab.faults.lb import grpc_peers
 from lab.faults.restarts import restart_in_order, until_sigterm
-from lb.server import Server
 from simulation.world import Host, World
 
 BACKENDS = ("grpc-a", "grpc-b", "grpc-c")
@@ -36,11 +35,11 @@ ejection.time = "100ms"
 
 
 class GrpcRun:
-    """One run, on hosts of its own.  `balancer_on` makes a balancer from the text of its lb.toml."""
+    """One run against a balancer with LB_TOML.  `count_active` returns how many calls it counts as active."""
 
-    def __init__(self, world: World, balancer_on: Callable[[Host, Callable[[], str]], Server]) -> None:
+    def __init__(self, world: World, count_active: Callable[[], int]) -> None:
         self._world = world
-        self._balancer_on = balancer_on
+        self._count_active = count_active
         self._random = world.random("grpc")
         self._servers: dict[str, grpc_peers.Server] = {}
         self._executions: Counter[str] = Counter()  # by the call's path
@@ -54,7 +53,6 @@ class GrpcRun:
         """Play the faults under load.  Raises Violated."""
         for name in BACKENDS:
             self._world.start(name, self._serve)
-        self._world.start("grpc-lb", self._balance)
         await asyncio.sleep(0.1)
         channel = grpc_peers.Channel(*await asyncio.open_connection("grpc-lb", 80))
         with closing(channel.writer):
@@ -66,11 +64,6 @@ class GrpcRun:
         await channel.reading
         if self._violations:
             raise Violated("\n".join(self._violations[:10]))
-
-    async def _balance(self, host: Host) -> None:
-        self._balancer = self._balancer_on(host, lambda: LB_TOML)
-        await self._balancer.start()
-        await until_sigterm()
 
     async def _serve(self, host: Host) -> None:
         server = grpc_peers.Server(self._handle, streams_max=self._random.choice((1, 3, 100)))
@@ -134,7 +127,7 @@ class GrpcRun:
             self._violations.append(f"the gRPC call {path} got a corrupt response")
 
     def _check_end(self) -> None:
-        if any(backend.active for backend in self._balancer.pools["calls"].backends.values()):
+        if self._count_active():
             self._violations.append("a gRPC call still counts as active")
         for name, server in self._servers.items():
             if not all(call.has_ended or call.is_reset for call in server.calls):

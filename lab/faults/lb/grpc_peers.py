@@ -20,6 +20,7 @@ GRPC = ("content-type", "application/grpc")
 HEAD = ((":status", "200"), GRPC)
 OK = (("grpc-status", "0"),)
 ANY_STREAM = 2**31 - 1
+GRACE_S = 5.0
 
 
 class Call:
@@ -205,4 +206,5 @@ class Server:
         for channel in self.channels:
             channel.go_away(ANY_STREAM)
             channel.go_away(channel.codec.highest_inbound_stream_id)
-        await asyncio.gather(*(channel.reading for channel in self.channels))
+        if self.channels:
+            await asyncio.wait([channel.reading for channel in self.channels], timeout=GRACE_S)

@@ -17,12 +17,13 @@ from lab.faults.lb import backend as lb_backend
 from lab.faults.lb import scenario
 from lab.faults.lb.checker import Fault
 from lab.faults.lb.clients import HABITS, layer_of
-from lab.faults.lb.grpc_calls import GrpcRun
+from lab.faults.lb.grpc_calls import LB_TOML, GrpcRun
 from lab.faults.lb.invariants import Watcher
 from lab.faults.restarts import draw_stops, groups_of, stop_in_order, until_sigterm
 from lab.faults.simulated import Stage, meet_all
 from lb.admin.site import MODES
 from lb.admin.status import status_of
+from lb.backend import Backend
 from lb.balancing import ALGORITHMS
 from lb.config.configuration import Files
 from lb.config.declaring import keys_of
@@ -232,8 +233,17 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
 
 async def grpc_run(world: World) -> None:
     """Play gRPC calls on a quick network.  Raises Violated if the balancer has broken a guarantee."""
+    backends: list[Backend] = []
+
+    async def balance(host: Host) -> None:
+        server = balancer_on(host, lambda: LB_TOML)
+        await server.start()
+        backends.extend(server.pools["calls"].backends.values())
+        await until_sigterm()
+
     _make_network_quick(world)
-    await GrpcRun(world, balancer_on).run()
+    world.start("grpc-lb", balance)
+    await GrpcRun(world, lambda: sum(backend.active for backend in backends)).run()
 
 
 async def judge_lb(world: World) -> None:

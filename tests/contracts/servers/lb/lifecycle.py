@@ -149,7 +149,12 @@ class Multiplexed(Listed):
 
     async def _answer(self, call):
         await asyncio.sleep(self.work_s)
-        await grpc_peers.echo(call)
+        if grpc_peers.GRPC in call.fields.items():
+            await grpc_peers.echo(call)
+        else:  # `post` cannot read trailers
+            body, _ = await call.result()
+            call.send_fields([(":status", "200")])
+            await call.send(body, last=True)
 
 
 async def a_stop_with_a_call_in_flight(subject):
