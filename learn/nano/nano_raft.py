@@ -333,7 +333,7 @@ class Raft:
 # ---- 4. The shell: a journal, two timers, and a connection to each other node.  A node's id is its port.
 
 
-class Journal:
+class StateJournal:
     """A file with a line for each `save`.  A later value of a name replaces the earlier one."""
 
     def __init__(self, path: Path) -> None:
@@ -375,7 +375,7 @@ def write_and_fsync(path: Path, mode: str, value: Json) -> None:
 
 class Node:
     def __init__(self, port: int, folder: Path, peers: list[int]) -> None:
-        self.journal = Journal(folder / "journal.jsonl")
+        self.journal = StateJournal(folder / "journal.jsonl")
         self.raft = Raft(port, peers, self.journal.saved)
         self.links: dict[int, StreamWriter] = {}
         self.callers: dict[int, StreamWriter] = {}  # who waits for the reply to each request

@@ -17,5 +17,5 @@ async def test_a_vote_is_durable_before_it_is_sent(nano, folder):
 @fails_without("raft", rewrite=("(line))\n        self.rewrite()", "(line))"))
 async def test_a_start_removes_a_torn_line(nano, folder):
     (folder / "journal").write_text('{"term": 1}\n{"term": 2, "vot')
-    nano.Journal(folder / "journal").save({"term": 3})
+    nano.StateJournal(folder / "journal").save({"term": 3})
     assert (folder / "journal").read_text() == '{"term": 1}\n{"term": 3}\n'
