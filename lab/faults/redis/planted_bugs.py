@@ -42,7 +42,7 @@ BUGS = [
         Change(Server._end_turn, "durable_offset < position",
                "durable_offset < position\n"
                "if self.gate and self.gate[-1][0] == position and not any(each.gated for each in clients):\n"
-               "    gated = False"),
+               "    must_wait = False"),
         verdict="was seen", needs=CRASHES, seed=16),
     Bug("everysec-never-syncs", "With appendfsync everysec, the fsync of every second never comes.",
         Change(Log.every_second, "appender.sync()", "pass"),
