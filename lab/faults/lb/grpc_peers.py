@@ -4,6 +4,7 @@ The balancer does not look into messages, so a body here is just bytes.  A windo
 """
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 
@@ -14,6 +15,8 @@ from h2.errors import ErrorCodes
 from h2.exceptions import StreamClosedError
 from h2.settings import SettingCodes, Settings
 from hyperframe.frame import GoAwayFrame
+
+logger = logging.getLogger(__name__)
 
 Block = Sequence[tuple[str, str]]
 GRPC = ("content-type", "application/grpc")
@@ -208,3 +211,6 @@ class Server:
             channel.go_away(channel.codec.highest_inbound_stream_id)
         if self.channels:
             await asyncio.wait([channel.reading for channel in self.channels], timeout=GRACE_S)
+        for channel in self.channels:
+            if not channel.reading.done():
+                logger.warning("The stop gives up on %s", channel.writer.get_extra_info("peername"))
