@@ -110,7 +110,8 @@ class Replica:
         for n in distinct:
             copies: Iterator[tuple[int, int]] = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
             if len(distinct) > 1:
-                copies = compress(copies, [each == n for each in n_values])
+                has_this_n = map(n.__eq__, n_values)  # unlike a comprehension, it runs no Python for each key
+                copies = compress(copies, has_this_n)
             self.trees[partition, n].add_all(copies)
         if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
             pairs = zip(keys, entries, strict=True)

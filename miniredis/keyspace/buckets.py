@@ -55,9 +55,8 @@ class Buckets:
         """Put a new key into its hash bucket, where SCAN finds it.  The table grows by one bucket at a time."""
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask
-        if index < self._split:  # that bucket was split, so one more bit of the hash counts
-            index = digest & self._wide_mask
-        self._buckets[index].append(key)
+        # The buckets below `_split` were split already, so there one more bit of the hash counts.
+        self._buckets[index if index >= self._split else digest & self._wide_mask].append(key)
         self.count += 1
         if self.count > self._full:
             self._split_next()
