@@ -42,15 +42,12 @@ class Tree:
 
     def replace(self, position: int, old: int, new: int) -> None:
         """Update the Merkle tree for a key whose digest has changed.  The digest 0 stands for no copy."""
-        change = (
-            old ^ new
-        )  # a hash is the XOR of its keys' digests, so this takes the old one out and puts the new one in
+        # A hash is the XOR of its keys' digests, so this takes the old one out and puts the new one in.
+        change = old ^ new
         self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= change
         self.root ^= change
-        if not old:
-            self.keys += 1
-        if not new:
-            self.keys -= 1
+        if not old or not new:  # the key has come or gone
+            self.keys += bool(new) - bool(old)
 
     def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
         """Do what `replace` does for many new keys, each given by its position and digest.  A start uses this."""

@@ -140,9 +140,8 @@ class Translator:
 
 def _without_value(error: SettingError) -> str:
     """Return the place and the cause of an error.  Its value may be a password, and the message may reach a CI log."""
-    is_a_name = error.where != "arguments" and re.fullmatch(
-        r"[\w.-]+", error.name
-    )  # or else a line that was not parsed
+    # In place of a name, the error may hold a word or a line that was not parsed.
+    is_a_name = error.where != "arguments" and re.fullmatch(r"[\w.-]+", error.name)
     return str(SettingError(error.name if is_a_name else "", "", error.where, error.reason))
 
 
