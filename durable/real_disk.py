@@ -8,7 +8,8 @@ fsyncs, not a hundred.  This is group commit.
     asked    A    B    C     |
     fsync 2                  |---------------|      covers B and C
 
-system.py has the calls that differ between Linux and macOS.
+Deleting a large file is slow too, and freeing.py leaves that to a thread.  system.py has the calls that differ between
+Linux and macOS.
 
 Source: POSIX fsync and fdatasync; Linux `man 2 open`, `man 2 flock`, `man 2 fcntl`.  Next: appender.py.
 """
@@ -24,6 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
 from durable.disk import Disk, FsyncFailed
+from durable.freeing import BackgroundFreeing
 from durable.mapped_file import view_of
 from durable.reserve import ReservingDisk
 from durable.system import force_out, full_fsync, lock_both_ways
@@ -164,6 +166,7 @@ class RealDisk:
 
     def __init__(self) -> None:
         self._executor: ThreadPoolExecutor | None = None
+        self._freeing = BackgroundFreeing()
 
     def executor(self) -> ThreadPoolExecutor:
         """Return the threads for fsync.  They are created on first use, so a server that never syncs has one thread."""
@@ -172,7 +175,8 @@ class RealDisk:
         return self._executor
 
     def close(self) -> None:
-        """Wait for running fsyncs, and end the threads."""
+        """Wait for running fsyncs and for the room of deleted files, and end the threads."""
+        self._freeing.finish()
         if self._executor is not None:
             self._executor.shutdown()
             self._executor = None
@@ -193,10 +197,12 @@ class RealDisk:
         return os.stat(path).st_size
 
     def rename(self, old: str, new: str) -> None:
-        os.rename(old, new)
+        with self._freeing.of(new):
+            os.rename(old, new)
 
     def unlink(self, path: str) -> None:
-        os.unlink(path)
+        with self._freeing.of(path):
+            os.unlink(path)
 
     def listdir(self, path: str) -> list[str]:
         return sorted(os.listdir(path))

@@ -1,11 +1,13 @@
-"""The calls about files that differ between Linux and macOS: syncs and locks.  serving/system.py has the others.
+"""The calls about files that differ between Linux and macOS: syncs, limits and locks.  serving/system.py has the others.
 
 Sources: fsync(2), flock(2) and fcntl(2), of Linux and of macOS.
 """
 
 import errno
 import fcntl
+import math
 import os
+import resource
 import struct
 import sys
 from collections.abc import Iterator
@@ -43,6 +45,15 @@ def full_fsync(fd: int) -> None:
 
 force_out = full_fsync if hasattr(fcntl, "F_FULLFSYNC") else getattr(os, "fdatasync", os.fsync)
 """Makes the data of a file durable.  fdatasync skips the timestamps of the inode, which reading does not need."""
+
+# Limits
+
+
+def open_files_max() -> float:
+    """Return how many files and sockets this process may have open."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return math.inf if soft == resource.RLIM_INFINITY else soft
+
 
 # Locks of a whole file
 

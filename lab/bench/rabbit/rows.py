@@ -4,7 +4,8 @@
     through      a message goes from a publisher to a waiting consumer: transient, persistent, to ten queues, by topic
     kept         persistent messages with 100 confirms outstanding, and no consumer
     drained      a consumer finds a long queue
-    others       latency at 2,000 messages a second, connections a second, start, idle memory, restart after a kill
+    latency      2,000 messages a second: alone, and while the broker removes the files of a deleted queue
+    others       connections a second, start, idle memory, restart after a kill
 
 The other loads come from driver.c, which builds a message once and sends it often.  It counts every delivery and every
 confirm, and a missing one is a fault in the report.
@@ -14,6 +15,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -34,6 +36,7 @@ POLL_S = 0.002
 RESTART_DEADLINE_S = 120.0
 FILL_DEADLINE_S = 30.0
 TOPICS = 200
+BACKLOG_BYTES, BACKLOG_BODY_BYTES = 200_000_000, 10_000  # the queue that is deleted during a measurement of latency
 START_MS_MAX, MEMORY_MB_MAX = 500.0, 50.0  # the aims for an empty broker
 
 
@@ -82,9 +85,11 @@ class Row:
     exchange: str = ""  # its type; without one, the default exchange
     durable: bool = False
     aim: float = 0.0  # of RabbitMQ's figure: at least for a rate, at most for anything else
+    deletes_backlog: bool = False  # another client deletes a long durable queue meanwhile
 
 
 ONE_TO_ONE = ("--publishers=1", "--consumers=1")
+PACED = (*ONE_TO_ONE, "--rate=2000")
 KEPT = ("--publishers=1", "--persistent", "--window=100")
 ROWS = (
     Row("transient", "transient, to a waiting auto-ack consumer", load=ONE_TO_ONE, aim=1.0),
@@ -115,7 +120,8 @@ ROWS = (
         exchange="topic",
         aim=1.5,
     ),
-    Row("latency", "latency at 2,000 messages a second", "latency", (*ONE_TO_ONE, "--rate=2000"), aim=1.0),
+    Row("latency", "latency at 2,000 messages a second", "latency", PACED, aim=1.0),
+    Row("latency-delete", "the same, while 200 MB are deleted", "latency", PACED, aim=1.0, deletes_backlog=True),
     Row("connect", "connections a second", "connect", ("--publishers=8",), aim=2.0),
     Row("start", "start, idle memory", "start"),
     Row("restart", "restart after a kill", "restart", (*KEPT[:2], "--window=5000"), durable=True),
@@ -209,6 +215,9 @@ def measure(broker: Broker, row: Row, size: Size, figures: Figures) -> None:
         load = partial(drive, broker.port, *arguments, what=what)
         if row.kind == "client":
             load = partial(through_pika, broker.port, "q0", size.seconds)
+        if row.deletes_backlog:
+            fill_backlog(broker.port)
+            load = partial(beside_a_deletion, load, broker.port, size.seconds / 4)
         measured, spent_s = with_cpu([broker.child], load)
     if measured.refused:
         raise ChildError(f"{measured.refused} messages were refused")
@@ -253,6 +262,23 @@ def fill(port: int, count: int, *arguments: str) -> None:
             if time.monotonic() > over:
                 raise ChildError(f"{found} of {count} messages are in the queue")
             time.sleep(0.01)
+
+
+def fill_backlog(port: int) -> None:
+    """Declare the durable queue `backlog`, and fill it with confirmed persistent messages."""
+    with Preparing(port) as client:
+        client.queue("backlog", durable=True)
+    count = BACKLOG_BYTES // BACKLOG_BODY_BYTES
+    drive(port, *KEPT, "--key=backlog", f"--size={BACKLOG_BODY_BYTES}", f"--count={count}", "--seconds=600")
+
+
+def beside_a_deletion(load: Callable[[], Measured], port: int, after_s: float) -> Measured:
+    """Run `load`, and delete the queue `backlog` when it has run for `after_s`."""
+    with Preparing(port) as client, ThreadPoolExecutor(1) as thread:
+        measured = thread.submit(load)
+        time.sleep(after_s)
+        client.delete_queue("backlog")
+        return measured.result()
 
 
 def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ...], note: Note) -> None:
