@@ -94,6 +94,16 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
     show(benchmark.run(rounds, requests, keys, note))
 
 
+@bench.command("redis-data")
+@rounds_option(3)
+@click.option("--rows", default="", help=ONLY + "json,sessions,hashes,lists,sets,sorted-sets,stream,migrate.")
+def redis_data(rounds: int, rows: str) -> None:
+    """Measure miniredis and redis-server on an application's data: writes, snapshots, starts and MIGRATE."""
+    from lab.bench.redis import stored_data as benchmark
+
+    show(benchmark.run(named(rows, {name: name for name in benchmark.ROWS}, "--rows"), rounds, note))
+
+
 @bench.command("redis-cluster", context_settings={"show_default": True})
 @rounds_option(3)
 @click.option(

@@ -1,0 +1,117 @@
+"""`mini bench redis-data`: what an application's data costs on its way to the disk and back, and to another server.
+
+Each dataset of datasets.py takes these steps on a new server.  The figure of each is the server's CPU time.
+
+    writes       a pipeline stores the data, with an append-only file
+    snapshot     SAVE
+    replay       a start from the append-only file, less the start of an empty server
+    start        a start from the snapshot, less the start of an empty server
+
+The last table moves one large value with MIGRATE.  Nobody is served while the source encodes it.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from random import Random
+
+from lab.bench.machine import cpu_seconds, with_cpu
+from lab.bench.printer import Aim, compared, heading, judged, table
+from lab.bench.redis.datasets import DATASETS, Dataset, Request, large_json
+from lab.bench.redis.replication import REAL, SERVERS, Start, client_of, longest_wait_until_loaded
+from lab.bench.runner import Note, collect
+from lab.processes.child import ChildError
+from lab.processes.peer import Peer
+
+ROWS = (*DATASETS, "migrate")
+PIPELINE = 100  # requests
+MIGRATED_BYTES = 25_000_000
+MIGRATE_TIMEOUT_MS = 60_000
+STEPS = {
+    "writes_s": f"Writes in pipelines of {PIPELINE}, with an append-only file",
+    "replay_s": "A start from the append-only file",
+    "snapshot_s": "A snapshot by SAVE",
+    "start_s": "A start from the snapshot",
+}
+AIMS = {
+    ("json", "snapshot_s"): [Aim("snapshot_s", 2, against=REAL)],
+    ("json", "start_s"): [Aim("start_s", 3, against=REAL)],
+}
+MIGRATE_AIM = Aim("source_s", 0.3)
+
+
+def write(peer: Peer, requests: Sequence[Request]) -> None:
+    with client_of(peer) as client:
+        for first in range(0, len(requests), PIPELINE):
+            pipeline = client.pipeline(transaction=False)
+            for request in requests[first : first + PIPELINE]:
+                pipeline.execute_command(*request)
+            pipeline.execute()
+
+
+def start_cpu_s(peer: Peer, *directives: str) -> float:
+    """Stop a server, and start it with these further directives.  Return its CPU seconds when it has loaded its data."""
+    peer.child.stop()
+    peer.child.command += directives
+    peer.child.start()
+    longest_wait_until_loaded(peer)
+    return cpu_seconds(peer.child)
+
+
+def digest_of(peer: Peer) -> object:
+    with client_of(peer) as client:
+        return client.execute_command("DEBUG DIGEST")
+
+
+def store_and_load(start: Start, requests: Sequence[Request]) -> dict[str, float]:
+    """Take one dataset through the STEPS on a new server.  Raises ChildError if a start has changed the data."""
+    figures = {}
+    with start("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0", "--enable-debug-command", "yes") as peer:
+        empty_s = start_cpu_s(peer)
+        _, figures["writes_s"] = with_cpu([peer.child], partial(write, peer, requests))
+        with client_of(peer) as client:
+            _, figures["snapshot_s"] = with_cpu([peer.child], client.save)
+        written = digest_of(peer)
+        for figure, appendonly in (("replay_s", "yes"), ("start_s", "no")):
+            figures[figure] = max(start_cpu_s(peer, "--appendonly", appendonly) - empty_s, 0)
+            if digest_of(peer) != written:
+                raise ChildError(f"{peer.child.name} has other data after a start with appendonly {appendonly}")
+    return figures
+
+
+def migrate(start: Start, text: str) -> dict[str, float]:
+    """Move `text` between two new servers, and return the CPU seconds of each."""
+    with start() as source, start() as target, client_of(source) as client:
+        client.set("large", text)
+        move = partial(client.migrate, "127.0.0.1", target.port, "large", 0, MIGRATE_TIMEOUT_MS)
+        before_s = cpu_seconds(target.child)
+        _, source_s = with_cpu([source.child], move)
+        return {"source_s": source_s, "target_s": cpu_seconds(target.child) - before_s}
+
+
+def requests_of(dataset: Dataset, share: float) -> tuple[str, list[Request]]:
+    """Return the title of a row, and the requests that write a `share` of its dataset."""
+    count = max(round(dataset.size * share), 1)
+    return f"{count:,} {dataset.title}", list(dataset.requests(Random(1), count))
+
+
+def run(names: Sequence[str], rounds: int, note: Note, share: float = 1.0) -> list[str]:
+    """Measure the ROWS with these names on both servers.  Return the report."""
+    datasets = [name for name in names if name in DATASETS]
+    rows = dict(requests_of(DATASETS[name], share) for name in datasets)
+    found = collect(rounds, rows, SERVERS, store_and_load, note)
+    out = heading(f"Medians of {rounds} interleaved rounds. A start does not count what an empty server needs for it.")
+    for figure, caption in STEPS.items():
+        lines = {
+            title: compared(measured, figure, REAL) | judged(measured, *AIMS.get((name, figure), []))
+            for name, (title, measured) in zip(datasets, found.items(), strict=True)
+        }
+        out += table(f"{caption}: CPU seconds.", lines)
+    if "migrate" in names:
+        text = large_json(round(MIGRATED_BYTES * share))
+        measured = collect(rounds, {"MIGRATE": text}, SERVERS, migrate, note)["MIGRATE"]
+        lines = {
+            "the source": compared(measured, "source_s", REAL) | judged(measured, MIGRATE_AIM),
+            "the target": compared(measured, "target_s", REAL),
+        }
+        out += table(f"MIGRATE of one JSON text of {len(text) / 1e6:.0f} MB: CPU seconds.", lines)
+    return out
