@@ -21,7 +21,7 @@ from durable.system import open_files_max
 LARGE_BYTES = 1024 * 1024
 """A smaller file is freed at once."""
 ROOM_MIN_BYTES = 1024**3
-"""If the disk has less room, a file is freed at once.  The caller may have deleted it because its next write needs the room."""
+"""If the disk has less room, a file is freed at once.  The caller may need the room for its next write."""
 DESCRIPTOR_SHARE = 0.25
 """If the process uses more of its file descriptors, a file is freed at once, so that clients and logs still get one."""
 

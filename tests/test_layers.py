@@ -116,6 +116,7 @@ ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
+    "durable/freeing.py",  # its thread that closes deleted files
     "durable/mapped_file.py",  # its views
     "durable/system.py",  # its syncs and locks
     "lb/fast/acceptor.py",  # real sockets only; a simulated one stays with the loop

@@ -20,6 +20,7 @@ BY_KEY = {row.key: row for row in ROWS}
 @pytest.mark.slow
 def test_every_row_is_measured_on_the_baseline(monkeypatch):
     monkeypatch.setattr(rabbit, "REST_S", 0)
+    monkeypatch.setattr(rabbit, "BACKLOG_BYTES", 1_000_000)
     rows = [row for row in ROWS if row.kind not in ("restart", "client")]
     results = rabbit.run(TINY, rows, [FLOOR])
     assert (results.faults, results.absent) == ([], {})
