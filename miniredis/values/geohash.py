@@ -23,6 +23,7 @@ from math import asin, cos, isfinite, nan, pi, sin, sqrt
 from typing import NamedTuple
 
 STEPS = 26
+SIDE = float(1 << STEPS)  # the smallest cells along one axis
 LONGITUDE_MAX, LATITUDE_MAX = 180.0, 85.05112878
 EARTH_RADIUS_M = 6372797.560856
 MERCATOR_MAX_M = 20037726.37
@@ -92,15 +93,6 @@ def _spread(number: int) -> int:
     return number
 
 
-def _gathered(number: int) -> int:
-    """Return every second bit of `number`, the lowest included."""
-    number &= 0x5555555555555555
-    for shift, mask in ((1, 0x3333333333333333), (2, 0x0F0F0F0F0F0F0F0F), (4, 0x00FF00FF00FF00FF),
-                        (8, 0x0000FFFF0000FFFF), (16, 0x00000000FFFFFFFF)):  # fmt: skip
-        number = (number | number >> shift) & mask
-    return number
-
-
 def interleaved(x: int, y: int) -> int:
     return _spread(x) << 1 | _spread(y)
 
@@ -120,12 +112,19 @@ def encode(longitude: float, latitude: float) -> int:
 def decode(score: float) -> tuple[float, float]:
     """Return (longitude, latitude) of the centre of the cell with this `score`.  An infinite score counts as 0."""
     bits = int(score) & 0xFFFF_FFFF_FFFF_FFFF if isfinite(score) else 0
-    west, south, east, north = Cell(_gathered(bits >> 1), _gathered(bits), STEPS).area
-    longitude, latitude = (west + east) / 2, (south + north) / 2
-    return (
-        min(max(longitude, -LONGITUDE_MAX), LONGITUDE_MAX),
-        min(max(latitude, -LATITUDE_MAX), LATITUDE_MAX),
-    )
+    digits = f"{bits:064b}"  # the bits of x and y alternate
+    return _centre(int(digits[::2], 2), LONGITUDE_MAX), _centre(int(digits[1::2], 2), LATITUDE_MAX)
+
+
+def _centre(index: int, limit: float) -> float:
+    """Return the centre of the smallest cell number `index` on an axis from `-limit` to `limit`, in degrees.
+
+    This is the arithmetic of `Cell.area`.  A search decodes hundreds of scores, so no Cell is built.
+    """
+    low = -limit + index / SIDE * (2 * limit)
+    high = -limit + (index + 1) / SIDE * (2 * limit)
+    centre = (low + high) / 2
+    return centre if centre < limit else limit
 
 
 def text(score: float) -> bytes:

@@ -29,6 +29,7 @@ Sources: Flajolet 2007, "HyperLogLog"; Ertl 2017, "New cardinality estimation al
 from __future__ import annotations
 
 import math
+import re
 from struct import Struct
 
 from miniredis.errors import RedisError
@@ -46,6 +47,8 @@ STALE = 0x80  # in byte 15
 
 ZERO_MAX, VALUE_RUN_MAX, VALUE_MAX = 64, 4, 32
 MERGE_REACH = 5  # after a change, this many runs are checked for neighbours to join
+JUMP_SHARE = 0.8  # a search for a run jumps over this much of the estimated way
+JUMP_MIN = 24  # bytes; a shorter way is walked
 
 NEW = MAGIC + bytes((SPARSE, 0, 0, 0)) + bytes(8) + b"\x7f\xff"
 """An empty HyperLogLog: one XZERO run of 16384."""
@@ -95,7 +98,7 @@ def add(data: bytearray, element: bytes, sparse_max: int) -> bool:
     register, run = place(element)
     if data[4] == DENSE:
         return set_dense(data, register, run)
-    return set_sparse(data, register, run, sparse_max, SparseWalk())
+    return set_sparse(data, register, run, sparse_max, walk_towards(data, register))
 
 
 # -- the count --------------------------------------------------------------------------------------------------------
@@ -262,18 +265,16 @@ def registers_of(data: String) -> bytes:
     """Return all registers of a dense or sparse value, one byte each.  Raises Corrupted."""
     if data[4] == DENSE:
         return unpack(bytes(data[HEADER:]))
-    runs = []
-    at, covered = HEADER, 0
-    while at < len(data):
-        count, value, size = read_run(data, at)
-        covered += count
-        if covered > REGISTERS:
-            raise Corrupted
-        runs.append(bytes((value,)) * count)
-        at += size
-    if covered != REGISTERS:
+    runs = bytes(data[HEADER:])
+    if len(runs) > 2 * REGISTERS or _measure(runs) != (REGISTERS, len(runs)):
         raise Corrupted
-    return b"".join(runs)
+    registers: list[bytes] = []
+    for index, part in enumerate(_XZERO.split(runs)):
+        if index % 2:  # every second part is an XZERO run
+            registers.append(bytes(read_run(part, 0)[0]))
+        else:
+            registers += map(_ONE_BYTE_REGISTERS.__getitem__, part)
+    return b"".join(registers)
 
 
 def make_dense(data: bytearray) -> bool:
@@ -286,10 +287,24 @@ def make_dense(data: bytearray) -> bool:
 
 
 _ONE_BYTE_RUN = bytes(0 if byte >> 6 == 1 else read_run(bytes((byte,)), 0)[0] for byte in range(256))
-"""For each byte, the length of the run that it encodes, or 0 if the run takes two bytes.
+"""For each byte, the length of the run that it encodes, or 0 if the run takes two bytes."""
+_ONE_BYTE_VALUE = [read_run(bytes((byte, 0)), 0)[1] for byte in range(256)]
+_ONE_BYTE_REGISTERS = [bytes((value,)) * count for value, count in zip(_ONE_BYTE_VALUE, _ONE_BYTE_RUN, strict=True)]
+"""For each byte, the registers of that run."""
+_XZERO = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
+"""Splits runs into stretches of one-byte runs, and the runs of two bytes between them."""
 
-The table is worth having because a change spends nearly all its time on finding the run.
-"""
+
+def _measure(runs: bytes | bytearray) -> tuple[int, int]:
+    """Return how many registers the whole runs in `runs` cover, and their bytes.  No loop in Python reads them."""
+    parts = _XZERO.split(runs)
+    short, long = b"".join(parts[::2]), b"".join(parts[1::2])
+    long_count = len(long) // 2
+    covered = sum(short.translate(_ONE_BYTE_RUN))
+    # An XZERO run holds its length less one in 14 bits: six in its first byte, after the mark 0x40, and eight in its second.
+    covered += 256 * (sum(long[::2]) - 0x40 * long_count) + sum(long[1::2]) + long_count
+    is_cut_off = bool(short) and not _ONE_BYTE_RUN[short[-1]]  # the last byte begins a run of two
+    return covered, len(runs) - is_cut_off
 
 
 class SparseWalk:
@@ -300,6 +315,24 @@ class SparseWalk:
     def __init__(self) -> None:
         self.at = HEADER
         self.first = 0  # the register that the run at `at` begins with
+
+
+def walk_towards(data: bytearray, register: int) -> SparseWalk:
+    """Return a position shortly before the run of `register`.  A walk from the start would take most of PFADD's time.
+
+    The elements are spread evenly over the registers, so the run's place can be estimated.  Each jump goes most of that way.
+    """
+    walk = SparseWalk()
+    while True:
+        share = (register - walk.first) / (REGISTERS - walk.first)
+        jump = int((len(data) - walk.at) * share * JUMP_SHARE)
+        if jump < JUMP_MIN:
+            return walk
+        covered, size = _measure(data[walk.at : walk.at + jump])
+        if walk.first + covered + ZERO_MAX > register:  # `set_sparse` needs the run before that of the register too
+            return walk
+        walk.at += size
+        walk.first += covered
 
 
 def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: SparseWalk) -> bool:

@@ -1,61 +1,100 @@
-"""The arithmetic of INCRBYFLOAT and HINCRBYFLOAT, which Redis does with C's `long double`."""
+"""The arithmetic of INCRBYFLOAT and HINCRBYFLOAT, which Redis does with C's `long double`.
 
-from decimal import Decimal, localcontext
+That type has a mantissa of 64 bits, and Python has none like it.  So a number is a pair of integers here, and each result
+is rounded to 64 bits as the hardware would round it.
+"""
+
+import math
+from decimal import Decimal
 from fractions import Fraction
 
 from miniredis.errors import NotAFloat, RedisError
 from miniredis.numbers import parse_float
 
-LONG_DOUBLE_LIMIT = Fraction(2) ** 16384
-LONG_DOUBLE_LEAST = Fraction(1, 2**16446)  # a number of this size or less underflows to 0
+MANTISSA_BITS = 64
+DECIMALS = 17
+POWER_MAX = 16384  # a number of 2**POWER_MAX or more overflows
+POWER_MIN = -16446  # a number of 2**POWER_MIN or less underflows to 0
 LONG_DOUBLE_TEXT_MAX = 5 * 1024
+
+LongDouble = tuple[int, int]
+"""(mantissa, exponent) stands for mantissa * 2**exponent."""
 
 
 def add_floats(number: bytes, increment: bytes) -> bytes:
-    """Return the sum as Redis computes and prints it for INCRBYFLOAT and HINCRBYFLOAT.
-
-    C adds `long double`s of 64 bits mantissa and prints 17 decimals without trailing zeros.  Python has no such type,
-    so both numbers are taken as exact fractions and rounded to 64 bits as the hardware would.
-    """
-    exact = [_long_double(text) for text in (number, increment)]
-    total = _round_to_long_double(sum(part for part in exact if part is not None) + Fraction(0))
-    if None in exact or abs(total) >= LONG_DOUBLE_LIMIT:
+    """Return the sum as Redis computes it, and prints it: with 17 decimals, but without trailing zeros."""
+    one, other = _long_double(number), _long_double(increment)
+    if one is None or other is None or _overflows(total := _add(one, other)):
         raise RedisError("ERR increment would produce NaN or Infinity")
-    with localcontext() as context:
-        context.prec = 5000
-        text = f"{Decimal(total.numerator) / Decimal(total.denominator):.17f}"
-    text = text.rstrip("0").rstrip(".") if "." in text else text
-    return b"0" if text == "-0" else text.encode()
+    mantissa, exponent = total
+    scaled = _nearest(*_times_power_of_two(abs(mantissa) * 10**DECIMALS, 1, exponent))
+    digits = str(Decimal(scaled)).zfill(DECIMALS + 1)  # Python refuses to print an int of over 4,300 digits
+    sign = "-" if mantissa < 0 and scaled else ""
+    return f"{sign}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}".rstrip("0").removesuffix(".").encode()
 
 
-def _long_double(text: bytes) -> Fraction | None:
+def _long_double(text: bytes) -> LongDouble | None:
     """Parse a number as C's strtold does.  Return None for an infinity.  Raises NotAFloat."""
     approximate = parse_float(text) if len(text) < LONG_DOUBLE_TEXT_MAX else None
     if approximate is None:
         raise NotAFloat
-    lower = text.lower()
-    if b"inf" in lower:
+    lower = text.decode().lower()
+    if "inf" in lower:
         return None
-    if b"x" in lower:
-        return Fraction(approximate)
-    exponent = int(lower.partition(b"e")[2] or 0)
-    if abs(exponent) > 2 * LONG_DOUBLE_TEXT_MAX:  # far out of range, so do not compute the huge power
-        if lower.partition(b"e")[0].strip(b"+-0."):
+    if "x" in lower:
+        if math.isinf(approximate):
             raise NotAFloat
-        return Fraction(0)
-    exact = _round_to_long_double(Fraction(text.decode()))
-    if abs(exact) >= LONG_DOUBLE_LIMIT or 0 < abs(exact) <= LONG_DOUBLE_LEAST:
+        return _rounded(*approximate.as_integer_ratio())
+    digits, _, power = lower.partition("e")
+    if power and abs(Decimal(power)) > 2 * LONG_DOUBLE_TEXT_MAX:  # far out of range, so do not compute the huge power
+        if digits.strip("+-0."):
+            raise NotAFloat
+        return 0, 0
+    number = _rounded(*Decimal(lower).as_integer_ratio())
+    if _overflows(number) or _underflows(number):
         raise NotAFloat
-    return exact
+    return number
 
 
-def _round_to_long_double(value: Fraction) -> Fraction:
-    """Round to the nearest number of 64 significant bits, with ties to even."""
-    if not value:
-        return value
-    shift = 64 - (abs(value.numerator).bit_length() - value.denominator.bit_length())
-    scaled = value * Fraction(2) ** shift
-    while abs(scaled) >= 2**64:
-        shift -= 1
-        scaled /= 2
-    return Fraction(round(scaled)) / Fraction(2) ** shift
+def _add(one: LongDouble, other: LongDouble) -> LongDouble:
+    least = min(one[1], other[1])
+    exact = (one[0] << one[1] - least) + (other[0] << other[1] - least)
+    mantissa, exponent = _rounded(exact, 1)
+    return mantissa, exponent + least
+
+
+def _overflows(number: LongDouble) -> bool:
+    mantissa, exponent = number
+    return mantissa != 0 and mantissa.bit_length() + exponent > POWER_MAX
+
+
+def _underflows(number: LongDouble) -> bool:
+    mantissa, exponent = number
+    return mantissa != 0 and exponent <= POWER_MIN and abs(mantissa) <= 1 << POWER_MIN - exponent
+
+
+def _rounded(numerator: int, denominator: int) -> LongDouble:
+    """Return the number of 64 significant bits that is nearest to a fraction."""
+    exponent = numerator.bit_length() - denominator.bit_length() - MANTISSA_BITS
+    numerator, denominator = _times_power_of_two(numerator, denominator, -exponent)
+    if abs(numerator) >= denominator << MANTISSA_BITS:  # the lengths give the exponent only to within one
+        exponent += 1
+        denominator *= 2
+    return _nearest(numerator, denominator), exponent
+
+
+def _times_power_of_two(numerator: int, denominator: int, power: int) -> tuple[int, int]:
+    return (numerator << power, denominator) if power >= 0 else (numerator, denominator << -power)
+
+
+def _nearest(numerator: int, denominator: int) -> int:
+    """Return the integer that is nearest to a fraction.  Of two that are equally near, it is the even one."""
+    quotient, rest = divmod(numerator, denominator)
+    is_tie = 2 * rest == denominator
+    return quotient + (quotient % 2 if is_tie else 2 * rest > denominator)
+
+
+# Former names
+
+LONG_DOUBLE_LIMIT = Fraction(2) ** POWER_MAX
+LONG_DOUBLE_LEAST = Fraction(2) ** POWER_MIN

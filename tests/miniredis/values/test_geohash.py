@@ -54,3 +54,11 @@ def test_no_place_in_a_shape_is_missed_by_the_cells_around_it(seed):
             score = geohash.encode(*place)
             if shape.distance_to(*geohash.decode(score)) is not None:
                 assert sum(low <= score < high for low, high in ranges) == 1
+
+
+def test_a_score_decodes_to_exactly_the_centre_of_its_cell():
+    random = Random(2)
+    for _ in range(200):
+        cell = Cell(random.getrandbits(geohash.STEPS), random.getrandbits(geohash.STEPS), geohash.STEPS)
+        west, south, east, north = cell.area
+        assert geohash.decode(cell.bits) == ((west + east) / 2, (south + north) / 2)

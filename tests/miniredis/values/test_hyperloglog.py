@@ -122,3 +122,12 @@ def test_the_count_is_kept_until_it_is_stale():
     assert hyperloglog.cached_count(data) == 12345
     hyperloglog.mark_stale(data)
     assert hyperloglog.cached_count(data) is None
+
+
+def test_a_walk_that_jumps_ahead_changes_the_same_bytes_as_one_from_the_start():
+    jumping, walking = bytearray(hyperloglog.NEW), bytearray(hyperloglog.NEW)
+    for number in range(1500):
+        element = b"visitor:%d" % number
+        changed = hyperloglog.set_sparse(walking, *hyperloglog.place(element), 3000, hyperloglog.SparseWalk())
+        assert (hyperloglog.add(jumping, element, 3000), jumping) == (changed, walking)
+    assert hyperloglog.walk_towards(jumping, REGISTERS // 2).first > 0.4 * REGISTERS
