@@ -15,6 +15,7 @@ from miniredis.errors import NotAFloat, NotAnInteger, RedisError
 INT64_MIN, INT64_MAX = -(2**63), 2**63 - 1
 LONGEST_INTEGER = 20  # "-9223372036854775808"
 
+_DECIMAL = b"0123456789.e+-"
 _CONVERSION = re.compile(
     rb"[+-]?(?:(?:\d++\.?\d*+|\.\d++)(?:e[+-]?\d++)?|inf(?:inity)?|0x(?:[0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(?:p[+-]?\d++)?)",
     re.IGNORECASE,
@@ -59,6 +60,11 @@ def parse_float(text: bytes | bytearray) -> float | None:
     """Read all of `text` as strtod does, or return None.  Hexadecimal and infinity are valid; spaces and NaN are not."""
     if text.isdigit():
         return float(text)
+    if not text.translate(None, _DECIMAL):  # with only these characters, Python reads the same numbers as C
+        try:
+            return float(text)
+        except ValueError:
+            return None
     text = bytes(text)
     if not _CONVERSION.fullmatch(text):
         return None
@@ -101,6 +107,8 @@ def format_float(number: float) -> bytes:
     whole, _, fraction = mantissa.partition(".")
     if not exponent and len(fraction) < 7:  # the usual fraction, which both write alike
         return (sign + mantissa).encode()
+    if not exponent and len(whole) > 4:  # a time in seconds with all its digits is such a number
+        return f"{sign}{whole[0]}.{whole[1:]}{fraction}e+{len(whole) - 1}".encode()
     if fraction == "0":
         fraction = ""
     digits = (whole + fraction).lstrip("0")

@@ -67,7 +67,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
     if not is_intact(payload):
         raise RedisError("ERR DUMP payload version or checksum are wrong")
     try:
-        value = load(payload, db.engine.settings)
+        value = load(payload, db.engine.settings, db.engine.settings.fast_paths)
     except Unsupported as error:
         raise RedisError(f"ERR Bad data format: {error.reason}") from None
     except Damaged:

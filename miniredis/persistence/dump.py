@@ -61,7 +61,7 @@ def is_intact(payload: bytes) -> bool:
     return version <= rdb.VERSION_NEWEST and crc64(payload[:-8]) == int.from_bytes(payload[-8:], "little")
 
 
-def load(payload: bytes, limits: Limits) -> Any:
+def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
     """Return the value in an intact payload.  Raises Damaged if it is invalid, empty or of an unsupported type.
 
     If it holds data of Redis 8 that this server lacks, that error is an Unsupported.
@@ -71,6 +71,7 @@ def load(payload: bytes, limits: Limits) -> Any:
         raise Damaged(f"a value of type {kind}", 0)
     rest = iter([payload[1:]])  # with the footer: as in Redis, a value may claim to reach into it
     source = Source(lambda count: next(rest, b""), size=len(payload), position=1)
+    source.fast_paths = fast_paths
     steps = read_value(kind, source, limits)
     try:
         if kind not in READABLE:

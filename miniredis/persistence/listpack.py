@@ -32,6 +32,7 @@ HEADER = 6
 END = b"\xff"
 EMPTY_SIZE = HEADER + len(END)
 COUNT_UNKNOWN = 0xFFFF
+OVERHEAD_MAX = 10  # bytes that an entry takes beside its text
 
 _SMALL = [b"%d" % number for number in range(128)]
 _WIDE = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}

@@ -8,8 +8,9 @@ The compressor remembers where it last saw each three bytes, in a hash table of 
 checks that position.  It takes the match that it finds there, and does not search for a longer one.  We use the same hash
 and the same order of steps as liblzf, so the output is the same byte for byte, and so are DUMP payloads.
 
-In Python this is slow: about 3 MB/s on text.  So before a large value is compressed, a few samples are tried with zlib,
-which runs in C.  If zlib saves nothing (images, ciphertext), LZF would save nothing either.
+In Python this is slow: about 3 MB/s on text.  So the server uses liblzf itself if it can (fast/lzf.py).  And before a large
+value is compressed, a few samples are tried with zlib.  If zlib saves nothing (images, ciphertext), LZF would save
+nothing either.
 
 Source: liblzf 3.6 (Marc Lehmann), `lzf_c.c` and `lzf_d.c`, with the settings of Redis (HLOG 16, VERY_FAST).
 """
@@ -31,7 +32,7 @@ SAMPLE = 2048
 def compress(data: bytes | bytearray) -> bytes | None:
     """Return `data` compressed, or None if that would save less than four bytes."""
     size = len(data)
-    if size <= MARGIN or (size >= SAMPLED_FROM and _looks_random(data)):
+    if size <= MARGIN or (size >= SAMPLED_FROM and looks_random(data)):
         return None
     data = bytes(data)
     seen: dict[int, int] = {}  # slot -> where in `data` its three bytes were seen last
@@ -125,7 +126,7 @@ def _match_length(data: bytes, reference: int, at: int, longest: int) -> int:
     return length
 
 
-def _looks_random(data: bytes | bytearray) -> bool:
+def looks_random(data: bytes | bytearray) -> bool:
     """Return whether zlib saves less than 2% on samples from the beginning, the middle and the end."""
     middle = len(data) // 2
     sample = bytes(data[:SAMPLE] + data[middle : middle + SAMPLE] + data[-SAMPLE:])

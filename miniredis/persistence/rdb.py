@@ -13,10 +13,12 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from miniredis.errors import RedisError
 from miniredis.keyspace.rules import is_expired
+from miniredis.persistence.fast.runs import RUNS_FROM, Run, read_run
 from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, Position, RdbError
 from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, Strings, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
@@ -105,6 +107,7 @@ class Loading:
         self.engine = engine
         self.reader = reader
         reader.databases = len(engine.databases)
+        reader.source.fast_paths = engine.settings.fast_paths
         self.keep_expired = keep_expired
         self.replace = replace
         self.keys_loaded = 0
@@ -132,7 +135,8 @@ class Loading:
     def steps(self) -> Iterator[None]:
         """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
         databases, now_ms = self._databases, self.engine.now_ms
-        for event in self.reader.events(runs=not (self.replace or self._is_merging)):
+        runs = not (self.replace or self._is_merging)
+        for event in self.reader.events(runs):
             if type(event) is Entry:
                 expires_at_ms = event.expires_at_ms
                 if expires_at_ms is not None and is_expired(expires_at_ms, now_ms) and not self.keep_expired:
@@ -141,6 +145,8 @@ class Loading:
                     if type(event.value) is not bytes:
                         yield from index_in_steps(event.value, self.engine.bucket_seed)
                     self._store(databases[event.database], event)
+                if runs and self.reader.source.fast_paths and self.keys_loaded + self.keys_expired >= RUNS_FROM:
+                    yield from self._load_runs(databases[event.database], now_ms)
             elif type(event) is Strings:
                 self._put(databases[event.database], event.pairs)
             elif type(event) is TableSizes:
@@ -169,13 +175,19 @@ class Loading:
         self._put(database, (key, entry.value))
         database.note_deadlines(key, entry.value)
         database.wake(key)
-        if entry.expires_at_ms is not None:
-            database.set_expiry(key, entry.expires_at_ms)
+        self._annotate(database, key, entry.expires_at_ms, entry.idle_seconds, entry.frequency)
+
+    def _annotate(
+        self, database: Database, key: bytes, expires_at_ms: int | None, idle_seconds: int | None, frequency: int | None
+    ) -> None:
+        """Give a loaded key its time to live and its stamp."""
+        if expires_at_ms is not None:
+            database.set_expiry(key, expires_at_ms)
         eviction = self.engine.eviction
-        if entry.frequency is not None and eviction.frequency:
-            database.touched[key] = eviction.stamp_of_frequency(entry.frequency)
-        elif entry.idle_seconds is not None and not eviction.frequency:
-            database.touched[key] = eviction.stamp_of_idle(entry.idle_seconds)
+        if frequency is not None and eviction.frequency:
+            database.touched[key] = eviction.stamp_of_frequency(frequency)
+        elif idle_seconds is not None and not eviction.frequency:
+            database.touched[key] = eviction.stamp_of_idle(idle_seconds)
 
     def _put(self, database: Database, pairs: Sequence[Any]) -> None:
         """Put alternating keys and values into `database`.  Raises RdbError if one of the keys is there already."""
@@ -188,3 +200,22 @@ class Loading:
             for key in pairs[::2]:
                 self.engine.weigh(database, key)
         self.keys_loaded += count
+
+    # -- the fast path for small keys (fast/runs.py) ----------------------------------------------------------------
+
+    def _load_runs(self, database: Database, now_ms: int) -> Iterator[None]:
+        """Load the small keys that come next, one run at each `next`."""
+        while not database.blocked and (run := read_run(self.reader.source, self.reader.limits)).values:
+            if not self.keep_expired:
+                self._drop_expired(run, now_ms)
+            self._put(database, list(chain.from_iterable(run.values.items())))
+            for key, (expires_at_ms, idle_seconds, frequency) in run.annotations.items():
+                self._annotate(database, key, expires_at_ms, idle_seconds, frequency)
+            yield
+
+    def _drop_expired(self, run: Run, now_ms: int) -> None:
+        """Remove the keys of `run` that have expired, and count them."""
+        for key, (expires_at_ms, _, _) in list(run.annotations.items()):
+            if expires_at_ms is not None and is_expired(expires_at_ms, now_ms):
+                del run.values[key], run.annotations[key]
+                self.keys_expired += 1

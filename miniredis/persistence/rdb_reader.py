@@ -122,8 +122,8 @@ class RdbReader:
         databases  how many there are to load into
         verify     rdbchecksum: whether the checksum is compared
         """
-        self._source = Source(read, size, position)
-        self._limits = limits
+        self.source = Source(read, size, position)
+        self.limits = limits
         self.databases = databases
         self._verify = verify
         self.size = size
@@ -147,14 +147,14 @@ class RdbReader:
     @property
     def position(self) -> int:
         """How far the file has been read.  Once `events` has ended, this is the end of the checksum."""
-        return self._source.position
+        return self.source.position
 
     def events(self, runs: bool = False) -> Iterator[Event]:
         """Yield the contents of the file in order.  Raises RdbError, or RdbRefused for valid but unsupported content.
 
         runs  many plain keys may come as one `Strings`, which is faster than an `Entry` for each
         """
-        source, limits = self._source, self._limits
+        source, limits = self.source, self.limits
         self._read_header()
         database = 0
         repairs: list[str] = []
@@ -224,7 +224,7 @@ class RdbReader:
         yield from self._check_sum()
 
     def _read_header(self) -> None:
-        header = self._source.take(len(rdb.MAGIC) + 4)
+        header = self.source.take(len(rdb.MAGIC) + 4)
         digits = header[len(rdb.MAGIC) :]
         if header.startswith(rdb.VALKEY_MAGIC):
             raise RdbRefused(f"the file is in Valkey's own format, {TOO_NEW}", self.position - len(header))
@@ -239,7 +239,7 @@ class RdbReader:
 
     def _read_database(self) -> int:
         position = self.position
-        database = self._source.length()
+        database = self.source.length()
         if self.databases is not None and database >= self.databases:
             raise RdbError(f"database {database} is selected, but there are only {self.databases}", position)
         return database
@@ -247,9 +247,9 @@ class RdbReader:
     def _check_sum(self) -> Iterator[Event]:
         if self.version < rdb.VERSION_CHECKSUM:
             return
-        computed = self._source.checksum()
+        computed = self.source.checksum()
         position = self.position
-        stated = int.from_bytes(self._source.take(8), "little")
+        stated = int.from_bytes(self.source.take(8), "little")
         if not self._verify:
             return
         if stated == 0:
@@ -443,7 +443,8 @@ def _integers(data: bytes) -> list[bytes]:
     return [b"%d" % member for member in intset.decode(data)]
 
 
-def _scores(items: list[bytes]) -> list[tuple[bytes, float]]:
+def scored_members(items: list[bytes]) -> list[tuple[bytes, float]]:
+    """Return the pairs of a sorted set from `items`, which alternates members and scores.  Raises Damaged."""
     if len(items) % 2:
         raise Damaged("a sorted set whose last member has no score", 0)
     return [(member, _score_of(text)) for member, text in zip(items[::2], items[1::2], strict=True)]
@@ -463,8 +464,8 @@ BLOCKS: dict[int, Callable[[bytes, Limits], Any]] = {
     rdb.HASH_ZIPMAP: lambda data, limits: make_hash(zipmap.decode(data), limits),
     rdb.HASH_ZIPLIST: lambda data, limits: make_hash(ziplist.decode(data), limits, packed=True),
     rdb.HASH_LISTPACK: lambda data, limits: make_hash(listpack.decode(data), limits, packed=True),
-    rdb.ZSET_ZIPLIST: lambda data, limits: make_sorted_set(_scores(ziplist.decode(data)), limits, packed=True),
-    rdb.ZSET_LISTPACK: lambda data, limits: make_sorted_set(_scores(listpack.decode(data)), limits, packed=True),
+    rdb.ZSET_ZIPLIST: lambda data, limits: make_sorted_set(scored_members(ziplist.decode(data)), limits, packed=True),
+    rdb.ZSET_LISTPACK: lambda data, limits: make_sorted_set(scored_members(listpack.decode(data)), limits, packed=True),
 }
 """Types that are stored as one string, which holds a packed structure."""
 

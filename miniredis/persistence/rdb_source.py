@@ -12,6 +12,7 @@ from miniredis.persistence import lzf
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.damage import Damaged
+from miniredis.persistence.fast import lzf as fast_lzf
 from miniredis.persistence.rdb_format import RdbError
 
 CHUNK = 256 * 1024  # bytes read at once
@@ -28,6 +29,7 @@ class Source:
         size      the size of the whole file, if known
         position  the file position of the first byte that `read` returns
         """
+        self.fast_paths = True  # whether its values are read with the folder fast/
         self._read = read
         self._size = size
         self._data = b""
@@ -70,6 +72,10 @@ class Source:
             missing -= self._at
             if not missing:
                 return b"".join(pieces)
+
+    def peek(self, count: int) -> bytes:
+        """Return up to `count` of the next bytes without taking them.  Nothing more is read from the file."""
+        return self._data[self._at : self._at + count]
 
     def byte(self) -> int:
         at = self._at
@@ -131,7 +137,8 @@ class Source:
             raise RdbError(f"a string of unknown encoding {first:#04x}", self.position - 1)
         packed_size, size = self.length(), self.length()
         position = self.position
+        decompress = fast_lzf.decompress if self.fast_paths else lzf.decompress
         try:
-            return lzf.decompress(self.take(packed_size), size)
+            return decompress(self.take(packed_size), size)
         except Damaged as damage:
             raise RdbError(str(damage), position) from None

@@ -26,12 +26,14 @@ Source: Redis 7.2 `rdb.c`, rdbSaveObject and rdbLoadObject; `t_stream.c`, stream
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
+from functools import partial
 from itertools import chain, islice
 
 from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
+from miniredis.persistence.fast import streams as fast_streams
 from miniredis.persistence.rdb_format import RdbRefused
 from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_strings import length, string
@@ -48,23 +50,25 @@ IDMP_DEFAULTS = (100, 100)  # for how many seconds Redis 8 remembers the ids of 
 # -- writing ----------------------------------------------------------------------------------------------------------
 
 
-def write_stream(stream: Stream, kind: int, compress: bool) -> Iterator[bytes]:
+def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool = True) -> Iterator[bytes]:
     """Yield the bytes of `stream` as a value of the type `kind`, which is STREAM_2 or STREAM_3."""
+    text = partial(string, compress=compress, fast_paths=fast_paths)
     blocks = [block for block in stream.blocks if block.length]
     yield length(len(blocks))
     for block in blocks:
-        yield string(block.first_id.to_bytes(ID_BYTES), compress) + string(_listpack_of(block), compress)
+        packed = fast_streams.listpack_of(block) if fast_paths else None
+        yield text(block.first_id.to_bytes(ID_BYTES)) + text(packed or _listpack_of(block))
     ids = (*split_id(stream.last_id), *split_id(stream.first_id), *split_id(stream.max_deleted_id))
     yield _numbers(stream.length, *ids, stream.entries_added, len(stream.groups))
     for group in stream.sorted_groups():
-        yield string(group.name, compress)
+        yield text(group.name)
         yield _numbers(*split_id(group.last_id), group.entries_read, len(group.pending))
         for entry_id in group.pending_ids:
             delivery = group.pending[entry_id]
             yield entry_id.to_bytes(ID_BYTES) + _time(delivery.at_ms) + length(delivery.count)
         yield length(len(group.consumers))
         for consumer in group.sorted_consumers():
-            yield string(consumer.name, compress) + _time(consumer.seen_ms)
+            yield text(consumer.name) + _time(consumer.seen_ms)
             if kind == rdb.STREAM_3:
                 yield _time(consumer.active_ms)
             yield length(len(group.ids_of(consumer)))
@@ -107,7 +111,10 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
     stream = Stream()
     newest_id = 0
     for _ in range(source.length()):
-        block = _read_block(source.string(), source.string(), newest_id)
+        id_bytes, data = source.string(), source.string()
+        block = fast_streams.read_block(id_bytes, data, newest_id) if source.fast_paths else None
+        if block is None:
+            block = _read_block(id_bytes, data, newest_id)
         if block.length:
             stream.append_block(block)
             newest_id = block.last_id

@@ -3,6 +3,7 @@
 from miniredis.numbers import parse_integer
 from miniredis.persistence import lzf
 from miniredis.persistence import rdb_format as rdb
+from miniredis.persistence.fast import lzf as fast_lzf
 
 COMPRESSED_FROM = 21  # bytes; as in Redis, shorter strings are not worth compressing
 INTEGER_LONGEST = 11  # "-2147483648"
@@ -22,7 +23,7 @@ def length(number: int) -> bytes:
     return b"%c%b" % (rdb.LENGTH64, number.to_bytes(8, "big"))
 
 
-def string(text: bytes | bytearray, compress: bool = True) -> bytes:
+def string(text: bytes | bytearray, compress: bool = True, fast_paths: bool = True) -> bytes:
     """Encode `text` in its shortest form: as an integer, compressed, or unchanged."""
     size = len(text)
     if size < COMPRESSED_FROM:
@@ -31,6 +32,7 @@ def string(text: bytes | bytearray, compress: bool = True) -> bytes:
                 if -(1 << 8 * width - 1) <= number < 1 << 8 * width - 1:
                     return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
         return _SHORT_LENGTHS[size] + text
-    if compress and (packed := lzf.compress(text)) is not None:
+    compressor = fast_lzf if fast_paths else lzf
+    if compress and (packed := compressor.compress(text)) is not None:
         return b"%c%b%b%b" % (rdb.LZF, length(len(packed)), length(size), packed)
     return length(size) + text

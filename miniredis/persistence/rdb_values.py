@@ -30,10 +30,16 @@ def make_list(elements: list[bytes], limits: Limits, *, chained: bool = False) -
         not chained
         and (count_max is None or len(elements) <= count_max)
         and len(elements) <= bytes_max // 2  # an entry takes two bytes at least
-        and listpack.size_of(elements) <= bytes_max
+        and _fits_listpack(elements, bytes_max)
     )
     value.encoding = "listpack" if small else "quicklist"
     return value
+
+
+def _fits_listpack(elements: list[bytes], bytes_max: int) -> bool:
+    """Return whether a listpack of `elements` has at most `bytes_max`.  An estimate is enough for most lists."""
+    at_most = listpack.EMPTY_SIZE + sum(map(len, elements)) + listpack.OVERHEAD_MAX * len(elements)
+    return at_most <= bytes_max or listpack.size_of(elements) <= bytes_max
 
 
 def make_set(members: list[bytes], limits: Limits, *, packed: bool = False) -> Set:
@@ -60,7 +66,8 @@ def make_hash(items: list[bytes], limits: Limits, *, packed: bool = False) -> Ha
     """Build a hash from `items`, which alternates fields and values."""
     if len(items) % 2:
         raise Damaged("a hash whose last field has no value", 0)
-    value = Hash(zip(items[::2], items[1::2], strict=True))
+    words = iter(items)
+    value = Hash(zip(words, words))  # noqa: B905  the length is even, and the keyword would slow a start
     if len(value) * 2 != len(items):
         raise Damaged("a hash with the same field twice", 0)
     small = len(value) <= limits.hash_max_listpack_entries and (

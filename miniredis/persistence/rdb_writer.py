@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Any, NamedTuple
 
 from mini_former import keep_former_names
@@ -19,6 +20,7 @@ from miniredis.numbers import INT64_MAX, format_float
 from miniredis.persistence import intset, listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
+from miniredis.persistence.fast import listpack as fast_listpack
 from miniredis.persistence.rdb_streams import write_stream
 from miniredis.persistence.rdb_strings import length, string
 from miniredis.settings.typed_settings import RedisSettings
@@ -53,11 +55,22 @@ class Encoding(NamedTuple):
     compress: bool = True  # rdbcompression
     list_fill: int = -2  # list-max-listpack-size
     packed_threshold: int = quicklist.PACKED_THRESHOLD
+    fast_paths: bool = True
 
     @classmethod
     def of(cls, settings: RedisSettings) -> Encoding:
         """Return the encoding that the server's settings ask for."""
-        return cls(compress=settings.rdbcompression, list_fill=settings.list_max_listpack_size)
+        return cls(
+            compress=settings.rdbcompression, list_fill=settings.list_max_listpack_size, fast_paths=settings.fast_paths
+        )
+
+    def string(self, text: bytes | bytearray) -> bytes:
+        """Return `text` as a string of the file.  A loop over many short texts saves this call, and uses `string`."""
+        return string(text, self.compress, self.fast_paths)
+
+    def listpack(self, values: Iterable[bytes]) -> bytes:
+        """Return a listpack of `values`."""
+        return fast_listpack.encode(values) if self.fast_paths else listpack.encode(values)
 
 
 def aux_fields(redis_version: str, now_ms: int, used_memory: int, *, aof_base: bool = False) -> dict[str, str | int]:
@@ -110,9 +123,10 @@ def _pieces(
     if encoding.version not in (10, 11, 12):
         raise ValueError(f"RDB version {encoding.version} is not written, only 10 to 12")
     compress = encoding.compress
+    fast_paths = encoding.fast_paths
     yield b"%b%04d" % (rdb.MAGIC, encoding.version)
     for name, field in aux.items():
-        yield b"%c%b%b" % (rdb.AUX, string(name.encode(), compress), string(str(field).encode(), compress))
+        yield b"%c%b%b" % (rdb.AUX, encoding.string(name.encode()), encoding.string(str(field).encode()))
     yield library_records(libraries, encoding)
     for database, keys, expiring, entries, idle_seconds, frequency in databases:
         yield b"%c%b" % (rdb.SELECT, length(database))
@@ -125,16 +139,17 @@ def _pieces(
             if frequency is not None:
                 yield b"%c%c" % (rdb.FREQUENCY, frequency(key))
             if isinstance(value, STRING):
-                yield b"\x00%b%b" % (string(key, compress), string(value, compress))
+                yield b"\x00%b%b" % (string(key, compress, fast_paths), string(value, compress, fast_paths))
             else:
-                yield b"%c%b" % (type_of(value, encoding), string(key, compress))
-                yield from body(value, encoding)
+                kind = type_of(value, encoding)
+                yield b"%c%b" % (kind, string(key, compress, fast_paths))
+                yield from _BODIES[kind](value, encoding)
     yield b"%c" % rdb.END
 
 
 def library_records(libraries: Iterable[bytes], encoding: Encoding) -> bytes:
     """Return the texts of libraries of functions, as a file or the payload of FUNCTION DUMP holds them."""
-    return b"".join(b"%c%b" % (rdb.FUNCTION, string(code, encoding.compress)) for code in libraries)
+    return b"".join(b"%c%b" % (rdb.FUNCTION, encoding.string(code)) for code in libraries)
 
 
 # -- values -----------------------------------------------------------------------------------
@@ -167,61 +182,63 @@ def type_of(value: Any, encoding: Encoding) -> int:
 
 def body(value: Any, encoding: Encoding) -> Iterator[bytes]:
     """Yield `value` without its type: one piece for what Redis keeps in a block, otherwise one per element."""
-    if isinstance(value, STRING):
-        yield string(value, encoding.compress)
-    elif type(value) is Stream:
-        yield from write_stream(value, type_of(value, encoding), encoding.compress)
-    else:
-        yield from _BODIES[type_of(value, encoding)](value, encoding)
+    return _BODIES[type_of(value, encoding)](value, encoding)
+
+
+def _string(value: bytes | bytearray, encoding: Encoding) -> Iterator[bytes]:
+    yield encoding.string(value)
 
 
 def _list(value: List, encoding: Encoding) -> Iterator[bytes]:
     if value.encoding == "listpack":
-        chain = [(quicklist.PACKED, listpack.encode(value))]
+        nodes = [(quicklist.PACKED, encoding.listpack(value))]
     else:
-        chain = list(quicklist.nodes(value, encoding.list_fill, encoding.packed_threshold))
-    yield length(len(chain))
-    for container, node in chain:
-        yield length(container) + string(node, encoding.compress)
+        nodes = list(quicklist.nodes(value, encoding.list_fill, encoding.packed_threshold))
+    yield length(len(nodes))
+    for container, node in nodes:
+        yield length(container) + encoding.string(node)
 
 
 def _intset(value: Set, encoding: Encoding) -> Iterator[bytes]:
-    yield string(intset.encode(map(int, value)), encoding.compress)
+    yield encoding.string(intset.encode(map(int, value)))
 
 
 def _packed_set(value: Set, encoding: Encoding) -> Iterator[bytes]:
-    yield string(listpack.encode(value), encoding.compress)
+    yield encoding.string(encoding.listpack(value))
 
 
 def _set(value: Set, encoding: Encoding) -> Iterator[bytes]:
     yield length(len(value))
     for member in value:
-        yield string(member, encoding.compress)
+        yield string(member, encoding.compress, encoding.fast_paths)
 
 
 def _packed_hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
-    flat = (part for pair in value.items() for part in pair)
-    yield string(listpack.encode(flat), encoding.compress)
+    if encoding.fast_paths:
+        yield encoding.string(fast_listpack.encode_hash(value))
+    else:
+        yield encoding.string(listpack.encode(chain.from_iterable(value.items())))
 
 
 def _hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
     compress = encoding.compress
+    fast_paths = encoding.fast_paths
     yield length(len(value))
     for field, content in value.items():
-        yield string(field, compress) + string(content, compress)
+        yield string(field, compress, fast_paths) + string(content, compress, fast_paths)
 
 
 def _packed_expiring_hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
     flat = (part for field in value.in_order() for part in (field, value[field], b"%d" % (value.deadline(field) or 0)))
-    yield _earliest_ms(value).to_bytes(8, "little") + string(listpack.encode(flat), encoding.compress)
+    yield _earliest_ms(value).to_bytes(8, "little") + encoding.string(encoding.listpack(flat))
 
 
 def _expiring_hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
-    compress, earliest_ms = encoding.compress, _earliest_ms(value)
+    earliest_ms = _earliest_ms(value)
     yield earliest_ms.to_bytes(8, "little") + length(len(value))
     for field, content in value.items():
         at_ms = value.deadline(field)
-        yield length(at_ms - earliest_ms + 1 if at_ms else 0) + string(field, compress) + string(content, compress)
+        yield length(at_ms - earliest_ms + 1 if at_ms else 0) + encoding.string(field) + encoding.string(content)
 
 
 def _earliest_ms(value: Hash) -> int:
@@ -231,18 +248,24 @@ def _earliest_ms(value: Hash) -> int:
 
 def _packed_sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:
     flat = (part for score, member in value.order for part in (member, packed_score(score)))
-    yield string(listpack.encode(flat), encoding.compress)
+    yield encoding.string(encoding.listpack(flat))
 
 
 def _sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:
     """Yield the highest score first, because a skip list is built fastest when each element goes to its front."""
     compress = encoding.compress
+    fast_paths = encoding.fast_paths
     yield length(len(value))
     for score, member in reversed(value.order):
-        yield string(member, compress) + _DOUBLE.pack(score)
+        yield string(member, compress, fast_paths) + _DOUBLE.pack(score)
+
+
+def _stream(value: Stream, encoding: Encoding) -> Iterator[bytes]:
+    return write_stream(value, type_of(value, encoding), encoding.compress, encoding.fast_paths)
 
 
 _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
+    rdb.STRING: _string,
     rdb.LIST_QUICKLIST: _list,
     rdb.SET_INTSET: _intset,
     rdb.SET_LISTPACK: _packed_set,
@@ -253,6 +276,8 @@ _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
     rdb.HASH_EXPIRING: _expiring_hash,
     rdb.ZSET_LISTPACK: _packed_sorted_set,
     rdb.ZSET: _sorted_set,
+    rdb.STREAM_2: _stream,
+    rdb.STREAM_3: _stream,
 }
 
 

@@ -376,7 +376,7 @@ DIAL = Option("dial", Relays, "", "Reach an address through a relay, as HOST:POR
 OURS = [
     *OUR_OPTIONS,
     DIAL,
-    Fixed("fast-paths", Flag, True, "Read and run the usual requests by shorter code, with the same replies.", ours=True),
+    Fixed("fast-paths", Flag, True, "Handle usual requests and snapshots by shorter code, with equal results.", ours=True),
     Option("rdb-version", Integer, 10, "Format of the snapshots: 10 is Redis 7.0's, 11 is 7.2's.  While a field of a hash "
            "expires, 7.4's is written.", ours=True, minimum=10, maximum=11),
     Fixed("redis-version", Choice, "7.2", "The version of Redis that clients are told.  Some choose their features by it.",

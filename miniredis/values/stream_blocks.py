@@ -120,6 +120,14 @@ class Block:
             size += entry_size(word)
         self.listpack_bytes += size
 
+    def fill(self, ids: list[StreamId], entries: list[Entry], listpack_bytes: int) -> None:
+        """Give an empty block all its entries at once.  A snapshot has held them in a listpack of `listpack_bytes`."""
+        self._content = ids, entries
+        self.last_id = ids[-1]
+        self.length = self.added = len(ids)
+        self.listpack_bytes = listpack_bytes
+        self.weight += len(ids) * ENTRY_BYTES + sum(map(len, entries))
+
     def remove(self, start: int, stop: int) -> None:
         """Remove the entries at the positions from `start` up to, and without, `stop`.  The block is left unpacked."""
         ids, entries = self._unpack()
