@@ -29,3 +29,4 @@ class LogSettings:
     min_cleanable_dirty_ratio: float = 0.5
     min_compaction_lag_ms: int = 0
     max_compaction_lag_ms: int = FOREVER
+    fast_paths: bool = True  # mini.fast.paths, a setting of the broker

@@ -33,6 +33,7 @@ from struct import Struct
 
 from crc32c import crc32c
 
+from minikafka.log import fast
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import (
     CODEC_MASK,
@@ -373,6 +374,12 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
     Raises RecordsRefused, KafkaError.
     """
     oldest, newest = now_ms - settings.timestamp_before_max_ms, now_ms + settings.timestamp_after_max_ms
+    # The fast path accepts a batch whose records are all valid.
+    if settings.fast_paths and (times := fast.timestamp_range(records, batch, settings.compact)):
+        smallest, largest = times
+        if settings.log_append_time or oldest <= smallest <= largest <= newest:
+            return max(largest, NO_TIMESTAMP)
+    # Decode each record, and collect those that break a rule.
     no_key, bad_time = [], []
     largest = NO_TIMESTAMP
     try:

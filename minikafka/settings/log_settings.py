@@ -69,6 +69,7 @@ def log_settings_of(effective: Effective, topic: str) -> LogSettings:
         min_cleanable_dirty_ratio=effective.topic_value(topic, "min.cleanable.dirty.ratio"),
         min_compaction_lag_ms=value("min.compaction.lag.ms"),
         max_compaction_lag_ms=max_lag_ms,
+        fast_paths=effective.settings.mini_fast_paths,
     )
 
 
