@@ -72,7 +72,7 @@ def bench(no_aims: bool = False) -> None:
     "--quick", is_flag=True, help="Send a fifth of the requests.  It takes two minutes, and the figures are rough."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
-@click.option("--only-jobs", is_flag=True, help="Measure only BullMQ, limits, a script with numbers, and a large set.")
+@click.option("--only-jobs", is_flag=True, help="Measure only scripts, a large set, and commands that compute.")
 @json_option
 def redis(quick: bool, rounds: int | None, json_file: Path | None, only_jobs: bool = False) -> None:
     """Measure miniredis, redis-server, fakeredis and a baseline: throughput, CPU, scripts, bulk load and memory."""
@@ -120,9 +120,7 @@ def redis_cluster(rounds: int, requests: int) -> None:
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option(
-    "--rows", default="", help=ONLY + "librdkafka,full,100,10,1,small,consume,latency,move,throttle,3-full ..."
-)
+@click.option("--rows", default="", help=ONLY + "librdkafka,compacted,full,10,1,small,consume,latency,move,3-full ...")
 @click.option("--servers", default="", help=ONLY + "kafka,mini,floor.")
 @json_option
 def kafka(**options: Any) -> None:
@@ -149,7 +147,7 @@ def kafka_transactions(rounds: int, seconds: float) -> None:
 @click.option("--quick", is_flag=True, help=ROUGH)
 @click.option("--rounds", type=COUNT, help="How often each broker is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option("--rows", default="", help=ONLY + "pika,transient,kept-100,drain,fanout,topic,restart ...")
+@click.option("--rows", default="", help=ONLY + "pika,transient,kept-100,drain,fanout,latency,restart ...")
 @click.option("--servers", default="", help=ONLY + "RabbitMQ,mini,floor.")
 @json_option
 def rabbit(**options: Any) -> None:

@@ -1,6 +1,7 @@
 """`mini bench kafka`: ours beside Apache Kafka and the baseline.  servers.py starts them.
 
     a real client     librdkafka with its defaults produces records of 1 KB, and then consumes them
+    compacted         the same client with lz4, and short records with keys and headers for a compacted topic
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
     two brokers       a topic moves from one to the other, as fast as it can and under a throttle
     three brokers     producers with replication factor 3, acks=all
@@ -22,7 +23,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from lab.bench.kafka import driver
+from lab.bench.kafka import driver, keyed
 from lab.bench.kafka.driver import Measured
 from lab.bench.kafka.moves import move_all
 from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, resident_mb, restart_seconds, wait_gone
@@ -62,6 +63,7 @@ class Row:
     in_flight: int = 5  # of each connection; a producer's default
     partitions: int = 6
     idempotent: bool = False
+    compacted: bool = False  # see keyed.py
 
     @property
     def load(self) -> list[str]:
@@ -96,6 +98,7 @@ ROWS = (
     Row("3-latency", "200 bytes, one in flight", "latency", 3, size=200, connections=1, in_flight=1, partitions=1),
     Row("3-start", "start to metadata, idle memory", "start", 3),
     Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
+    Row("compacted", "130 bytes, by lz4 into a compacted topic and back", "client", size=130, compacted=True),
 )
 
 
@@ -110,6 +113,7 @@ class Figures(Samples):
     start_ms: list[float] = field(default_factory=list)
     memory_mb: list[float] = field(default_factory=list)  # of each broker
     rate_percent: list[float] = field(default_factory=list)  # of the throttle
+    cpu_us: list[float] = field(default_factory=list)  # of the broker, for each record of a real client
 
 
 @dataclass
@@ -230,12 +234,17 @@ def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
 
 def through_a_client(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
     """Let librdkafka produce some records, and then consume them.  The time counts once both clients are connected."""
-    library, count, value = confluent(), CLIENT_BYTES // row.size, bytes(row.size)
+    library = confluent()
+    count = CLIENT_BYTES // row.size
+    if row.compacted:
+        produced = keyed.changes(count)
+    else:
+        produced = [keyed.Produced(b"%d" % number, bytes(row.size)) for number in range(count)]
 
     def both_ways() -> float:
         began = time.perf_counter()
-        for number in range(count):
-            producer.produce(topic, value, b"%d" % number)
+        for key, value, headers in produced:
+            producer.produce(topic, value, key, headers=headers)
         producer.flush(CLIENT_DEADLINE_S)
         consumer.assign([library.TopicPartition(topic, partition, 0) for partition in range(row.partitions)])
         for left in range(count, 0, -500):
@@ -246,13 +255,13 @@ def through_a_client(kafka: Kafka, row: Row, topic: str, seconds: float, figures
 
     with a_topic(kafka, topic, row):
         settings = {"bootstrap.servers": kafka.bootstrap, "log_level": 0}
-        producer = library.Producer(settings)
+        producer = library.Producer(settings | keyed.PRODUCER_SETTINGS if row.compacted else settings)
         with closing(library.Consumer(settings | {"group.id": topic, "enable.auto.commit": False})) as consumer:
             for client in (producer, consumer):
                 client.list_topics(topic, CLIENT_DEADLINE_S)
             touch_memory(CLIENT_BYTES)
             took_s, cpu_s = with_cpu([node.child for node in kafka.nodes], both_ways)
-    figures.add(rates=count / took_s, cpu_ms=1000 * cpu_s / (CLIENT_BYTES / MB))
+    figures.add(rates=count / took_s, cpu_ms=1000 * cpu_s / (CLIENT_BYTES / MB), cpu_us=1e6 * cpu_s / count)
 
 
 def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
@@ -281,7 +290,7 @@ def fill(kafka: Kafka, topic: str, row: Row, size: int) -> Measured:
 @contextmanager
 def a_topic(kafka: Kafka, topic: str, row: Row) -> Iterator[None]:
     """Create a topic for one measurement.  Afterwards delete it, and wait until its files are gone."""
-    driver.create(kafka.bootstrap, topic, row.partitions, row.brokers)
+    driver.create(kafka.bootstrap, topic, row.partitions, row.brokers, keyed.TOPIC_SETTINGS if row.compacted else ())
     try:
         yield
     finally:
@@ -375,7 +384,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
     faster, cheaper = Aim("rates", 1.5 if one else 1.3, True, REAL.name), Aim("cpu_ms", 0.5, False, REAL.name)
     return {
         "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
-        "client": (),
+        "client": (Aim("cpu_us", 1.3, False, REAL.name),) if row.compacted else (),
         "consume": (Aim("rates", 0.9, True, REAL.name),),
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
         "move": (Aim("rates", 1, True, REAL.name),),
@@ -393,9 +402,12 @@ def lines(results: Results) -> list[str]:
     out = heading(f"{method} Producers use acks=all.", results.absent, results.faults)
     for brokers in BROKERS:
         rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()
+        compacted: dict[str, Line] = {}
         for row in (row for row in ROWS if row.brokers == brokers):
             measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
-            if row.kind in ("client", "produce", "consume", "move"):
+            if row.compacted:
+                compacted[row.text] = compared(measured, "cpu_us", REAL.name) | judged(measured, *aims(row))
+            elif row.kind in ("client", "produce", "consume", "move"):
                 rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
             elif row.kind == "throttle":
@@ -403,6 +415,7 @@ def lines(results: Results) -> list[str]:
             else:
                 others |= by_figure(row.text, measured, ("p50_ms", "p99_ms", "start_ms", "memory_mb"), aims(row))
         out += table(f"With {brokers_text(brokers)}: records a second, and the brokers' CPU time for a MB.", rates)
+        out += table(f"With {brokers_text(brokers)}: CPU µs for a record.", compacted)
         out += table(
             f"With {brokers_text(brokers)}: the rate of a throttled move, in percent of the throttle.", throttled
         )

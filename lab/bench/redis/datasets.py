@@ -1,4 +1,4 @@
-"""Data as applications store it, for `mini bench redis-data`.  A dataset is a function that yields the requests that write it.
+"""Data as applications store it, for `mini bench redis-data`.  Each dataset yields the requests that write it.
 
 redis-benchmark stores short keys with one value.  These have text, numbers, times to live, and many small collections.
 """

@@ -1,4 +1,4 @@
-"""The rows of `mini bench redis` that are whole jobs: the Lua scripts of real libraries, and commands on a large set.
+"""The rows of `mini bench redis` that are whole jobs: the scripts of real libraries, a large set, and commands that compute.
 
 Their clients are slower than a server.  So the rate says little, and the figure is the server's CPU time for each job.
 """
@@ -11,6 +11,7 @@ from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
+from random import Random
 from typing import NamedTuple
 
 from redis import Redis
@@ -18,6 +19,7 @@ from redis import Redis
 from lab.bench.compiler import output_of
 from lab.bench.machine import with_cpu
 from lab.bench.printer import Aim, Measured, compared, judged, medians, table
+from lab.bench.redis.datasets import Request
 from lab.bench.runner import Note, Samples, collect
 from lab.processes.child import ChildError
 from lab.processes.peer import Peer
@@ -60,8 +62,9 @@ def is_installed(library: str) -> bool:
     return shutil.which("node") is not None and subprocess.run(probe, capture_output=True).returncode == 0
 
 
-def bullmq(client: Redis, port: int, count: int) -> Work:
-    return partial(output_of, node(str(Path(__file__).with_name("bullmq.js")), str(port), str(count)), DEADLINE_S)
+def bullmq(client: Redis, port: int, count: int, bulk: int = 1) -> Work:
+    script = Path(__file__).with_name("bullmq.js")
+    return partial(output_of, node(str(script), str(port), str(count), str(bulk)), DEADLINE_S)
 
 
 def moving_window(client: Redis, port: int, count: int, cost: int) -> Work:
@@ -103,14 +106,53 @@ def restore(client: Redis, port: int, count: int) -> Work:
     return lambda: [client.restore(f"copy:{number}", 0, payload) for number in range(count)]
 
 
+# -- commands that compute --------------------------------------------------------------------------------------------
+
+
+def pipelined(client: Redis, requests: list[Request]) -> Work:
+    """Prepare one pipeline, so that system calls hide little of the commands' own time."""
+    pipeline = client.pipeline(transaction=False)
+    queue: Callable[..., object] = pipeline.execute_command
+    for request in requests:
+        queue(*request)
+    return pipeline.execute
+
+
+def visitors(client: Redis, port: int, count: int) -> Work:
+    """Prepare PFADDs for twenty counters, which stay in the sparse encoding."""
+    requests: list[Request] = [
+        ("PFADD", f"visitors:{number % 20}", *(f"user{number}.{each}@example.com" for each in range(10)))
+        for number in range(count)
+    ]
+    return pipelined(client, requests)
+
+
+def prices(client: Redis, port: int, count: int) -> Work:
+    return pipelined(client, [("HINCRBYFLOAT", "sales", number % 50, number / 100) for number in range(count)])
+
+
+def nearby(client: Redis, port: int, count: int) -> Work:
+    """Prepare searches that each find about a hundred of 10,000 places."""
+    random = Random(1)
+    places: list[Request] = [
+        ("GEOADD", "shops", random.uniform(10, 11), random.uniform(50, 51), number) for number in range(10_000)
+    ]
+    pipelined(client, places)()
+    return pipelined(client, [("GEOSEARCH", "shops", "FROMLONLAT", 10.5, 50.5, "BYRADIUS", 5, "km", "ASC")] * count)
+
+
 JOBS = {
     "BullMQ adds and completes a job": Job(bullmq, 2000, "bullmq", times_max=4),
+    "the same with addBulk, 500 at once": Job(partial(bullmq, bulk=500), 2000, "bullmq"),
     "limits, a hit of the moving window": Job(partial(moving_window, cost=1), 3000, "limits"),
     "limits, a hit that costs 5,000": Job(partial(moving_window, cost=5000), 50, "limits", times_max=3),
     "a script pushes 1,000 different fractions": Job(fractions, 100, times_max=3),
     f"SADD of {BATCH:,} members, up to {MEMBERS:,}": Job(sadd, MEMBERS // BATCH),
     f"SUNIONSTORE of {MEMBERS:,} members": Job(sunionstore, 1),
     f"RESTORE of {MEMBERS:,} members": Job(restore, 1),
+    "PFADD of ten visitors": Job(visitors, 3000),
+    "HINCRBYFLOAT of a price": Job(prices, 10_000),
+    "GEOSEARCH within 5 km": Job(nearby, 300),
 }
 
 

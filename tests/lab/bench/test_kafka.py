@@ -34,11 +34,12 @@ def test_every_row_of_one_broker_is_measured_on_the_baseline(monkeypatch):
 
 
 @pytest.mark.slow
-def test_librdkafka_is_measured_on_ours(monkeypatch):
+@pytest.mark.parametrize("key", ["librdkafka", "compacted"])
+def test_librdkafka_is_measured_on_ours(monkeypatch, key):
     monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB)
-    results = kafka.run(Size(rounds=0), [BY_KEY["librdkafka"]], [OURS])
+    results = kafka.run(Size(rounds=0), [BY_KEY[key]], [OURS])
     assert (results.faults, results.absent) == ([], {})
-    assert results.warm_up["librdkafka", "mini"].rates[0] > 0
+    assert results.warm_up[key, "mini"].cpu_us[0] > 0
 
 
 @pytest.mark.slow

@@ -6,8 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.bench.redis import cluster, jobs, replication
+from lab.bench.redis import cluster, jobs, replication, stored_data
 from lab.bench.redis import rows as redis
+from lab.bench.redis.datasets import DATASETS
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
 from lab.processes.peer import running
 
@@ -131,3 +132,18 @@ def test_replication_is_measured_and_judged(monkeypatch):
     monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
     report = "\n".join(replication.run(1, 800, 100, lambda _: None))
     assert "kept >=0.55" in report and "start <=6 of redis-server" in report
+
+
+@pytest.mark.slow
+def test_each_dataset_is_written_saved_and_loaded_again(monkeypatch):
+    monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
+    report = "\n".join(stored_data.run(stored_data.ROWS, 1, lambda _: None, share=0.002))
+    assert report.count("| 100 hashes with six fields") == len(stored_data.STEPS)
+    assert "snapshot <=2 of redis-server" in report and "source <=0.3 s" in report
+
+
+@pytest.mark.slow
+def test_our_server_keeps_an_applications_data_through_both_kinds_of_start():
+    """The benchmark compares DEBUG DIGEST after each start.  There are enough keys for the fast paths."""
+    requests = [each for dataset in DATASETS.values() for each in stored_data.requests_of(dataset, 0.02)[1]]
+    assert stored_data.store_and_load(OURS.start, requests).keys() == stored_data.STEPS.keys()
