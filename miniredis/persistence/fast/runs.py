@@ -25,7 +25,7 @@ WINDOW_BYTES = 8192  # of the file in one run
 UNPACKED_MAX = 2 * WINDOW_BYTES
 """A run ends when its compressed strings have grown to this size, so that no step takes long."""
 STRINGS_MAX = 64
-"""A run gains little on a collection of more single strings, and would read them in vain if they go past its end."""
+"""A run gains little on a collection of more single strings.  If they went past its end, they would be read twice."""
 
 Annotation = tuple[int | None, int | None, int | None]
 """When a key expires, its idle seconds, and its frequency."""
