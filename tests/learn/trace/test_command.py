@@ -89,6 +89,8 @@ def test_a_reader_steps_through_the_page_and_searches_it(traced):
         assert page.locator("img").count() == 0
         assert page.locator(".call[open] .chapter").first.inner_text() == "chapter 1"
         page.keyboard.press("ArrowRight")
+        if page.inner_text("aside h2") == "timer":  # it was due in the same turn, and so its step has done the write
+            page.keyboard.press("ArrowRight")
         assert page.inner_text("aside h2").startswith("write")
 
         page.keyboard.press("/")
