@@ -30,13 +30,18 @@ class Benchmarks(Group):
 
     def invoke(self, ctx: click.Context) -> Any:
         from lab.processes.child import ChildError
-        from lab.processes.peer import PeerMissing
+        from lab.processes.peer import PeerMissing, how_to_get
         from mini_infra.testing import ServerError
 
         try:
             return super().invoke(ctx)
         except (ChildError, PeerMissing, ServerError, OSError) as error:
             raise click.ClickException(str(error)) from None
+        except ModuleNotFoundError as error:
+            if error.name != "redis":
+                raise
+            advice = how_to_get("setup", "pip install redis")
+            raise click.ClickException(f"this benchmark needs the client redis-py; {advice}") from None
 
 
 def note(text: str) -> None:

@@ -1,6 +1,7 @@
 """The benchmark measures what it says; its own figures are not judged here."""
 
 import json
+import sys
 
 import pytest
 from click.testing import CliRunner
@@ -147,3 +148,12 @@ def test_our_server_keeps_an_applications_data_through_both_kinds_of_start():
     """The benchmark compares DEBUG DIGEST after each start.  There are enough keys for the fast paths."""
     requests = [each for dataset in DATASETS.values() for each in stored_data.requests_of(dataset, 0.02)[1]]
     assert stored_data.store_and_load(OURS.start, requests).keys() == stored_data.STEPS.keys()
+
+
+def test_a_benchmark_without_its_client_library_says_how_to_get_it(monkeypatch):
+    monkeypatch.setitem(sys.modules, "redis", None)
+    monkeypatch.delitem(sys.modules, "lab.bench.redis.replication")
+    monkeypatch.delattr("lab.bench.redis.replication")
+    result = CliRunner().invoke(main, ["bench", "redis-replication"])
+    assert result.exit_code == 1
+    assert "this benchmark needs the client redis-py" in result.output
