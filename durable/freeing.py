@@ -6,7 +6,7 @@ That takes milliseconds for a segment of 16 MB, and no client is served meanwhil
 The kernel frees nothing while the file is still open.  So the file is opened before it loses its name, and a thread
 closes it afterwards.  The caller sees no difference: the name is gone at once, and only the room comes a little later.
 
-Source: Linux `man 2 unlink`; Redis 7.2 `replication.c`, bg_unlink.
+Source: Linux `man 2 unlink`; Redis `replication.c`, bg_unlink.
 """
 
 import os

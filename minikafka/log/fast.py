@@ -7,7 +7,8 @@ The plain path builds an object for each record, and makes a call for each of it
 in one loop, and builds nothing.  It reports no error: it leaves a batch with any fault to the plain path.
 
 A length is a zigzag varint (records/varint.py).  If the bits 0x81 of its first byte are zero, it has only that byte, and
-is not negative.  If they are 0x80, it is not negative and has more bytes.
+is not negative.  If they are 0x80, it is not negative and has more bytes.  A length of two bytes is then
+`(low >> 1) - 0x40 + (high << 6)`, where 0x40 is the shifted bit that announced the second byte.
 """
 
 from minikafka.records.batch import HEADER_SIZE, Batch, Buffer
@@ -70,12 +71,12 @@ def _timestamp_deltas(data: bytes, count: int, needs_keys: bool) -> set[int] | N
             at = _after_bytes(data, at, may_be_null=False)
         low, high = data[at], data[at + 1]
         if low & 0x81 == 0x80 and high < 0x80:
-            at += (low >> 1) - 0x3E + (high << 6)
+            at += (low >> 1) - (0x40 - 2) + (high << 6)  # the value, and the two bytes of its length
         elif not low & 0x81:
             at += 1 + (low >> 1)
         else:
             at = _after_bytes(data, at, may_be_null=True)
-        # The headers.  Their names must be UTF-8.
+        # The headers.  Their names must be UTF-8, and only ASCII is accepted here.
         headers = data[at]
         at += 1
         if headers & 0x81:

@@ -154,7 +154,8 @@ class RdbReader:
 
         runs  many plain keys may come as one `Strings`, which is faster than an `Entry` for each
         """
-        source, limits = self.source, self.limits
+        source = self.source
+        limits = self.limits
         self._read_header()
         database = 0
         repairs: list[str] = []

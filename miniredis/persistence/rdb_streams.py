@@ -111,7 +111,8 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
     stream = Stream()
     newest_id = 0
     for _ in range(source.length()):
-        id_bytes, data = source.string(), source.string()
+        id_bytes = source.string()
+        data = source.string()
         block = fast_streams.read_block(id_bytes, data, newest_id) if source.fast_paths else None
         if block is None:
             block = _read_block(id_bytes, data, newest_id)

@@ -65,7 +65,7 @@ class Encoding(NamedTuple):
         )
 
     def string(self, text: bytes | bytearray) -> bytes:
-        """Return `text` as a string of the file.  A loop over many short texts saves this call, and uses `string`."""
+        """Return `text` as a string of the file.  A loop over many texts calls rdb_strings.py itself, which is faster."""
         return string(text, self.compress, self.fast_paths)
 
     def listpack(self, values: Iterable[bytes]) -> bytes:

@@ -23,7 +23,8 @@ LongDouble = tuple[int, int]
 
 def add_floats(number: bytes, increment: bytes) -> bytes:
     """Return the sum as Redis computes it, and prints it: with 17 decimals, but without trailing zeros."""
-    one, other = _long_double(number), _long_double(increment)
+    one = _long_double(number)
+    other = _long_double(increment)
     if one is None or other is None or _overflows(total := _add(one, other)):
         raise RedisError("ERR increment would produce NaN or Infinity")
     mantissa, exponent = total
@@ -57,8 +58,11 @@ def _long_double(text: bytes) -> LongDouble | None:
 
 
 def _add(one: LongDouble, other: LongDouble) -> LongDouble:
-    least = min(one[1], other[1])
-    exact = (one[0] << one[1] - least) + (other[0] << other[1] - least)
+    """Return the rounded sum.  The mantissas are first shifted to the same exponent."""
+    one_mantissa, one_exponent = one
+    other_mantissa, other_exponent = other
+    least = min(one_exponent, other_exponent)
+    exact = (one_mantissa << (one_exponent - least)) + (other_mantissa << (other_exponent - least))
     mantissa, exponent = _rounded(exact, 1)
     return mantissa, exponent + least
 

@@ -75,7 +75,8 @@ class Window:
         return self.data[start:end]
 
     def string(self) -> bytes:
-        data, start = self.data, self.at + 1
+        data = self.data
+        start = self.at + 1
         first = data[start - 1]
         if first < 0x40:
             self.at = end = start + first
@@ -88,7 +89,8 @@ class Window:
             return b"%d" % int.from_bytes(self.take(1 << (first - rdb.INT8)), "little", signed=True)
         if first != rdb.LZF:
             raise Unusual
-        packed_size, size = self.length(), self.length()
+        packed_size = self.length()
+        size = self.length()
         self.room -= size
         if self.room < 0:
             raise Unusual

@@ -25,7 +25,8 @@ PART_LIMIT = 1 << 62  # below it, no sum or difference of the parts of two ids o
 def listpack_of(block: Block) -> bytes | None:
     """Return the listpack of a block that is not empty."""
     ids, entries = block.read()
-    names, rows = block.names, len(ids)
+    names = block.names
+    rows = len(ids)
     # An entry is stored as its reply: four lines, and then a header and a word for each name and each value.
     lines = b"".join(entries).split(b"\r\n")
     height = 4 + 4 * len(names)
@@ -34,6 +35,7 @@ def listpack_of(block: Block) -> bytes | None:
         return None
     if any(set(lines[5 + 4 * index :: height]) != {name} for index, name in enumerate(names)):
         return None
+    # An id is written as its differences to the block's first id.
     first_ms, first_sequence = split_id(block.first_id)
     ms = [(entry_id >> SEQUENCE_BITS) - first_ms for entry_id in ids]
     sequences = [(entry_id & PART_MAX) - first_sequence for entry_id in ids]
@@ -55,11 +57,13 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
     """Return the block in the listpack `data`.  Its ids must be greater than `previous_id`."""
     try:
         elements = listpack.decode(data)
-        rows, name_count = int(elements[0]), int(elements[2])
+        rows = int(elements[0])
+        name_count = int(elements[2])
     except (Damaged, IndexError, ValueError):
         return None
     # Check the header, and the two columns that are the same in every row.
-    names, table = elements[3 : 3 + name_count], elements[4 + name_count :]
+    names = elements[3 : 3 + name_count]
+    table = elements[4 + name_count :]
     width = name_count + 4
     if len(id_bytes) != ID_BYTES or rows < 1 or name_count < 1 or len(table) != rows * width:
         return None
@@ -70,12 +74,14 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
     # The ids must ascend.
     first_id = int.from_bytes(id_bytes)
     first_ms, first_sequence = split_id(first_id)
-    ms, sequences = _id_parts(first_ms, table[1::width]), _id_parts(first_sequence, table[2::width])
+    ms = _id_parts(first_ms, table[1::width])
+    sequences = _id_parts(first_sequence, table[2::width])
     if ms is None or sequences is None:
         return None
     ids = [each_ms << SEQUENCE_BITS | sequence for each_ms, sequence in zip(ms, sequences, strict=True)]
     if not previous_id < first_id <= ids[0] or not all(map(lt, ids, ids[1:])):
         return None
+    # Build the entries from the columns.
     id_texts = [b"%d-%d" % parts for parts in zip(ms, sequences, strict=True)]
     columns = [id_texts, *(table[3 + index :: width] for index in range(name_count))]
     block = Block(first_id, tuple(names))
@@ -93,8 +99,7 @@ def _id_parts(first: int, column: list[bytes]) -> list[int] | None:
 def _replies(names: list[bytes], columns: list[list[bytes]]) -> list[bytes]:
     """Return each row as `encode_entry` does.  The first column has the ids, and the others the values for `names`."""
     word = b"$%d\r\n%b\r\n"  # takes a length and a text
-    template = b"*2\r\n" + word + b"*%d\r\n" % (2 * len(names))
-    for name in names:
-        template += (word % (len(name), name)).replace(b"%", b"%%") + word
+    fields = [(word % (len(name), name)).replace(b"%", b"%%") + word for name in names]
+    template = b"".join([b"*2\r\n", word, b"*%d\r\n" % (2 * len(names)), *fields])
     arguments = [part for column in columns for part in (map(len, column), column)]
     return [template % row for row in zip(*arguments, strict=True)]
