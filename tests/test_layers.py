@@ -133,6 +133,8 @@ MEETS_THE_MACHINE = {
     "ratelimit/stores/call_queue.py",  # a thread waits for a connection of redis-py's pool
     "ratelimit/limiter.py",  # a library's way to wait, when nothing else is handed in
     "ratelimit/stores/shards.py",  # locks: its callers may be threads
+    "ratelimit/stores/redis_link.py",  # the same
+    "ratelimit/idempotency/memory_store.py",  # the same
     "ratelimit/config/watched_file.py",  # the file of rules
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket

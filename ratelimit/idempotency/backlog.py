@@ -37,11 +37,14 @@ class Backlog:
     async def _work(self) -> None:
         now = asyncio.get_running_loop().time
         while self._operations:
-            operation, until = self._operations[0]
+            oldest = self._operations[0]
+            operation, until = oldest
             try:
                 if now() < until:
                     await operation()
             except StoreUnavailable:
                 await asyncio.sleep(PAUSE_S)
-            else:
+                continue
+            # The task of another loop may have done the same operation meanwhile.
+            if self._operations and self._operations[0] is oldest:
                 self._operations.popleft()

@@ -7,6 +7,7 @@ again.  A key whose lease still runs is never evicted.  If the store is full of 
 
 from collections import OrderedDict
 from collections.abc import Callable
+from threading import RLock
 
 from . import record as states
 from .record import Claim, Outcome, Record, State
@@ -15,9 +16,12 @@ from .store import StoreUnavailable
 SWEPT_AT_ONCE = 64
 """One operation drops at most this many expired records of each kind, so that it never takes long."""
 
+_CHANGING = RLock()
+"""Makes each operation atomic among threads.  It is not an attribute, so that a store can be copied."""
+
 
 class MemoryStore:
-    """A Store for one event loop.  `now_ms` must be a wall clock, because fences are derived from it."""
+    """A Store for the threads of one process.  `now_ms` must be a wall clock, because fences are derived from it."""
 
     def __init__(
         self,
@@ -36,35 +40,40 @@ class MemoryStore:
 
     async def begin(self, name: str, claim: Claim, takeover: bool) -> Outcome:
         """Apply `record.begin`.  Raises StoreUnavailable if the store is full of held keys."""
-        now_ms = self.now_ms()
-        record = self._load(name, now_ms)
-        if record is None:
-            self._refuse_when_full(takeover, now_ms)
-        return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)
+        with _CHANGING:
+            now_ms = self.now_ms()
+            record = self._load(name, now_ms)
+            if record is None:
+                self._refuse_when_full(takeover, now_ms)
+            return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)
 
     async def renew(self, name: str, claim: Claim) -> Outcome:
         """Apply `record.renew`."""
-        now_ms = self.now_ms()
-        record = self._load(name, now_ms)
-        return self._save(name, record, *states.renew(record, claim, now_ms), now_ms)
+        with _CHANGING:
+            now_ms = self.now_ms()
+            record = self._load(name, now_ms)
+            return self._save(name, record, *states.renew(record, claim, now_ms), now_ms)
 
     async def complete(self, name: str, claim: Claim, answer: bytes) -> Outcome:
         """Apply `record.complete`."""
-        now_ms = self.now_ms()
-        record = self._load(name, now_ms)
-        return self._save(name, record, *states.complete(record, claim, answer, now_ms), now_ms)
+        with _CHANGING:
+            now_ms = self.now_ms()
+            record = self._load(name, now_ms)
+            return self._save(name, record, *states.complete(record, claim, answer, now_ms), now_ms)
 
     async def release(self, name: str, claim: Claim) -> Outcome:
         """Apply `record.release`."""
-        now_ms = self.now_ms()
-        record = self._load(name, now_ms)
-        return self._save(name, record, *states.release(record, claim), now_ms)
+        with _CHANGING:
+            now_ms = self.now_ms()
+            record = self._load(name, now_ms)
+            return self._save(name, record, *states.release(record, claim), now_ms)
 
     async def forget(self, name: str) -> bool:
         """Drop a key in any state, and return whether it existed.  This is for an operator who knows the outcome."""
-        known = self._load(name, self.now_ms()) is not None
-        self._drop(name)
-        return known
+        with _CHANGING:
+            known = self._load(name, self.now_ms()) is not None
+            self._drop(name)
+            return known
 
     def _load(self, name: str, now_ms: int) -> Record | None:
         for records in (self._held, self._finished):

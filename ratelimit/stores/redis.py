@@ -70,6 +70,8 @@ EACH_AT_ONCE = 32
 """The most hits in one script.  Batching lowers the work per hit, but other clients wait while the script runs."""
 
 Caller = asyncio.Future[list[Decision]]
+Batch = list[tuple[str, bytes, bytes, Caller]]
+"""The hits of one turn of a loop, each with its algorithm, key, arguments and caller."""
 
 
 class RedisStore:
@@ -109,7 +111,7 @@ class RedisStore:
         self.link = link
         self.nodes = Nodes(link, self.prefix)
         self.asking = 0  # callers whose script is under way
-        self._gathered: list[tuple[str, bytes, bytes, Caller]] = []  # algorithm, key, arguments, caller
+        self._gathered: dict[asyncio.AbstractEventLoop, Batch] = {}
         self._copies: dict[int, RedisStore] = {}  # by their timeouts
 
     @property
@@ -143,9 +145,9 @@ class RedisStore:
             # Single asks that come while Redis is busy share one call of the script.
             if len(asks) == 1 and now_ms is None and not cluster and asks[0].limit.rate:
                 link = self.link.here()
-                if link.idle or link is not self.link:
+                if link.idle:
                     return await self._evaluate(asks, None, "hit")
-                return await self._gather(asks[0])
+                return await self._gather(asks[0], link)
             if closed(asks):  # a rate of 0 denies the request, so the other limits are only read
                 others = await self.peek([ask for ask in asks if ask.limit.rate], now_ms)
                 return with_closed(asks, others)
@@ -279,25 +281,28 @@ class RedisStore:
         Evaluation(self, command, (caller,), link)  # it sends itself, and the link keeps it until the reply
         return caller
 
-    def _gather(self, ask: Ask) -> Caller:
-        """Add `ask` to this turn's batch, and return the future of its decision.  Raises CostTooHigh."""
+    def _gather(self, ask: Ask, link: RedisLink) -> Caller:
+        """Add `ask` to this turn's batch for `link`, and return the future of its decision.  Raises CostTooHigh."""
         key, limit_arguments = named(self.prefix, ask)
-        caller: Caller = asyncio.get_running_loop().create_future()
-        if self.asking + len(self._gathered) >= self.link.waiting_max:
-            text = f"Redis at {self.link.address}: {self.asking} hits wait already"
+        loop = asyncio.get_running_loop()
+        caller: Caller = loop.create_future()
+        batch = self._gathered.get(loop, [])
+        if self.asking + len(batch) >= link.waiting_max:
+            text = f"Redis at {link.address}: {self.asking} hits wait already"
             caller.set_exception(StoreUnavailable(text, cause="own limit"))
             return caller
-        if not self._gathered:
-            self.link.before_next_write(self._send_gathered)
-        self._gathered.append((ask.limit.algorithm, key, limit_arguments, caller))
-        if len(self._gathered) >= EACH_AT_ONCE:
+        if not batch:
+            self._gathered[loop] = batch
+            link.before_next_write(self._send_gathered)
+        batch.append((ask.limit.algorithm, key, limit_arguments, caller))
+        if len(batch) >= EACH_AT_ONCE:
             self._send_gathered()
-            self.link.flush()
+            link.flush()
         return caller
 
     def _send_gathered(self) -> None:
-        gathered = [asked for asked in self._gathered if not asked[3].done()]  # the others have given up already
-        self._gathered = []
+        batch = self._gathered.pop(asyncio.get_running_loop(), [])
+        gathered = [asked for asked in batch if not asked[3].done()]  # the others have given up already
         if not gathered:
             return
         now_ms = self._time_ms(None)

@@ -128,15 +128,15 @@ class Nodes:
         if link is None:
             host, _, port = endpoint.rpartition(":")  # without a host, the first node's host is used
             address = replace(self.first.address, host=host or self.first.address.host, port=int(port), path=None)
-            link = self._nodes[endpoint] = self.first.like(address)
+            link = self._nodes.setdefault(endpoint, self.first.like(address))  # another thread may be first
         if kind == "MOVED":
             self._slots[int(slot)] = link
         return link
 
     def forget(self, link: object) -> None:
         """Forget the slots of a node, so that the other nodes are asked about them."""
-        if self._slots:
-            self._slots = {slot: one for slot, one in self._slots.items() if one is not link}
+        known = self._slots.copy()  # another thread may add a slot meanwhile
+        self._slots = {slot: one for slot, one in known.items() if one is not link}
 
     async def close(self) -> None:
         """Close the links to all nodes."""

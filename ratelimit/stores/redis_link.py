@@ -17,7 +17,8 @@ A hit must not be counted twice, so the caller needs to know what happened to a 
     refused         an error reply, as ReplyError: redis.py knows what each means
 
 A connection belongs to the event loop that created it.  So `here` gives each loop its own: a second `asyncio.run`, a
-test client with a loop for each test, or a thread with its own loop.
+test client with a loop for each test, or a thread with its own loop.  A link is taken from its loop only when no other
+thread is expected to run that loop again.  So sending and receiving need no lock.
 
 Deadlines pass in the order of the commands, so one timer for the oldest command is enough.  If a server answers nothing
 for `SILENCE_TIMES` the timeout, the link reconnects, since a connection to a machine without power looks healthy for
@@ -30,6 +31,7 @@ pipelines on request only.  Next: redis.py, the decisions that travel here.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -51,6 +53,9 @@ SILENCE_TIMES, SILENCE_S_MIN = 4, 1.0
 TICK_S, ROUNDING_S = 0.001, 1e-6
 FIRST_S = 1.0
 """How long hits wait for the first connection of a loop."""
+
+_ASSIGNING = threading.RLock()
+"""Held while links change their loops.  Each loop needs it once, so all links can share it."""
 
 
 class StoreUnavailable(ConnectionError):
@@ -101,18 +106,19 @@ class RedisLink:
         self._silence_s = max(SILENCE_S_MIN, SILENCE_TIMES * self._timeout_s)
         self._random, self._create_connection = random or Random(), dial
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None  # the one in which that loop has got this link
         self._connection: Connection | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._first: asyncio.Future[None] | None = None  # done when this loop's first attempt to connect has ended
         self._first_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
-        self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # links of other loops that run now
+        self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # the copies for other loops
         # Oldest first; the last len(_unsent) of them have not left yet.
         self._waiting: deque[tuple[Waiter, float]] = deque()
         self._unsent: list[bytes] = []
         self._before_write: list[Callable[[], None]] = []
-        self._write_is_due = False
+        self._due_write: asyncio.Handle | None = None
         self._heard_at, self._backoff_s = 0.0, BACKOFF_S[0]
         self._step_ends_at = inf  # the timer fires by this time of the loop, unless the process pauses
         self._paused_s = 0.0  # the sum of all pauses
@@ -120,23 +126,69 @@ class RedisLink:
     def here(self) -> RedisLink:
         """Return the link for the running loop: this one, or a copy while another loop uses this one."""
         loop = asyncio.get_running_loop()
-        return self if loop is self._loop else self._link_for_loop(loop)
-
-    def _link_for_loop(self, loop: asyncio.AbstractEventLoop) -> RedisLink:
-        for ended in [one for one in self._elsewhere if not one.is_running()]:
-            self._elsewhere.pop(ended)._detach_from_loop()
-        if loop in self._elsewhere:
-            return self._elsewhere[loop]
-        if self._loop is None or not self._loop.is_running():
-            self._detach_from_loop()
-            self._loop = loop
+        if loop is self._loop:
             return self
-        link = self.like(self.address)
-        link._loop, link._closed = loop, self._closed
-        link.probes = self.probes
-        link.redirections = self.redirections
-        self._elsewhere[loop] = link
-        return link
+        return self._elsewhere.get(loop) or self._assign_link(loop)
+
+    def _assign_link(self, loop: asyncio.AbstractEventLoop) -> RedisLink:
+        """Give a link to a loop that has none: this one if it is free, or else a new copy."""
+        with _ASSIGNING:
+            self._free_abandoned_links()
+            if self._loop is None:
+                self._attach_to(loop)
+                return self
+            link = self.like(self.address)
+            link._closed = self._closed
+            link.probes = self.probes
+            link.redirections = self.redirections
+            link._attach_to(loop)
+            self._elsewhere[loop] = link
+            return link
+
+    def _attach_to(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._thread = threading.current_thread()
+        self._loop = loop
+
+    def _free_abandoned_links(self) -> None:
+        """Detach this link and its copies from the loops that have ended.  The caller holds the lock."""
+        for loop, link in list(self._elsewhere.items()):
+            if link._is_abandoned():
+                del self._elsewhere[loop]
+                link._detach_from_loop()
+        if self._is_abandoned():
+            self._detach_from_loop()
+
+    def _is_abandoned(self) -> bool:
+        """Return whether this link's loop has stopped, and its thread cannot start it again at this moment.
+
+        It is not enough that the loop does not run.  A loop stands still between two calls of `run_until_complete`, and
+        several times near the end of `asyncio.run`.
+        """
+        if self._loop is None or self._thread is None or self._loop.is_running():
+            return False
+        return self._loop.is_closed() or self._thread is threading.current_thread() or not self._thread.is_alive()
+
+    def _detach_from_loop(self) -> None:
+        """End all that this link does on a loop that has stopped.  If that loop runs again, its calls have failed."""
+        loop = self._event_loop()
+        # A closed loop refuses to schedule anything, with a RuntimeError.  Its socket closes when it is collected.
+        for scheduled in (self._timer, self._dialling, self._due_write):
+            if scheduled is not None:
+                with suppress(RuntimeError):
+                    scheduled.cancel()
+        if self._connection is not None:
+            with suppress(RuntimeError, OSError):
+                self._connection.transport.abort()
+        while self._waiting:
+            with suppress(RuntimeError):
+                self._fail(1, "its event loop has stopped", sent=len(self._waiting) > len(self._unsent))
+        for callback in self._before_write:
+            with suppress(RuntimeError):
+                loop.call_soon(callback)
+        self._loop = self._connection = self._dialling = self._timer = self._due_write = self._first = None
+        self._step_ends_at = inf
+        self._unsent.clear()
+        self._before_write.clear()
 
     def like(self, address: RedisAddress, timeout_ms: int | None = None) -> RedisLink:
         """Return a link to another address with the same options, or with another timeout."""
@@ -147,18 +199,6 @@ class RedisLink:
             random=self._random,
             dial=self._create_connection,
         )
-
-    def _detach_from_loop(self) -> None:
-        """Forget all that belongs to a loop that has stopped.  Nobody waits there, and no clean close is possible."""
-        if self._connection is not None:
-            with suppress(RuntimeError, OSError):  # the loop is closed: the socket closes when it is collected
-                self._connection.transport.abort()
-        self._connection = self._dialling = self._timer = self._first = None
-        self._step_ends_at = inf
-        self._waiting.clear()
-        self._unsent.clear()
-        self._before_write.clear()
-        self._write_is_due = False
 
     @property
     def connected(self) -> bool:
@@ -206,21 +246,20 @@ class RedisLink:
         self._unsent.append(packed)
         if self._connection is None:
             self._begin_dialling()
-        elif not self._write_is_due:
-            self._write_is_due = True
-            loop.call_soon(self._write)
+        elif self._due_write is None:
+            self._due_write = loop.call_soon(self._write)
 
     def before_next_write(self, callback: Callable[[], None]) -> None:
         """Call `callback` at the end of this turn of the loop, before the queued commands are sent."""
         self._before_write.append(callback)
-        if not self._write_is_due:
-            self._write_is_due = True
-            self._event_loop().call_soon(self._write)
+        if self._due_write is None:
+            self._due_write = self._event_loop().call_soon(self._write)
 
     def _event_loop(self) -> asyncio.AbstractEventLoop:
         """Return the event loop of this link, which is the one that has used it first."""
         if self._loop is None:
-            self._loop = asyncio.get_running_loop()
+            self._attach_to(asyncio.get_running_loop())
+        assert self._loop is not None
         return self._loop
 
     async def connect(self, timeout_ms: int | None = None) -> None:
@@ -251,20 +290,30 @@ class RedisLink:
                 await asyncio.wait([link._first])
 
     async def close(self) -> None:
-        """Close the link.  All waiting calls fail."""
-        self._closed = True
-        for link in self._elsewhere.values():
-            link._closed = True
-        if self._loop is not None and self._loop is not asyncio.get_running_loop():
-            if not self._loop.is_running():
-                self._detach_from_loop()
+        """Close the link and its copies.  All waiting calls fail."""
+        with _ASSIGNING:
+            self._free_abandoned_links()
+            links = {link._loop: link for link in (self, *self._elsewhere.values())}
+            for link in links.values():
+                link._closed = True
+        own_link = links.pop(asyncio.get_running_loop(), None)
+        for loop, link in links.items():
+            if loop is not None:
+                with suppress(RuntimeError):  # the loop was closed meanwhile
+                    loop.call_soon_threadsafe(link._disconnect)
+        if own_link is not None:
+            dialling = own_link._dialling
+            own_link._disconnect()
+            if dialling is not None:
+                await asyncio.gather(dialling, return_exceptions=True)
+
+    def _disconnect(self) -> None:
+        """End the connection and the calls of a closed link.  This must run on the link's own loop."""
+        if self._loop is not asyncio.get_running_loop():  # it was detached meanwhile
             return
         if self._dialling is not None:
             self._dialling.cancel()
-            await asyncio.gather(self._dialling, return_exceptions=True)
-        if self._connection is not None:
-            self._connection.transport.abort()
-        self.lost(self._connection, "the link was closed")
+        self.redial("the link was closed")
         self._fail(len(self._waiting), "the link was closed", sent=False)
         self._unsent.clear()
         if self._timer is not None:
@@ -284,7 +333,7 @@ class RedisLink:
             called, self._before_write = self._before_write, []
             for callback in called:
                 callback()
-        self._write_is_due = False
+        self._due_write = None
         self.flush()
 
     def flush(self) -> None:
@@ -393,6 +442,7 @@ class RedisLink:
             self._first.set_result(None)
 
     async def _dial(self) -> None:
+        task = asyncio.current_task()
         try:
             while not self._closed:
                 try:
@@ -411,7 +461,7 @@ class RedisLink:
                 await asyncio.sleep(self._backoff_s * self._random.uniform(0.5, 1.0))
                 self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
         finally:
-            if self._loop is asyncio.get_running_loop():  # else the link has left this loop
+            if self._dialling is task:  # else the link has left this loop
                 self._dialling = None
 
     async def _resolve_host(self) -> None:
