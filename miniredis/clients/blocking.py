@@ -49,6 +49,7 @@ class Wait:
     refused_reply  the reply inside EXEC and scripts, if it differs from `timeout_reply`
     arguments      the arguments with which the command is run again, if they are not those of the request
     needs_keys     the command is also run again if a key is removed or changes its type, so that it can fail
+    spent_us       how long the command ran before the wait; only that time counts in INFO and the slow log
     """
 
     keys: tuple[bytes, ...] | list[bytes]
@@ -58,6 +59,7 @@ class Wait:
     refused_reply: Any = UNSET
     arguments: Request | None = None
     needs_keys: bool = False
+    spent_us: int = 0
 
     def final_reply(self) -> Any:
         """Return the reply of a wait that ends without running its command again, as by a timeout."""
@@ -173,7 +175,7 @@ class Waiting:
         return True
 
     def _end(self, session: Session, blocked: Blocked, reply: Any) -> None:
-        session.count(blocked.command, blocked.request, 0, reply)
+        session.count(blocked.command, blocked.request, blocked.wait.spent_us, reply)
         session.unblock(reply)
 
     def fulfil(self, session: Session, wait: Wait) -> None:
@@ -236,7 +238,8 @@ class Waiting:
         if isinstance(reply, Wait):
             return
         self.leave(session)
-        session.count(blocked.command, blocked.request, engine.clock.monotonic_us() - started, reply)
+        spent_us = blocked.wait.spent_us + engine.clock.monotonic_us() - started
+        session.count(blocked.command, blocked.request, spent_us, reply)
         session.unblock(reply)
 
     def _hold(self, session: Session) -> None:

@@ -1,5 +1,8 @@
 """SLOWLOG, LATENCY, MEMORY: what the server notices about itself."""
 
+import pytest
+
+from miniredis.clients.blocking import Wait
 from miniredis.monitoring.latency import ago, sparkline
 from miniredis.monitoring.stats import CommandStats, Rates, Stats, rough
 from tests.miniredis.engine_fixtures import Redis
@@ -29,6 +32,26 @@ def test_the_slow_log_records_the_command_and_its_client(monkeypatch):
         b"+OK\r\n",
         b":0\r\n",
     )
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+@pytest.mark.parametrize("is_served", [True, False])
+def test_the_time_before_a_wait_counts_and_the_wait_does_not(monkeypatch, fast_paths, is_served):
+    """MIGRATE does most of its work before it waits."""
+    redis = Redis(fast_paths=fast_paths)
+    create_wait = Wait.__init__
+
+    def slowly(*arguments, **options):
+        redis.clock.us += 20_000
+        create_wait(*arguments, **options)
+
+    monkeypatch.setattr(Wait, "__init__", slowly)
+    redis("BLPOP", "k", 1, client=redis.connect())
+    redis.advance(500)
+    if is_served:
+        redis("RPUSH", "k", 1)
+    redis.advance(1000)
+    assert [entry.spent_us for entry in redis.engine.slowlog.entries] == [20_000]
 
 
 def test_a_command_of_a_script_has_no_address():
