@@ -4,7 +4,6 @@ That type has a mantissa of 64 bits, and Python has none like it.  So a number i
 is rounded to 64 bits as the hardware would round it.
 """
 
-import math
 from decimal import Decimal
 from fractions import Fraction
 
@@ -36,25 +35,35 @@ def add_floats(number: bytes, increment: bytes) -> bytes:
 
 def _long_double(text: bytes) -> LongDouble | None:
     """Parse a number as C's strtold does.  Return None for an infinity.  Raises NotAFloat."""
-    approximate = parse_float(text) if len(text) < LONG_DOUBLE_TEXT_MAX else None
-    if approximate is None:
+    if len(text) >= LONG_DOUBLE_TEXT_MAX or parse_float(text) is None:
         raise NotAFloat
     lower = text.decode().lower()
     if "inf" in lower:
         return None
-    if "x" in lower:
-        if math.isinf(approximate):
-            raise NotAFloat
-        return _rounded(*approximate.as_integer_ratio())
-    digits, _, power = lower.partition("e")
-    if power and abs(Decimal(power)) > 2 * LONG_DOUBLE_TEXT_MAX:  # far out of range, so do not compute the huge power
-        if digits.strip("+-0."):
-            raise NotAFloat
-        return 0, 0
-    number = _rounded(*Decimal(lower).as_integer_ratio())
+    number = _hexadecimal(lower) if "x" in lower else _decimal(lower)
     if _overflows(number) or _underflows(number):
         raise NotAFloat
     return number
+
+
+def _decimal(text: str) -> LongDouble:
+    """Parse a number such as `1.5e3`.  Raises NotAFloat if it is far out of range."""
+    digits, _, power = text.partition("e")
+    if power and abs(Decimal(power)) > 2 * LONG_DOUBLE_TEXT_MAX:  # do not compute the huge power
+        if digits.strip("+-0."):
+            raise NotAFloat
+        return 0, 0
+    return _rounded(*Decimal(text).as_integer_ratio())
+
+
+def _hexadecimal(text: str) -> LongDouble:
+    """Parse a number such as `0x1.8p3`, in which `p` begins a power of two."""
+    digits, _, power = text.partition("p")
+    whole, _, fraction = digits.partition(".")
+    mantissa, exponent = _rounded(int(whole + fraction, 16), 16 ** len(fraction))
+    if not mantissa:
+        return 0, 0
+    return mantissa, exponent + int(Decimal(power or 0))
 
 
 def _add(one: LongDouble, other: LongDouble) -> LongDouble:
@@ -74,7 +83,7 @@ def _overflows(number: LongDouble) -> bool:
 
 def _underflows(number: LongDouble) -> bool:
     mantissa, exponent = number
-    return mantissa != 0 and exponent <= POWER_MIN and abs(mantissa) <= 1 << POWER_MIN - exponent
+    return mantissa != 0 and (abs(mantissa) - 1).bit_length() + exponent <= POWER_MIN
 
 
 def _rounded(numerator: int, denominator: int) -> LongDouble:

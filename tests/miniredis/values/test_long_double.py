@@ -15,6 +15,9 @@ from miniredis.values.long_double import add_floats
         (b"0", b"-1e-30", b"0"),
         (b"0", b"3e-4951", b"0"),
         (b"0x1.8p3", b"88", b"100"),
+        (b"0x1p2000", b"-0x.8p2001", b"0"),
+        (b"0", b"0xffffffffffffffff", b"18446744073709551615"),
+        (b"1", b"0x0p99999999999999", b"1"),
         (b"0", b"1e" + b"0" * 4400 + b"2", b"100"),
         (b"18446744073709551616", b"1", b"18446744073709551616"),
         (b"18446744073709551616", b"3", b"18446744073709551620"),
@@ -30,7 +33,9 @@ def test_a_number_may_have_more_digits_than_python_converts_to_an_int():
     assert (total[:30], len(total)) == (b"111111111111111111110621397621", 4500)
 
 
-@pytest.mark.parametrize("increment", [b"0x1p99999", b"1.2e4932", b"1e-4951", b"1e99999", b"1e", b""])
+@pytest.mark.parametrize(
+    "increment", [b"0x1p99999", b"0x1p-99999999999999", b"0x1p-16446", b"1.2e4932", b"1e-4951", b"1e99999", b"1e", b""]
+)
 def test_a_number_out_of_range_is_not_a_float(increment):
     with pytest.raises(NotAFloat):
         add_floats(b"0", increment)
