@@ -182,7 +182,7 @@ class RedisLink:
         while self._waiting:
             with suppress(RuntimeError):
                 self._fail(1, "its event loop has stopped", sent=len(self._waiting) > len(self._unsent))
-        for callback in self._before_write:
+        for callback in self._before_write:  # they get a new link if their loop runs again
             with suppress(RuntimeError):
                 loop.call_soon(callback)
         self._loop = self._connection = self._dialling = self._timer = self._due_write = self._first = None
@@ -256,7 +256,7 @@ class RedisLink:
             self._due_write = self._event_loop().call_soon(self._write)
 
     def _event_loop(self) -> asyncio.AbstractEventLoop:
-        """Return the event loop of this link, which is the one that has used it first."""
+        """Return the event loop of this link, which is the running one if it has none yet."""
         if self._loop is None:
             self._attach_to(asyncio.get_running_loop())
         assert self._loop is not None
