@@ -54,6 +54,9 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
         ]
         if server == "raft":
             until(lambda: program.log.read_text().count("] follows") >= 2)
+        if server == "redis":  # replication is asynchronous, and a person types more slowly than a script
+            run("sh", "-c", lines[0])
+            until(lambda: "hello" in run("sh", "-c", lines[1]).stdout)
         type_them = partial(run, sys.executable if server == "rabbit" else "sh", "-c", "\n".join(lines))
         shown = type_them()
         if server == "dynamo" and expected[-1] not in shown.stdout:  # a call has timed out, so the read may be stale
