@@ -14,6 +14,7 @@ Blocking programs wait for a child with `wait_ready`, and programs on an event l
 
 import asyncio
 import os
+import random
 import signal
 import socket
 import subprocess
@@ -32,6 +33,8 @@ from serving.taken_ports import is_answered
 
 PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02
+BELOW_EPHEMERAL_PORTS = range(20_000, 32_768)  # by default, Linux gives clients the ports from 32768 on
+KERNEL_TRIES = 10
 ROOT = Path(__file__).resolve().parents[2]  # the folder of our packages
 
 
@@ -260,11 +263,19 @@ def reserved_port(sockets: ExitStack) -> int:
 
 
 def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
-    """Return the first of `count` consecutive free ports, from `preferred` on or anywhere for 0.  Raises ChildError."""
-    for _ in range(100):
-        first = free_port(preferred, host)
-        others = range(first + 1, min(first + count, 65536))
-        if all(free_port(port, host) == port and (preferred or _claim(port, host)) for port in others):
+    """Return the first of `count` consecutive free ports, from `preferred` on or anywhere for 0.  Raises ChildError.
+
+    After a burst of connections, every second ephemeral port is in TIME_WAIT.  So if the kernel's choices have no free
+    neighbours, the search goes on below its range.
+    """
+    for tries in range(100):
+        if preferred or tries < KERNEL_TRIES:
+            first = free_port(preferred, host)
+            unchecked = range(first + 1, min(first + count, 65536))
+        else:
+            first = random.SystemRandom().choice(BELOW_EPHEMERAL_PORTS)  # processes with the same seed must differ
+            unchecked = range(first, first + count)
+        if all(free_port(port, host) == port and (preferred or _claim(port, host)) for port in unchecked):
             return first
         preferred = first + 1 if preferred else 0
     raise ChildError(f"{host} has no {count} neighbouring ports free")

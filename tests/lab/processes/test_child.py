@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from lab.processes.child import Child, ChildError, free_port, free_ports, kept_for_a_server
+from lab.processes.child import Child, ChildError, _claim, free_port, free_ports, kept_for_a_server
 from tests.systems import only_linux, runs
 from tests.waiting import until
 
@@ -132,6 +132,19 @@ def test_clients_that_wait_for_a_server_do_not_end_the_hold_on_its_port():
             client.connect_ex(("127.0.0.1", port))
     with socket.socket() as other, pytest.raises(OSError, match="in use"):
         other.bind(("127.0.0.1", port))
+
+
+def test_a_cluster_gets_ports_although_closed_clients_hold_every_second_ephemeral_port(monkeypatch):
+    """Real connections would leave the machine in that state for a minute, so the test imitates it."""
+
+    def claim(port, host):
+        return (port < 32_768 or port % 2 == 1) and _claim(port, host)
+
+    monkeypatch.setattr("lab.processes.child._claim", claim)
+    first = free_ports(0, 6)
+    for port in range(first, first + 6):
+        assert not _claim(port, "127.0.0.1")
+        socket.create_server(("127.0.0.1", port)).close()
 
 
 def test_a_cluster_does_not_get_a_port_that_another_has_not_bound_yet(monkeypatch):
