@@ -85,7 +85,8 @@ def shares(page):
                 found[caption, title, other] = 1 / each if is_time else each
     for name, its_page, ours, theirs in BY_PROGRAM.get(page, []):
         table = {title: (caption, numbers) for caption, title, numbers in rows(its_page)}
-        (caption, our_numbers), (_, their_numbers) = table[ours], table[theirs]
+        caption, our_numbers = table[ours]
+        _, their_numbers = table[theirs]
         is_time = caption.startswith(("How many ms", "Milliseconds"))
         for column, number in our_numbers.items():
             each = number / their_numbers[column]
@@ -117,7 +118,8 @@ def test_a_line_has_the_usual_and_the_worst_share_of_all_pages(page):
 
 
 def test_latencies_and_starts_count():
-    redis, rabbit = shares("redis.md"), shares("rabbit.md")
+    redis = shares("redis.md")
+    rabbit = shares("rabbit.md")
     assert percentages(redis, "a start", "as a command") < percentages(redis, "-P 16, persistence off", "GET")
     assert percentages(rabbit, "Times", "an empty broker: start in ms")[0] > 100
     assert percentages(rabbit, "Times", "latency at 2,000 messages a second: p99 in ms")

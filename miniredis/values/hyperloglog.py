@@ -298,7 +298,8 @@ _XZERO = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
 def _measure(runs: bytes | bytearray) -> tuple[int, int]:
     """Return how many registers the whole runs in `runs` cover, and their bytes.  No loop in Python reads them."""
     parts = _XZERO.split(runs)
-    short, long = b"".join(parts[::2]), b"".join(parts[1::2])
+    short = b"".join(parts[::2])
+    long = b"".join(parts[1::2])
     long_count = len(long) // 2
     covered = sum(short.translate(_ONE_BYTE_RUN))
     # An XZERO run holds its length less one in 14 bits: six in its first byte, after the mark 0x40, and eight in its second.

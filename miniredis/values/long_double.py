@@ -103,8 +103,9 @@ def _times_power_of_two(numerator: int, denominator: int, power: int) -> tuple[i
 def _nearest(numerator: int, denominator: int) -> int:
     """Return the integer that is nearest to a fraction.  Of two that are equally near, it is the even one."""
     quotient, rest = divmod(numerator, denominator)
-    is_tie = 2 * rest == denominator
-    return quotient + (quotient % 2 if is_tie else 2 * rest > denominator)
+    if 2 * rest == denominator:
+        return quotient + quotient % 2
+    return quotient + 1 if 2 * rest > denominator else quotient
 
 
 # Former names

@@ -94,7 +94,7 @@ def test_threads_with_loops_of_their_own_share_the_limit(link):
     ("loops", "runs"), [(30, 1), (1, 30)], ids=["a loop for each request", "a loop for each thread"]
 )
 def test_threads_whose_loops_start_and_stop_get_every_decision(link, new_loop, loops, runs):
-    """That is how a threaded server or a task queue calls asynchronous code."""
+    """A threaded server or a task queue runs an event loop only for the time of one request."""
     limiter = AsyncLimiter("100 per day", RedisStore(link))
 
     async def request():
@@ -252,7 +252,9 @@ def test_of_threads_with_the_same_idempotency_key_one_executes():
 
 def test_a_backlog_that_two_loops_work_on_skips_no_operation(monkeypatch):
     monkeypatch.setattr("ratelimit.idempotency.backlog.PAUSE_S", 0)
-    backlog, done, failing_once = Backlog(), set(), {"b"}
+    backlog = Backlog()
+    done = set()
+    failing_once = {"b"}
 
     async def add(name):
         async def operation():

@@ -255,7 +255,7 @@ def through_a_client(kafka: Kafka, row: Row, topic: str, seconds: float, figures
 
     with a_topic(kafka, topic, row):
         settings = {"bootstrap.servers": kafka.bootstrap, "log_level": 0}
-        producer = library.Producer(settings | keyed.PRODUCER_SETTINGS if row.compacted else settings)
+        producer = library.Producer(settings | (keyed.PRODUCER_SETTINGS if row.compacted else {}))
         with closing(library.Consumer(settings | {"group.id": topic, "enable.auto.commit": False})) as consumer:
             for client in (producer, consumer):
                 client.list_topics(topic, CLIENT_DEADLINE_S)

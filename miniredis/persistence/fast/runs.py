@@ -43,14 +43,17 @@ class Unusual(Exception):
 
 
 class Window:
-    """The next bytes of a file.  Its methods raise IndexError at the end of these bytes, and Unusual or Damaged."""
+    """The next bytes of a file.  Its methods raise IndexError at the end of these bytes, and Unusual or Damaged.
+
+    It decodes lengths and strings as `Source` does.  But it takes nothing from the file, so a run can stop inside a key.
+    """
 
     __slots__ = ("at", "data", "room")
 
     def __init__(self, data: bytes) -> None:
         self.data = data
         self.at = 0
-        self.room = UNPACKED_MAX
+        self.room = UNPACKED_MAX  # bytes that may still be decompressed
 
     def byte(self) -> int:
         self.at += 1

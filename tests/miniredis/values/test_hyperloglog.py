@@ -125,7 +125,8 @@ def test_the_count_is_kept_until_it_is_stale():
 
 
 def test_a_walk_that_jumps_ahead_changes_the_same_bytes_as_one_from_the_start():
-    jumping, walking = bytearray(hyperloglog.NEW), bytearray(hyperloglog.NEW)
+    jumping = bytearray(hyperloglog.NEW)
+    walking = bytearray(hyperloglog.NEW)
     for number in range(1500):
         element = b"visitor:%d" % number
         changed = hyperloglog.set_sparse(walking, *hyperloglog.place(element), 3000, hyperloglog.SparseWalk())

@@ -39,7 +39,8 @@ def word(random):
 
 def add_a_stream(redis, random, key):
     """Add a stream.  In some, an entry has other fields or line ends, or is deleted."""
-    names, irregular = [word(random)[:9] for _ in range(random.randrange(1, 4))], random.choice([0, 0, 0.2])
+    names = [word(random)[:9] for _ in range(random.randrange(1, 4))]
+    irregular = random.choice([0, 0, 0.2])
     ms, sequence = random.choice([(1, 0), (1_790_000_000_000, 5), (1, 2**64 - 99)])
     for _ in range(random.randrange(1, 20)):
         step = random.choice([0, 0, 1, 5000, 2**63 * (ms < 2**62 and random.random() < irregular)])
@@ -111,7 +112,8 @@ def test_both_paths_write_the_same_bytes_and_load_the_same_data(seed):
     random = Random(seed)
     policy = ["noeviction", "allkeys-lru", "allkeys-lfu"][seed % 3]
     settings = {"maxmemory_policy": policy, "maxmemory": 2**30}
-    redis, version = filled(random, 300, **settings), 10 + seed % 2
+    redis = filled(random, 300, **settings)
+    version = 10 + seed % 2
     data = snapshot(redis, True, version)
     assert data == snapshot(redis, False, version)
     for piece, keep_expired in ((1 << 20, False), (777, False), (1 << 20, True)):
@@ -194,7 +196,8 @@ def test_a_block_with_any_byte_changed_is_read_alike_or_left_to_the_plain_path()
     for entry_id in ("5-1", "5-2", "6-0", "900-0"):
         redis("XADD", "events", entry_id, "100%", "amber", "total", 70_000)
     [block] = redis.engine.databases[0].values[b"events"].blocks
-    id_bytes, data = block.first_id.to_bytes(16), fast_streams.listpack_of(block)
+    id_bytes = block.first_id.to_bytes(16)
+    data = fast_streams.listpack_of(block)
     assert data == rdb_streams._listpack_of(block)
     assert fast_streams.read_block(id_bytes, data, block.first_id) is None
     assert fast_streams.read_block(id_bytes, data, 0).read() == block.read()
