@@ -51,7 +51,8 @@ def address_option(
     def choose(context: click.Context, option: click.Parameter, text: str) -> Any:
         if context.resilient_parsing or context.params.get(unless):  # the first: the shell is completing a word
             return None
-        address, source = context.meta["address"], context.get_parameter_source(str(option.name))
+        address = context.meta["address"]
+        source = context.get_parameter_source(str(option.name))
         if address and source is ParameterSource.COMMANDLINE:
             raise click.UsageError(f"either --address or {flags[0]}")
         if address and not re.fullmatch(rf"{server}(-\d+)?", address) and address != CLUSTERS.get(server):
@@ -109,7 +110,8 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
         if server in CLUSTERS and name != server:
             members = finding.nodes_of(data, CLUSTERS[server])
             if name or (members and not rows):
-                server, rows = CLUSTERS[server], members
+                server = CLUSTERS[server]
+                rows = members
     except control.NotRunning as error:
         raise click.ClickException(str(error)) from None
     if not rows:
@@ -125,7 +127,8 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     # A node that is isolated from its cluster is the last choice.
     living = sorted((row for row in rows if row["state"] == "running"), key=lambda row: bool(row.get("cut")))
     if not living:
-        first, who = rows[0], name or server
+        first = rows[0]
+        who = name or server
         advice = {"paused": f"resume {who}", "starting": f"wait {who}"}.get(first["state"], f"start {who}")
         if first.get("waits"):  # waiting does not help a node that needs the others
             is_paused = any(row["state"] == "paused" for row in rows)

@@ -11,7 +11,8 @@ import click
 
 from cli.words import Group
 
-COUNT, SECONDS = click.IntRange(min=1), click.FloatRange(min=0.1)
+COUNT = click.IntRange(min=1)
+SECONDS = click.FloatRange(min=0.1)
 NO_AIMS = "bench.no_aims"  # a key of the data that click shares among nested commands
 ONLY = "Only these, separated by commas: "
 SCALED = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")  # each has a file in lab/bench/scaling

@@ -67,7 +67,8 @@ def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) ->
 
     PAGE is a path in the repository.  README.md lists the pages of the manual.
     """
-    files, name = readable_files(), (page or "README.md").partition("#")[0]
+    files = readable_files()
+    name = (page or "README.md").partition("#")[0]
     if name not in files:
         advice = f" Did you mean {near[0]!r}?" if (near := pages_with(name)) else suggestion(name, files)
         raise click.BadParameter(f"no page is called {name!r}.{advice}", param_hint="PAGE")

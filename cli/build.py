@@ -108,7 +108,8 @@ def check(subject: str, label: str, options: run.Options, repeat: int) -> None:
         if sys.stdout.isatty():
             click.echo(f"\r{text[: WIDTH - 1]:{WIDTH - 1}}\r", nl=False)
 
-    began, title = monotonic(), f"{label}. {tasks.titles(subject)[label]}"
+    began = monotonic()
+    title = f"{label}. {tasks.titles(subject)[label]}"
     try:
         text, rules, evidence = checker.check(subject, label, options, show_progress)
     except asyncio.CancelledError:

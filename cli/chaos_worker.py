@@ -99,25 +99,26 @@ def explore(
     services = _services("http", http) | _services("tcp", tcp)
     if postgres:
         services["DATABASE_URL"] = postgres
-    classes, typed = _classes(servers, services), _without_trials(context)
+    classes = _classes(servers, services)
+    typed = _without_trials(context)
     chaos = Chaos(command_for=lambda trial: f"{mini()} chaos explore {shlex.join([*typed, '--trial', trial])}")
     with ExitStack() as stack, closing(chaos):
         try:
             urls = (
                 _start(chaos, stack, classes, services, workers) | services
             )  # the test's commands need no relay there
-            verdict, exit_code = (
-                chaos.explore(
-                    send=lambda job: _run("--send", send, {**urls, "JOB_ID": str(job)}, COMMAND_S, OSError),
-                    done=lambda: _words_printed_by(done, urls),
-                    **options,
-                ),
-                0,
+            verdict = chaos.explore(
+                send=lambda job: _run("--send", send, {**urls, "JOB_ID": str(job)}, COMMAND_S, OSError),
+                done=lambda: _words_printed_by(done, urls),
+                **options,
             )
+            exit_code = 0
         except AssertionError as error:
-            verdict, exit_code = f"BROKEN: {error}", 1
+            verdict = f"BROKEN: {error}"
+            exit_code = 1
         except (Inconclusive, OSError, testing.ServerError) as error:
-            verdict, exit_code = f"INCONCLUSIVE: {error}", 3
+            verdict = f"INCONCLUSIVE: {error}"
+            exit_code = 3
         except ValueError as error:
             raise click.UsageError(str(error)) from None
     click.echo(verdict)
@@ -218,11 +219,14 @@ def worker(
                 click.echo("The load and the faults are running ...")
                 _run("the load", load, urls, None, Inconclusive)
             chaos.eventually(lambda: _run("the check", check, urls, check_timeout, AssertionError), check_timeout)
-            verdict, exit_code = "The check has passed.", 0
+            verdict = "The check has passed."
+            exit_code = 0
         except AssertionError as error:
-            verdict, exit_code = f"BROKEN: {error}", 1
+            verdict = f"BROKEN: {error}"
+            exit_code = 1
         except (Inconclusive, OSError, testing.ServerError) as error:
-            verdict, exit_code = f"INCONCLUSIVE: {error}", 3
+            verdict = f"INCONCLUSIVE: {error}"
+            exit_code = 3
         except ValueError as error:
             raise click.UsageError(str(error)) from None
         click.echo("\n".join([chaos.report(), *chaos.summaries, *(str(gap.message) for gap in gaps), verdict]))

@@ -25,7 +25,9 @@ from lab.up.events import SUPERVISOR, Event, Logs
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON object for each, with its kind and source line.")
 def events(names: tuple[str, ...], data: Path, follow: bool, lines: int | None, as_json: bool) -> None:
     """Print a timeline of the faults, elections and other events of the named servers, or of all."""
-    logs, day, width = Logs(log_folder(data, names, follow)), datetime.now().date(), len("kafka-1")
+    logs = Logs(log_folder(data, names, follow))
+    day = datetime.now().date()
+    width = len("kafka-1")
     with suppress(KeyboardInterrupt):
         while True:
             news = [event for event in logs.new_events() if concerns(event, names)]

@@ -66,7 +66,8 @@ def example(
         return
 
     # Find out what is to start.
-    chosen, file = EXAMPLES[name], finding.project_for_up() / finding.PROJECT_FILE
+    chosen = EXAMPLES[name]
+    file = finding.project_for_up() / finding.PROJECT_FILE
     data = (data or file.parent / finding.DATA).absolute()
     given = {option: address for option, address in addresses.items() if address and OPTIONS[option] in chosen.needs}
     try:

@@ -151,7 +151,9 @@ def check(which: str | None, watch: bool, real: bool, hint: bool, solution: bool
 
 def passes(name: str, file: Path, real: bool) -> bool:
     """Go through the stages until one fails, print how each went, and return whether all have passed."""
-    guard, stages, digest = part("guard"), part("stages"), files.digest_of(file)
+    guard = part("guard")
+    stages = part("stages")
+    digest = files.digest_of(file)
     try:
         answer = guard.read_answer(load(name), file)
     except guard.Mistake as mistake:

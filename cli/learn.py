@@ -80,7 +80,8 @@ def lesson(name: str) -> Any:
 
 def show(lines: Iterable[tuple[float, str]], speed: float, step: bool, color: bool | None = None) -> None:
     """Print each text after its pause in seconds, or wait for a key between paragraphs.  A file gets all at once."""
-    is_watched, last = sys.stdout.isatty(), ""
+    is_watched = sys.stdout.isatty()
+    last = ""
     for pause_s, text in lines:
         if is_watched and step and last and not text:
             click.echo(STEP_PROMPT, nl=False)

@@ -77,7 +77,8 @@ def _tables(status: dict[str, Any]) -> list[str]:
     """Return the table of figures, and for a cluster that of its nodes."""
     from lab.terminal import table
 
-    addresses, rows = {node["id"]: node["address"] for node in status.get("nodes", ())}, []
+    addresses = {node["id"]: node["address"] for node in status.get("nodes", ())}
+    rows = []
     for node in sorted(status.get("nodes", ()), key=lambda node: node["address"]):
         slots = " ".join(f"{first}-{last}" if first < last else str(first) for first, last in node["slots"])
         role = f"replica of {addresses.get(node['master'], '?')}" if node["master"] else "master"

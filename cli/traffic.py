@@ -69,7 +69,8 @@ def exit_code_of(status: dict[str, Any]) -> int:
 
 def lines_of(verb: str, status: dict[str, Any]) -> list[str]:
     """Return what a command prints after it has done `verb`."""
-    servers, rounds = status["servers"], _lines_of_rounds(status)
+    servers = status["servers"]
+    rounds = _lines_of_rounds(status)
     if verb == "remove":
         return ["The traffic and its data are removed."]
     if not servers and not status["running"]:
@@ -186,7 +187,8 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
 
 def play_round(data: Path, name: str, position: str, to_stderr: bool) -> dict[str, Any]:
     """Run a round, print its progress, and return the status at its end.  Ctrl-C cancels it.  Raises ClickException."""
-    status, said = status_after(data, "round", loop=name, position=position), ""
+    status = status_after(data, "round", loop=name, position=position)
+    said = ""
     began = status["round"]["began"]
     try:
         while (now := status["round"]) and now["began"] == began and now["running"]:

@@ -188,7 +188,8 @@ def say(text: str) -> None:
 
 def parsed(ports: tuple[str, ...], servers: Sequence[str] = tuple(SERVER_NAMES)) -> dict[str, int]:
     """Return NAME=PORT words as a dict.  Raises click.BadParameter."""
-    wanted, names = {}, [*servers, "page"]
+    wanted = {}
+    names = [*servers, "page"]
     for word in ports:
         name, _, number = word.partition("=")
         if name not in names or not number.isdecimal() or int(number) > 65535:
@@ -257,7 +258,8 @@ def env(data: Path, github: bool) -> None:
 @json_option
 def wait(names: tuple[str, ...], data: Path, timeout: float, as_json: bool) -> None:
     """Wait until the named servers, or all, accept clients.  The exit code is 1 if they do not."""
-    deadline, has_answered = time.monotonic() + timeout, False
+    deadline = time.monotonic() + timeout
+    has_answered = False
     while True:
         try:
             answer = control.ask(data, "ps", patience_s=max(deadline - time.monotonic(), 1))

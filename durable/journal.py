@@ -96,7 +96,9 @@ class Segment:
     """One file of the journal.  `base` is the position of its first byte, and `end` the position after its last."""
 
     def __init__(self, path: str, base: int, end: int) -> None:
-        self.path, self.base, self.end = path, base, end
+        self.path = path
+        self.base = base
+        self.end = end
         self.file: File | None = None  # opened by the first read
 
 
@@ -127,9 +129,13 @@ class Journal:
 
         Raises CorruptJournal, OSError.
         """
-        self._disk, self._folder, self.segment_bytes = disk, folder, segment_bytes
-        self._on_durable, self._on_broken = on_durable, on_broken
-        self._durable_up_to, self._opens_when_full = durable_up_to, opens_when_full
+        self._disk = disk
+        self._folder = folder
+        self.segment_bytes = segment_bytes
+        self._on_durable = on_durable
+        self._on_broken = on_broken
+        self._durable_up_to = durable_up_to
+        self._opens_when_full = opens_when_full
         self.syncs_before = 0  # fsyncs of the earlier segments
         disk.mkdir(folder)
         self.segments = self._list_segments()
@@ -323,7 +329,8 @@ def whole_records(
     may_be_torn  the last record may be incomplete, and is then left out
     base         if given, `content` is a part of the file that begins with the record at this position
     """
-    offset, size = len(MAGIC) if base is None else 0, len(content)
+    offset = len(MAGIC) if base is None else 0
+    size = len(content)
     while offset < size:
         header = content[offset : offset + HEADER.size]
         position = offset + (base or 0)

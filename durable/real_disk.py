@@ -52,7 +52,8 @@ class RealFile:
         self._waiting: list[asyncio.Future[None]] = []  # the callers that wait for the next fsync
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
-        written, size = 0, len(data)
+        written = 0
+        size = len(data)
         try:
             written = os.write(self._fd, data)
             if written < size:
@@ -88,7 +89,8 @@ class RealFile:
         return done
 
     def _begin_fsync(self) -> None:
-        served, self._waiting = self._waiting, []
+        served = self._waiting
+        self._waiting = []
         self._running = True
         running = asyncio.get_running_loop().run_in_executor(self._disk.executor(), force_out, self._fd)
         running.add_done_callback(lambda ended: self._fsync_ended(ended, served))

@@ -49,7 +49,8 @@ class ReserveFile:
     """A file that only takes up room.  It is never read, so it needs no fsync.  All methods may raise OSError."""
 
     def __init__(self, disk: Disk, path: str) -> None:
-        self._disk, self.path = disk, path
+        self._disk = disk
+        self.path = path
 
     def exists(self) -> bool:
         return self._disk.exists(self.path)
@@ -91,11 +92,20 @@ class ReservingDisk:
     def __init__(
         self, disk: Disk, folders: Iterable[str], size: int, share_of: Callable[[str], float], name: str = RESERVE
     ) -> None:
-        self._disk, self._folders, self._share_of, self._name = disk, list(folders), share_of, name
+        self._disk = disk
+        self._folders = list(folders)
+        self._share_of = share_of
+        self._name = name
         self.reserve_bytes = size
         self._short: set[str] = set()  # the folders whose reserves are not whole
-        self.read, self.exists, self.size, self.listdir = disk.read, disk.exists, disk.size, disk.listdir
-        self.rmdir, self.fsync_dir, self.lock, self.view = disk.rmdir, disk.fsync_dir, disk.lock, disk.view
+        self.read = disk.read
+        self.exists = disk.exists
+        self.size = disk.size
+        self.listdir = disk.listdir
+        self.rmdir = disk.rmdir
+        self.fsync_dir = disk.fsync_dir
+        self.lock = disk.lock
+        self.view = disk.view
 
     def open(self, path: str, mode: str = "r") -> File:
         if mode == "r":
@@ -161,9 +171,15 @@ class ReservingFile:
     """A File whose appends may use the reserve."""
 
     def __init__(self, disk: ReservingDisk, file: File) -> None:
-        self._disk, self._file, self.path = disk, file, file.path
-        self.pread, self.size, self.truncate = file.pread, file.size, file.truncate
-        self.fsync, self.fsync_now, self.close = file.fsync, file.fsync_now, file.close
+        self._disk = disk
+        self._file = file
+        self.path = file.path
+        self.pread = file.pread
+        self.size = file.size
+        self.truncate = file.truncate
+        self.fsync = file.fsync
+        self.fsync_now = file.fsync_now
+        self.close = file.close
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
         written = 0

@@ -77,11 +77,15 @@ def lock_both_ways(fd: int) -> None:
 # Locks of one byte, which belong to the open file ("open file description locks")
 
 if MACOS:  # a Python that was built for an older macOS lacks the names of the commands
-    F_OFD_SETLK, F_OFD_GETLK = 90, 92
-    FLOCK, FLOCK_FIELDS = struct.Struct("qqihh"), ("start", "length", "pid", "type", "whence")
+    F_OFD_SETLK = 90
+    F_OFD_GETLK = 92
+    FLOCK = struct.Struct("qqihh")
+    FLOCK_FIELDS = ("start", "length", "pid", "type", "whence")
 else:
-    F_OFD_SETLK, F_OFD_GETLK = 37, 36
-    FLOCK, FLOCK_FIELDS = struct.Struct("hhqqi4x"), ("type", "whence", "start", "length", "pid")
+    F_OFD_SETLK = 37
+    F_OFD_GETLK = 36
+    FLOCK = struct.Struct("hhqqi4x")
+    FLOCK_FIELDS = ("type", "whence", "start", "length", "pid")
 
 
 def share_byte(fd: int, position: int) -> None:

@@ -88,7 +88,9 @@ class Ring:
 
         Most callers stop at the first node.  So only one is looked up at first, and then four times as many each time.
         """
-        done, count = 0, 1
+        done = 0
+        count = 1
         while done < self._node_count:
             yield from nodes_after(self.positions, self.nodes, position, count)[done:]
-            done, count = count, min(4 * count, self._node_count)
+            done = count
+            count = min(4 * count, self._node_count)

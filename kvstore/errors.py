@@ -4,31 +4,36 @@
 class KvError(Exception):
     """The base of all errors of the store.  `str()` is the sentence for the client."""
 
-    status, word = 503, "UNAVAILABLE"
+    status = 503
+    word = "UNAVAILABLE"
 
 
 class BadRequest(KvError):
     """The request is malformed, and nothing was done."""
 
-    status, word = 400, "ERR"
+    status = 400
+    word = "ERR"
 
 
 class NotFound(KvError):
     """The request names a key, a bucket type or a member that does not exist."""
 
-    status, word = 404, "ERR"
+    status = 404
+    word = "ERR"
 
 
 class Conflict(KvError):
     """The state of the key or the cluster does not allow the request, and nothing was done."""
 
-    status, word = 409, "ERR"
+    status = 409
+    word = "ERR"
 
 
 class TooLarge(KvError):
     """A key or a value passes its limit, and nothing was done."""
 
-    status, word = 413, "ERR"
+    status = 413
+    word = "ERR"
 
 
 class Unavailable(KvError):

@@ -26,7 +26,8 @@ def status_of(node: Node) -> dict[str, Any]:
     hints_for       how many hints wait for each owner; a hint for two owners counts for both
     trees           the root of each partition's tree, grouped by the nodes that must hold the same
     """
-    view, unreachable = node.view, _unreachable(node)
+    view = node.view
+    unreachable = _unreachable(node)
     quorum = quorum_of(view.properties(UNTYPED), {})
     roots: dict[Names, dict[int, int]] = defaultdict(lambda: defaultdict(int))
     hints: Counter[Names] = Counter()
@@ -64,7 +65,8 @@ def copy_of(node: Node, key: bytes) -> dict[str, Any]:
     stand_ins      for each fallback that this node would use now: the owner that it replaces
     first_actor    this process numbers its actors from here on
     """
-    view, unreachable = node.view, _unreachable(node)
+    view = node.view
+    unreachable = _unreachable(node)
     properties = view.properties(bucket_prefix_of(key))
     owners, _, holders, fallbacks = view.preference(partition_of(key), properties["n_val"])
     missing = [name for name in owners if name in unreachable and properties["sloppy_quorum"]]

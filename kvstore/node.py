@@ -71,7 +71,9 @@ class Node:
         place: str = "",
     ) -> None:
         """Load the folder.  Its location `place` tells it from its copies.  Raises UnusableFolder, Conflict or OSError."""
-        self.settings, self.random, self._request_stop = settings, random, request_stop
+        self.settings = settings
+        self.random = random
+        self._request_stop = request_stop
         self.background = Background(on_vital_failure=lambda error: request_stop(1))
         self._loop = asyncio.get_running_loop()
         self.counts: dict[str, int] = defaultdict(int)
@@ -83,8 +85,10 @@ class Node:
             raise UnusableFolder(DISMISSED.format(name=view.name))
         self._open_store(disk)
         self._live_bytes_when_full = -1
-        self._n_values, process = view.n_values, 1 + random.getrandbits(63)
-        n_of, summaries = n_finder(view.n_values), Summaries(view.name)
+        self._n_values = view.n_values
+        process = 1 + random.getrandbits(63)
+        n_of = n_finder(view.n_values)
+        summaries = Summaries(view.name)
         self.replica = replica = Replica(
             self.store, n_of, process, settings.max_siblings, self._on_loss, self._last_write_wins, summaries
         )
@@ -213,7 +217,8 @@ class Node:
 
     async def _drain_peers(self) -> None:
         """Finish the requests of other nodes.  A write that was forwarded to this one cannot be repeated elsewhere."""
-        now, links = self.peers.now, [link for link in self.peers.connections if isinstance(link, Answering)]
+        now = self.peers.now
+        links = [link for link in self.peers.connections if isinstance(link, Answering)]
         for link in links:
             link.send_goaway()
         began = now()
@@ -286,7 +291,8 @@ class Node:
             self._fail(str(error))
 
     async def _merge_files(self) -> None:
-        store, was_full = self.store, self.store.write_error is not None
+        store = self.store
+        was_full = self.store.write_error is not None
         if store.withheld:  # the merge would take those records for dead ones
             return
         try:
@@ -316,7 +322,9 @@ class Node:
 
     def _on_cluster_change(self) -> None:
         """Follow a change of the ring or of the buckets."""
-        view, old, new = self.view, self._n_values, self.view.n_values
+        view = self.view
+        old = self._n_values
+        new = self.view.n_values
         self.replica.regroup(n_finder(new), tuple(prefix for prefix in old | new if old.get(prefix) != new.get(prefix)))
         self._n_values = new
         if self.replica.is_regrouping:

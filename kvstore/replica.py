@@ -80,8 +80,12 @@ class Replica:
         last_write_wins: Callable[[bytes], bool] = lambda key: False,
         summaries: Summaries | None = None,
     ) -> None:
-        self._last_write_wins, self.summaries = last_write_wins, summaries or Summaries()
-        self.store, self._n_of, self._siblings_max, self._on_loss = store, n_of, siblings_max, on_loss
+        self._last_write_wins = last_write_wins
+        self.summaries = summaries or Summaries()
+        self.store = store
+        self._n_of = n_of
+        self._siblings_max = siblings_max
+        self._on_loss = on_loss
         self._n_in = [n_of] * PARTITIONS  # during `regroup`, some partitions still use a former function
         self._regrouped_prefixes: tuple[bytes, ...] = ()
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
@@ -224,14 +228,16 @@ class Replica:
 
     def regroup_slice(self) -> None:
         """Move the keys of the next few partitions to the trees of their new N."""
-        seen, n_of = 0, self._n_of
+        seen = 0
+        n_of = self._n_of
         for partition, former in enumerate(self._n_in):
             if seen >= SLICE_KEYS:
                 return
             if former is not n_of:
                 entries = self.store.keydir[partition]
                 for key in [key for key in entries if key.startswith(self._regrouped_prefixes)]:
-                    position, digest = position_of(key), digest_in(entries[key])
+                    position = position_of(key)
+                    digest = digest_in(entries[key])
                     self.trees[partition, former(key)].replace(position, digest, 0)
                     self.trees[partition, n_of(key)].replace(position, 0, digest)
                 self._n_in[partition], seen = n_of, seen + len(entries)

@@ -51,7 +51,9 @@ class Server:
         place_of: Callable[[str], str] = lambda folder: "",
     ) -> None:
         """Prepare the node.  `place_of` returns a text that differs between a folder and its copies."""
-        self._settings, self._disk, self._location_of = settings, disk, place_of
+        self._settings = settings
+        self._disk = disk
+        self._location_of = place_of
         self._make_node = partial(Node, settings, disk, clock, random, request_stop)
         self._to_stop = AsyncExitStack()
         self.places: dict[str, Address] = {}
@@ -88,7 +90,8 @@ class Server:
 
     async def _why_not_ready(self) -> str:
         """Return in words what this node lacks to serve, or "".  Keep the addresses of those peers."""
-        node, view = self.node, self.node.view
+        node = self.node
+        view = self.node.view
         if not view.ring.version or view.refusal:
             self._needed = NeededPeers([each for each in self._settings.join if each not in node.peers.seeds_up], 1)
             return "a cluster"
@@ -98,7 +101,8 @@ class Server:
             addresses = self._addresses_of(silent)
             self._needed = NeededPeers(addresses, len(addresses))  # any one of them may hold up the join
             return "its share of the ring" + (f", with no reply from {', '.join(silent)}" if silent else "")
-        members, quorum = set(view.ring.before), Keyspace(node).quorum()
+        members = set(view.ring.before)
+        quorum = Keyspace(node).quorum()
         lacking = min(max(quorum.r, quorum.w, quorum.pr, quorum.pw), len(members)) - len(members & reached)
         missing = sorted(members - reached)
         addresses = self._addresses_of(missing)
@@ -146,6 +150,7 @@ class Server:
         """Find the cluster, and only then open the ports for clients."""
         settings = self._settings
         node = self.node
+
         # These imports are slow and block the loop, so they come before other nodes can forward a write.
         if settings.http or settings.admin_port:
             from .api import sites

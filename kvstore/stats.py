@@ -47,7 +47,8 @@ def figures_of(node: Node) -> dict[str, int]:
 
 def stats_of(node: Node) -> dict[str, Any]:
     """Return the response to `/stats`.  A joining node is in `ring_members` once it has received its ranges."""
-    view, ring = node.view, node.view.ring
+    view = node.view
+    ring = node.view.ring
     members = sorted(filter(ring.has_joined, ring.members))
     return {
         "nodename": view.name,
@@ -65,7 +66,9 @@ def stats_of(node: Node) -> dict[str, Any]:
 
 def ring_of(node: Node) -> dict[str, Any]:
     """Return the response to `/admin/ring`: each member with its state and the number of partitions that it owns."""
-    view, ring, members = node.view, node.view.ring, []
+    view = node.view
+    ring = node.view.ring
+    members = []
     owned = Counter(chain.from_iterable(view.preference(each, ring.n_val).owners for each in range(PARTITIONS)))
     for name in sorted(view.membership.table.keys() & ring.members):
         incarnation, status, (host, port) = view.membership.table[name]

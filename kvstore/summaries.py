@@ -36,7 +36,8 @@ class Summaries:
     """The counted events of one node."""
 
     def __init__(self, node: str = "This node") -> None:
-        self._node, self._now = node, 0.0
+        self._node = node
+        self._now = 0.0
         self._series: dict[str, Series] = {}
 
     def note(self, kind: str, sentence: str, key: bytes, count: int = 1, **names: Iterable[str]) -> None:

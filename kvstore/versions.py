@@ -116,7 +116,8 @@ def surviving(dots: set[Dot], seen: dict[int, int], other_dots: set[Dot], other_
 
 def merge(one: Versions, other: Versions) -> Versions:
     """Return what two copies know together: the siblings that survive, and all that either copy has seen."""
-    ours, theirs = _by_dot(one.siblings), _by_dot(other.siblings)
+    ours = _by_dot(one.siblings)
+    theirs = _by_dot(other.siblings)
     dots = surviving(set(ours), _counters(one.vector), set(theirs), _counters(other.vector))
     siblings = [ours.get(dot) or theirs[dot] for dot in dots]
     return _normalised(join(one.vector, other.vector), siblings)
@@ -163,7 +164,8 @@ def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
 
 
 # These do what `_make` of a NamedTuple does, without a call in Python.
-_as_sibling, _as_versions = partial(tuple.__new__, Sibling), partial(tuple.__new__, Versions)
+_as_sibling = partial(tuple.__new__, Sibling)
+_as_versions = partial(tuple.__new__, Versions)
 _pack = msgpack.Packer().pack
 
 

@@ -26,7 +26,8 @@ def mini() -> str:
 
     `uvx` and `uv run` set the variable UV, and put `mini` on a PATH that the user's terminal does not have.
     """
-    program, on_path = sys.argv[0], shutil.which("mini")
+    program = sys.argv[0]
+    on_path = shutil.which("mini")
     if os.path.basename(program) != "mini":
         return os.environ.get(TYPED_AS, "mini")
     if on_path and "UV" not in os.environ and os.path.realpath(on_path) == os.path.realpath(program):
@@ -58,6 +59,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     words = [max(map(cell_len, " ".join(column).split()), default=0) for column in columns]
     widths = [min(screen.width, max(map(cell_len, column))) for column in columns]
     widths = [max(width, word) for width, word in zip(widths, words, strict=True)]
+
     # Narrow the columns until they fit, or until each is as narrow as its longest word.
     for _ in range(sum(widths) + len(GAP) * (len(widths) - 1) - screen.width):
         loosest = max(range(len(widths)), key=lambda i: (widths[i] - words[i], widths[i]))
@@ -92,7 +94,8 @@ def printable(text: str) -> str:
 @contextmanager
 def live(stderr: bool = False) -> Iterator[Callable[[str], None]]:
     """Yield a function that shows a text in place of the one before.  In a pipe, it prints each text that differs."""
-    screen, last = console(stderr), ""
+    screen = console(stderr)
+    last = ""
 
     def append(text: str) -> None:
         nonlocal last

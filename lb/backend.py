@@ -49,10 +49,13 @@ class Backend:
     """One address in one pool."""
 
     def __init__(self, address: Address, weight: int = 1) -> None:
-        self.address, self.name = address, str(address)
-        self.weight, self.standby = weight, False
+        self.address = address
+        self.name = str(address)
+        self.weight = weight
+        self.standby = False
         self.mode: Mode = "enabled"
-        self.health, self.ejection = Health(), Ejection()
+        self.health = Health()
+        self.ejection = Ejection()
         self.breaker: CircuitBreaker | None = None
         self.in_service = True  # whether it was healthy and enabled when its pool last looked
         self.in_service_since = -inf  # slow start counts from here
@@ -60,6 +63,7 @@ class Backend:
         self.idle: dict[IdleConnection, None] = {}  # unused connections, the most recently used one last
         self.private: dict[Hashable, IdleConnection] = {}  # those on which a client has logged in, by that client
         self.sessions: dict[IdleConnection, None] = {}  # all connections in HTTP/2
+
         # Those that take new streams, by the client that is using them.  The idle ones are under None.
         self.sessions_by_client: dict[Hashable, dict[IdleConnection, None]] = {}
         self.streams_max = 0  # of one such connection, as the backend has last announced it

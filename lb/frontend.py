@@ -96,8 +96,11 @@ class Frontend:
     )
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
-        self.config, self.settings, self.pools = config, config.settings, pools
-        self.shared, self.now = shared, shared.now
+        self.config = config
+        self.settings = config.settings
+        self.pools = pools
+        self.shared = shared
+        self.now = shared.now
         self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
         # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.

@@ -26,7 +26,8 @@ class Listening:
     """A TCP, UDP or Unix socket, and the Port through which its clients find their frontend."""
 
     def __init__(self, frontend: Frontend) -> None:
-        self.port, self._client_class = Port(frontend), _client_class(frontend)
+        self.port = Port(frontend)
+        self._client_class = _client_class(frontend)
         self.address = frontend.settings.listen
         self._tcp = Listener(self._accept, backlog=BACKLOG)
         self._tcp6 = Listener(self._accept, backlog=BACKLOG)
@@ -115,7 +116,8 @@ async def _has_listener(path: str) -> bool:
 
 def _client_class(frontend: Frontend) -> type[ClientLeg]:
     """Return the class of a listener's connections."""
-    settings, fast = frontend.settings, frontend.shared.fast_paths
+    settings = frontend.settings
+    fast = frontend.shared.fast_paths
     if settings.http2:  # only such a listener needs the library `h2`
         from .fast.http2 import FastEitherConnection
         from .http2.negotiation import EitherConnection

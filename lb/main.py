@@ -49,7 +49,8 @@ def check(path: Path) -> Configuration:
 
 def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
     """Return the function that reads the configuration, at the start and at each reload.  Raises StartError."""
-    settings, path = process.settings, Path(process.config_file)
+    settings = process.settings
+    path = Path(process.config_file)
     if not process.config_file:
         if not settings.backend:
             raise StartError("Name a file or backends: mini lb start lb.toml, or mini lb start --backend HOST:PORT")
@@ -73,7 +74,8 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
 
 def build(process: Process[LbSettings]) -> Server:
     """Return the balancer of this process.  Raises StartError."""
-    settings, loader = process.settings, _loader(process)
+    settings = process.settings
+    loader = _loader(process)
     if (possible := clients_possible()) < settings.max_connections:
         logger.info("The limit of open files allows %d clients at once", possible)
         settings.max_connections = possible

@@ -78,7 +78,10 @@ class Pool:
     def __init__(
         self, name: str, random: Random, secret: bytes, soon: Callable[[Callable[[], object]], object]
     ) -> None:
-        self.name, self.random, self._secret, self._soon = name, random, secret, soon
+        self.name = name
+        self.random = random
+        self._secret = secret
+        self._soon = soon
         self.settings = PoolSettings()
         self.backends: dict[str, Backend] = {}
 
@@ -97,7 +100,8 @@ class Pool:
         self._layout: tuple[object, object] = None, None  # what `lay_out` was last asked for, and its result
 
         # What dispatch.py keeps here for all requests of the pool.
-        self.queue, self.budget = Queue(soon), RetryBudget()
+        self.queue = Queue(soon)
+        self.budget = RetryBudget()
         self.requests = 0
         self.retries = 0  # attempts at a further backend, also after a failed connect, which costs no budget
 
@@ -334,7 +338,8 @@ class Pool:
 
     def configure(self, settings: PoolSettings, discovered: Sequence[BackendSettings], now: float) -> None:
         """Take new settings and members.  A backend that stays keeps all state whose settings have not changed."""
-        before, self.settings = self.settings, settings
+        before = self.settings
+        self.settings = settings
         self._set_members(_members(settings, discovered), before)
         self.capacity = min(filter(None, (settings.max_requests, settings.max_connections)), default=0)
         self._rebuild_algorithm()
@@ -347,7 +352,8 @@ class Pool:
     def _set_members(self, members: Collection[BackendSettings], before: PoolSettings) -> None:
         """Make `members` the backends of the pool, and disable those that have left it."""
         settings = self.settings
-        old, self.backends = self.backends, {}
+        old = self.backends
+        self.backends = {}
         for member in members:
             backend = old.get(str(member.address)) or Backend(member.address)
             backend.weight, backend.standby = member.weight, member.standby
@@ -416,7 +422,8 @@ def _next_change(backends: list[Backend], now: float) -> float:
 
 
 def _breaker(settings: Breaker) -> CircuitBreaker:
-    open_ms, open_ms_max = round(settings.time * 1000), round(max(settings.time, settings.max_time) * 1000)
+    open_ms = round(settings.time * 1000)
+    open_ms_max = round(max(settings.time, settings.max_time) * 1000)
     return CircuitBreaker(settings.failures, open_ms, open_ms_max=open_ms_max, probes=settings.probes)
 
 

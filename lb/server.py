@@ -72,7 +72,9 @@ class Server:
     def __init__(
         self, settings: LbSettings, load: Callable[[], Configuration], machine: Machine, background: Background
     ) -> None:
-        self.settings, self._load, self._machine = settings, load, machine
+        self.settings = settings
+        self._load = load
+        self._machine = machine
         epoch_ms = machine.wall_ms() - machine.now() * 1000
         steady_ms = machine.steady_ms or (lambda: int(epoch_ms + machine.now() * 1000))
         id_format = b"%016x-%%d" % machine.random.getrandbits(64)

@@ -36,7 +36,8 @@ class CookieSessions:
         }
         self._backends = {token: backend for backend, token in self._tokens.items()}
         self._lifetime = b"; Max-Age=%d" % ceil(settings.time) if settings.time else b""
-        self._pool, self._looks_for_clash = pool, bool(settings.by.name)
+        self._pool = pool
+        self._looks_for_clash = bool(settings.by.name)
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
         """Return the backend that the cookie value `mark` stands for, or None if it stands for none."""

@@ -58,7 +58,8 @@ def our_module(name: str) -> ModuleType:
 
 def keep_late_imports_ours() -> None:
     """Let an import inside a function of our packages find our modules from now on, also outside of `our_packages`."""
-    real, taken = builtins.__import__, {name.partition(".")[0] for name in _hidden}
+    real = builtins.__import__
+    taken = {name.partition(".")[0] for name in _hidden}
     folders = tuple(f"{PARTS / name}/" for name in NAMES)
 
     def ours(name: str, globals: Any = None, *args: Any, **options: Any) -> ModuleType:

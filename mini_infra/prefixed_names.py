@@ -42,7 +42,8 @@ class Alias:
     """The loader of one prefixed name."""
 
     def __init__(self, bare: str, original: Any) -> None:
-        self._bare, self._original = bare, original
+        self._bare = bare
+        self._original = original
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Let Python create an empty module as a placeholder."""

@@ -26,7 +26,8 @@ class WheelLayout(BuildHookInterface[Any]):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Tell hatch which files to take from where.  `version` is "standard" or "editable"."""
-        root, included = Path(self.root), build_data["force_include"]
+        root = Path(self.root)
+        included = build_data["force_include"]
         finder = str(root / "mini_infra/bare_names.py")
         if version == "editable":
             included[finder] = "mini_infra_bare_names.py"

@@ -70,10 +70,12 @@ class AutoCreation:
 
     def _topic_to_create(self, name: str) -> Topic:
         settings = self.broker.settings
-        partitions, replicas = settings.num_partitions, settings.default_replication_factor
+        partitions = settings.num_partitions
+        replicas = settings.default_replication_factor
         configs = {}
         if name == GROUP_OFFSETS:
-            partitions, replicas = settings.offsets_topic_num_partitions, self.offsets_replication_factor()
+            partitions = settings.offsets_topic_num_partitions
+            replicas = self.offsets_replication_factor()
             configs = {
                 "cleanup.policy": "compact",
                 "segment.bytes": str(settings.offsets_topic_segment_bytes),

@@ -109,6 +109,7 @@ class Broker:
         self.loop = asyncio.get_running_loop()
         self.running = RunningTime(self.now_ms, PAUSE_MS)
         self._is_stopping = False
+
         # The metadata, and the replicas that it assigns to this broker.
         self.image = MetadataImage()
         self.partitions: dict[Key, Partition] = {}
@@ -117,11 +118,13 @@ class Broker:
         self.admin = channel()
         self.admin.informed = lifecycle.channel
         self.flush_counts = settings.log_flush_interval_messages == 1
+
         # Fetch sessions and waiting requests.
         self.sessions = Sessions(random, settings.max_incremental_fetch_session_cache_slots)
         self.deadlines = Deadlines(self._wake_at)
         self._wake: asyncio.TimerHandle | None = None
         self._wake_ms = 0
+
         # Replication: a leader proposes in-sync sets, and a follower fetches.
         self.isr_changes = IsrChanges(me, channel(), lambda: lifecycle.epoch, self.now_ms)
         self.fetchers = Fetchers(
@@ -145,6 +148,7 @@ class Broker:
             flush=self.flush_then,
             flush_counts=self.flush_counts,
         )
+
         # Coordinators, and the other state that handlers use.
         self.coordination: Coordination | None = None
         self.transactions = Transactions(self)
@@ -267,6 +271,7 @@ class Broker:
     async def metadata_changed(self, image: MetadataImage, delta: Delta) -> None:
         """Apply a committed batch of the metadata log to this broker."""
         self.image = image
+
         # Drop the connections to brokers that have restarted or left.
         for broker, before in delta.brokers.items():
             now = image.brokers.get(broker)
@@ -276,11 +281,13 @@ class Broker:
                 self.transactions.broker_left(broker)
         turns = Turns()
         settings = TopicSettings(self.effective())
+
         # Deletions come first, because a topic of the same name may have been created afterwards.
         for gone in delta.deleted.values():
             for index in range(len(gone.partitions)):
                 self._drop((gone.id, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                 await turns.give()
+
         # Take the new role in each partition that has changed.
         moved: list[Partition] = []
         for topic_id, index in list(delta.partitions):
@@ -299,6 +306,7 @@ class Broker:
                 partition.expand_isr()
                 partition.advance_high_watermark(self.now_ms())  # a fenced follower is no longer waited for
                 await turns.give()
+
         # Then update the coordinators, and last the settings.
         self.transactions.partitions_moved(moved)
         if self.coordination is not None:
@@ -317,6 +325,7 @@ class Broker:
         if self.me not in registration.replicas:
             self._drop(key, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return None
+
         # Open the log of a replica that is new to this broker.
         partition = self.partitions.get(key)
         if partition is None:
@@ -350,6 +359,7 @@ class Broker:
             )
             self.partitions[key] = partition
             partition.is_stopping = self._is_stopping
+
         # Take the role, and start or stop copying.
         epoch_before = partition.leader_epoch
         partition.full = self.image.full_replicas(registration)
@@ -483,7 +493,8 @@ class Broker:
         A fence moves all leaderships.  So it waits until the followers have copied our records, or have left the in-sync
         sets.  They may be full too, and a new leader that cannot commit its log does not tell consumers where it ends.
         """
-        refused, self._without_room = self._without_room, set()
+        refused = self._without_room
+        self._without_room = set()
         is_copying = any(
             each.has_uncommitted and self.me in each.full and not each.under_min_isr and not is_internal(each.topic)
             for each in self.partitions.values()

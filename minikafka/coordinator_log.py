@@ -88,9 +88,11 @@ class CoordinatorLog(Generic[CoordinatorType]):
         The next leader may truncate the records above the high watermark.  If a member got its assignment from such a
         record, another member could get the same partitions.
         """
-        log, turns = self.partition.log, Turns()
+        log = self.partition.log
+        turns = Turns()
         began_ms = self.broker.now_ms()
-        offset, end = log.log_start_offset, log.log_end_offset
+        offset = log.log_start_offset
+        end = log.log_end_offset
         try:
             while offset < end and self.current:
                 data = memoryview(log.read(offset, LOAD_BYTES, end).records)
@@ -123,7 +125,8 @@ class CoordinatorLog(Generic[CoordinatorType]):
 
     def append_records(self) -> None:
         """Append the coordinator's records and set its timer.  Call this after every call to the coordinator."""
-        coordinator, partition = self.coordinator, self.partition
+        coordinator = self.coordinator
+        partition = self.partition
         while coordinator.has_records and self.current:
             now = self.moment()
             batch = self.next_batch(now.wall_ms)

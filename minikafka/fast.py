@@ -64,6 +64,7 @@ def quick_produce(
     except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these positions
         return None
     end = begin + size - 1
+
     # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.
     if no_id or topics != ONE or partitions != ONE or not (by_id or 1 < name_length < 128) or frame[end:] != NO_TAGS:
         return None
@@ -72,6 +73,7 @@ def quick_produce(
         return None
     topic = frame[start:end_of_topic]
     partition = find_by_id(broker, bytes(topic), index) if by_id else find(broker, topic[1:], index)
+
     # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
         return None
@@ -88,7 +90,11 @@ def quick_produce(
         # The batch is stamped with its offset by now, so the plain path would call it invalid.
         broker.log_failed(partition, refused)
         expect_again(partition, records, broker.wall_ms())
-        error, base_offset, append_time_ms, log_start_offset, count = refused.code, -1, -1, -1, 0
+        error = refused.code
+        base_offset = -1
+        append_time_ms = -1
+        log_start_offset = -1
+        count = 0
     broker.records_in += count
     head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
     outcome = OUTCOME.pack(ONE, index, error, base_offset, append_time_ms, log_start_offset)

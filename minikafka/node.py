@@ -216,6 +216,7 @@ class Node:
         inter_broker = settings.inter_broker_listener_name or next(
             listener.name for listener in self.listeners if listener.role == "broker"
         )
+
         # Create the parts of the broker.
         self.follower = MetadataFollower(self.me, self._channel(), self._metadata_changed)
         self.lifecycle = Lifecycle(
@@ -241,6 +242,7 @@ class Node:
         )
         self.broker.coordination = self.coordination = Coordination(self.broker)
         self.directory_reports = DirectoryReports(self.broker, self._channel())
+
         # Listen first, because the registration names the ports.  Requests are held until the broker is ready.
         for listener in self.listeners:
             if listener.role == "broker":
@@ -248,11 +250,13 @@ class Node:
                 self._ports[listener.name] = await self.server.listen(
                     listener.name, tcp, self.broker, "broker", held=True
                 )
+
         # Load the logs and join the cluster.
         with self._waiting_for("its logs to load"):
             await self.folders.load()
         with self._waiting_for(f"a majority of the controllers {self.lifecycle.channel.voters_named()} to admit it"):
             await self._join()
+
         # Start the background work, then serve clients.
         self._start_ticks()
         if settings.log_cleaner_enable:
@@ -345,7 +349,8 @@ class Node:
     # -- regular work -------------------------------------------------------------------------------------------------
 
     def _start_ticks(self) -> None:
-        settings, every = self.settings, self.background.every
+        settings = self.settings
+        every = self.background.every
         every(lambda: settings.replica_lag_time_max_ms / 1000 / LAG_CHECKS, self._check_isrs, "ISR check")
         every(
             lambda: settings.replica_high_watermark_checkpoint_interval_ms / 1000,
@@ -376,7 +381,8 @@ class Node:
 
     def _check_isrs(self) -> None:
         assert self.broker is not None
-        now_ms, before_ms = self.broker.now_ms(), self._paused_ms
+        now_ms = self.broker.now_ms()
+        before_ms = self._paused_ms
         self._paused_ms = self.broker.paused_ms()
         for partition in self._partitions():
             partition.excuse_followers(self._paused_ms - before_ms, now_ms)
@@ -406,7 +412,8 @@ class Node:
         """Look for room on full disks, and repeat the registration if the metadata is wrong about one of them."""
         assert self.broker is not None
         look_for_room(self.folders.logs)
-        own, channel = self.broker.image.brokers.get(self.me), self.broker.admin
+        own = self.broker.image.brokers.get(self.me)
+        channel = self.broker.admin
         if own is None or own.incarnation_id != self.incarnation or self.broker.lifecycle.wants_shut_down:
             return
         if any(log_dir.is_full != own.is_full(log_dir.id) for log_dir in self.folders.online()):

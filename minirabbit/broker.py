@@ -164,12 +164,14 @@ class Broker(Catalog):
         """
         kept = [] if self.definitions is None else list(self.definitions.everything())
         restored = restore(self, kept)
+
         # Only now can the log be read: it must know which queues still exist.
         held = self.store.recover([queue.number for queue in restored])
         if policies_are_new:
             check_nothing_is_dropped(self, held)
         for queue in restored:
             queue.recover(held[queue.number])
+
         # Apply the document or the defaults on top of the restored state.
         left_out = []
         if document is not None:

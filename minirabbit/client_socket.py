@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from serving.open_connections import OpenConnections
 
-ALARM, STARTING, CLUSTER = "alarm", "starting", "cluster"
+ALARM = "alarm"
+STARTING = "starting"
+CLUSTER = "cluster"
 PUBLISHES_A_TURN, LATELY_MS = 50, 20
 """A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
 If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
@@ -63,7 +65,8 @@ class Client(Connection):
         self.heard_at = self.spoke_at = self.loop.time()
 
     def made(self) -> None:
-        server, transport = self.server, self.transport
+        server = self.server
+        transport = self.transport
         here = transport.get_extra_info("sockname")
         self.here, self.there = end_of(here), end_of(transport.get_extra_info("peername"))
         server.begin_turn()

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
     from minirabbit.server import Server
 
-POLL_S, ASK_AGAIN_S = 0.001, 0.1
+POLL_S = 0.001
+ASK_AGAIN_S = 0.1
 RETRIES: tuple[Callable[[Any], None], ...] = (HeldLetters.forward_soon, limits.catch_up)
 """The timers that set themselves again for as long as something is in their way, which may never end."""
 
@@ -31,14 +32,17 @@ class Follower:
     """Runs the timers of a server's queues, and waits until their dead letters have arrived."""
 
     def __init__(self, server: Server) -> None:
-        self._server, self._broker = server, server.broker
+        self._server = server
+        self._broker = server.broker
         self._counts: object = None
         self._retry_until_ms = 0  # a later retry needs no step, because nothing has changed since the one before
 
     async def catch_up(self) -> CaughtUp:
         """Do all that is due, and report the next timer.  Without a majority, a member leaves its work for later."""
-        server, broker = self._server, self._broker
+        server = self._server
+        broker = self._broker
         await _wait_until(lambda: server.started)
+
         # Clients may go on adding timers, so only those count that are due by now.
         moment_ms = broker.clock.now_ms()
         while not server.over:
@@ -62,7 +66,8 @@ class Follower:
 
     def _has_work(self, moment_ms: int) -> bool:
         """Return whether a timer is due, a queue has dropped only a part of its backlog, or a letter is on its way."""
-        broker, member = self._broker, self._broker.cluster
+        broker = self._broker
+        member = self._broker.cluster
         is_blocked = broker.store.refusing is not None or (broker.timers.letters_must_wait and bool(broker.alarms))
         for at_ms, callback in self._timers():
             if at_ms <= moment_ms or (callback is limits.catch_up and not is_blocked):

@@ -40,66 +40,81 @@ class ConnectionError_(AmqpError):
 
 
 class ContentTooLarge(ChannelError):
-    code, name = 311, "CONTENT_TOO_LARGE"
+    code = 311
+    name = "CONTENT_TOO_LARGE"
 
 
 class AccessRefused(ChannelError):
-    code, name = 403, "ACCESS_REFUSED"
+    code = 403
+    name = "ACCESS_REFUSED"
 
 
 class NotFound(ChannelError):
-    code, name = 404, "NOT_FOUND"
+    code = 404
+    name = "NOT_FOUND"
 
 
 class ResourceLocked(ChannelError):
-    code, name = 405, "RESOURCE_LOCKED"
+    code = 405
+    name = "RESOURCE_LOCKED"
 
 
 class PreconditionFailed(ChannelError):
-    code, name = 406, "PRECONDITION_FAILED"
+    code = 406
+    name = "PRECONDITION_FAILED"
 
 
 class ConnectionForced(ConnectionError_):
-    code, name = 320, "CONNECTION_FORCED"
+    code = 320
+    name = "CONNECTION_FORCED"
 
 
 class LoginRefused(ConnectionError_):
     """The only ACCESS_REFUSED that closes a connection: the user or the password is wrong."""
 
-    code, name = 403, "ACCESS_REFUSED"
+    code = 403
+    name = "ACCESS_REFUSED"
 
 
 class FrameError(ConnectionError_):
-    code, name = 501, "FRAME_ERROR"
+    code = 501
+    name = "FRAME_ERROR"
 
 
 class SyntaxFault(ConnectionError_):
-    code, name = 502, "SYNTAX_ERROR"
+    code = 502
+    name = "SYNTAX_ERROR"
 
 
 class CommandInvalid(ConnectionError_):
-    code, name = 503, "COMMAND_INVALID"
+    code = 503
+    name = "COMMAND_INVALID"
 
 
 class ChannelFault(ConnectionError_):
     """A method came on a channel that is not open, or a channel was opened twice."""
 
-    code, name = 504, "CHANNEL_ERROR"
+    code = 504
+    name = "CHANNEL_ERROR"
 
 
 class UnexpectedFrame(ConnectionError_):
-    code, name = 505, "UNEXPECTED_FRAME"
+    code = 505
+    name = "UNEXPECTED_FRAME"
 
 
 class NotAllowed(ConnectionError_):
-    code, name = 530, "NOT_ALLOWED"
+    code = 530
+    name = "NOT_ALLOWED"
 
 
 class NotImplemented_(ConnectionError_):
     """The underscore keeps Python's own NotImplemented visible."""
 
-    code, name = 540, "NOT_IMPLEMENTED"
+    code = 540
+    name = "NOT_IMPLEMENTED"
 
 
 class InternalError(ConnectionError_):
-    code, name = 541, "INTERNAL_ERROR"
+    code = 541
+    name = "INTERNAL_ERROR"

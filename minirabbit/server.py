@@ -94,6 +94,7 @@ class Server:
         self.endpoints = endpoints
         self.disk_free = disk_free
         self.request_stop: Callable[[int], None] = _ignore_stop  # set by main.py: ends the process cleanly
+
         # The sockets.
         self.connections = OpenConnections(
             limits=Limits(slow_reader_bytes=SLOW_READER_BYTES, crowded_bytes=CROWDED_BYTES)
@@ -104,6 +105,7 @@ class Server:
         self.clients: dict[Session, Client] = {}
         self.throttled: dict[Client, None] = {}  # clients whose deliveries continue in the next turn
         self.sites: list[Site] = []
+
         # The state of turns, timers and resource checks.
         self.octets = 0  # the bytes received since memory was last checked
         limit = OCTETS_BETWEEN_LOOKS if alarms is None else min(OCTETS_BETWEEN_LOOKS, alarms.memory_limit // 8)
@@ -119,6 +121,7 @@ class Server:
         self._dead_letters: Counter[tuple[str, str, str]] = Counter()  # by virtual host, queue and kind
         self._empty: asyncio.Future[None] | None = None  # done when the last client has gone, during `stop`
         self._progressed = asyncio.Event()  # set when more batches are durable, or when none will be any more
+
         # The engine and its files.
         try:
             self._folder = folder = self._open_folder()
@@ -161,6 +164,7 @@ class Server:
             self.over = True  # no part of a failed start is written
             raise StartError(str(error)) from error
         self.started = True
+
         # A client that has a reply may turn to the management port next, so that port is opened first.
         self.sites = open_sites(self, self.background, places_of(self.settings))
         for client in list(self.clients.values()):  # they connected during the start
@@ -265,6 +269,7 @@ class Server:
             self.loop.call_soon(self._resume_work)
         if broker.dead_letters:  # a long chain of dead letters continues in the next turn
             self.begin_turn()
+
         # Check the resources after much input, and whenever the disk starts or stops refusing writes.
         disk_refuses = broker.store.refusing is not None
         if self.octets > self._bytes_between_checks or disk_refuses != self._disk_refuses:
@@ -318,7 +323,8 @@ class Server:
         if self.broker.busy:
             self.begin_turn()
             self.broker.go_on()
-        throttled, self.throttled = self.throttled, {}
+        throttled = self.throttled
+        self.throttled = {}
         for client in throttled:
             client.go_on()
 
@@ -396,7 +402,8 @@ class Server:
         if self._checks % DEAD_LETTER_CHECKS == 0:
             queues = (queue for queue in self.broker.real_queues() if queue.dead_lettered)
             counts = Counter({(queue.host.name, queue.name, queue.kind): queue.dead_lettered for queue in queues})
-            news, self._dead_letters = counts - self._dead_letters, counts
+            news = counts - self._dead_letters
+            self._dead_letters = counts
             if (member := self.broker.cluster) and member.leader != member.id:  # or each node would tell the same
                 news = Counter({key: count for key, count in news.items() if key[2] != QUORUM})
             if news:

@@ -61,7 +61,8 @@ class Services:
         definitions: Definitions | None = None,
         alarms: Alarms | None = None,
     ) -> None:
-        self.settings, self.version = settings, DEFAULT_VERSION
+        self.settings = settings
+        self.version = DEFAULT_VERSION
         self.clock = clock
         self.random = random
         self.store = store
@@ -116,7 +117,8 @@ class Services:
         """
         letters = self.dead_letters
         for _ in range(HOPS_A_TURN):
-            due, self.to_forward = self.to_forward, {}
+            due = self.to_forward
+            self.to_forward = {}
             for held in due:
                 held.forward()
             for _ in range(len(letters)):

@@ -66,7 +66,8 @@ class Site:
 
     def __init__(self, server: object, place: Place, background: Background) -> None:
         """Listen.  Raises AddressInUse, ListenError."""
-        self.server, self.place = server, place
+        self.server = server
+        self.place = place
         self._background = background
         self._stop: Callable[[], Any] | None = None
         try:

@@ -60,7 +60,8 @@ def open_folder(
 
 def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> None:
     """Restore the state of earlier runs, apply `load_definitions`, and log the warnings.  Raises CannotStart."""
-    path, source = broker.settings.dir, broker.settings.load_definitions
+    path = broker.settings.dir
+    source = broker.settings.load_definitions
     policies_are_new = folder is not None and not folder.had_identity and not broker.settings.accept_data_loss
     try:
         left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
@@ -94,7 +95,9 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
 
 def start_warnings(broker: Broker) -> Iterator[str]:
     """Yield a warning for each way in which the restored broker differs from what its settings lead one to expect."""
-    settings, users = broker.settings, broker.users
+    settings = broker.settings
+    users = broker.users
+
     # The default user and virtual host are created only at the first start, and only without definitions.
     has_user = users.log_in(settings.default_user, settings.default_pass, from_loopback=True) is not None
     has_vhost = settings.default_vhost in broker.virtual_hosts

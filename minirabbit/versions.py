@@ -25,15 +25,18 @@ class Version:
         # fmt: off
         #                                      3.13            4.2
         self.reported                 = either(RABBIT_VERSION, "4.2.5")
+
         # Connections
         self.frame_max_least          = either(4096,           8192)
         self.max_message_size         = either(128 << 20,      16 << 20)  # unless it is set
         self.returns_direct_replies   = either(True,           False)     # if they are mandatory
+
         # Exchanges and queues
         self.unknown_exchange_type    = either(CommandInvalid, PreconditionFailed)  # the first ends the connection
         self.locates_classic_leaders  = either(False,          True)      # x-queue-leader-locator is accepted
         self.continues_x_death        = either(True,           False)     # of a message that a client publishes
         self.has_mirroring            = either(True,           False)     # its policy keys, and its health check
+
         # Quorum queues
         self.default_delivery_limit   = either(None,           20)        # unless it is set
         self.has_quorum_priorities    = either(False,          True)      # queues/weighted_lines.py

@@ -186,6 +186,7 @@ class VirtualHost:
             queue = self.queue(session, name)
             queue.redeclare()
             return queue
+
         # Determine the final name and arguments.
         name = without_line_ends(name)
         refuse_reserved("queue", name)
@@ -196,6 +197,7 @@ class VirtualHost:
                 raise PreconditionFailed(f"Cannot declare a server-named queue for type rabbit_{kind}_queue")
             name = self.broker.make_name("amq.gen")
         owner = session if exclusive else None
+
         # Declaring an existing queue only checks it.
         existing = self.queues.get(name)
         if existing is not None:
@@ -326,7 +328,8 @@ class VirtualHost:
         arguments: Mapping[str, Any] | None = None,
     ) -> None:
         """Bind a queue to an exchange.  Raises NotFound, ResourceLocked, AccessRefused (the default exchange)."""
-        queue, exchange = without_line_ends(queue), without_line_ends(exchange)
+        queue = without_line_ends(queue)
+        exchange = without_line_ends(exchange)
         refuse_default_exchange(exchange)
         self.exchange(exchange)
         self._bind(exchange, self.queue(session, queue), key, arguments or {})
@@ -340,7 +343,8 @@ class VirtualHost:
         arguments: Mapping[str, Any] | None = None,
     ) -> None:
         """Remove a binding of a queue.  It is not an error if the binding, the queue or the exchange does not exist."""
-        queue, exchange = without_line_ends(queue), without_line_ends(exchange)
+        queue = without_line_ends(queue)
+        exchange = without_line_ends(exchange)
         refuse_default_exchange(exchange)
         if exchange in self.routing.exchanges and queue in self.queues:
             self._unbind(exchange, self.queue(session, queue), key, arguments or {})
@@ -349,7 +353,8 @@ class VirtualHost:
         self, source: str, destination: str, key: str, arguments: Mapping[str, Any] | None = None
     ) -> None:
         """Let the exchange `source` hand messages on to the exchange `destination`.  Raises NotFound, AccessRefused."""
-        source, destination = without_line_ends(source), without_line_ends(destination)
+        source = without_line_ends(source)
+        destination = without_line_ends(destination)
         refuse_default_exchange(source)
         refuse_default_exchange(destination)
         self.exchange(source)
@@ -359,7 +364,8 @@ class VirtualHost:
         self, source: str, destination: str, key: str, arguments: Mapping[str, Any] | None = None
     ) -> None:
         """Remove a binding between exchanges.  It is not an error if the binding or an exchange does not exist."""
-        source, destination = without_line_ends(source), without_line_ends(destination)
+        source = without_line_ends(source)
+        destination = without_line_ends(destination)
         refuse_default_exchange(source)
         refuse_default_exchange(destination)
         if {source, destination} <= self.routing.exchanges.keys():

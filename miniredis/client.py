@@ -139,6 +139,7 @@ class Client(Connection):
             requests = self.reader.admit()
             if requests:
                 session.run(requests)
+
         # The output limit of UNAUTHENTICATED holds until the first authentication.  RESET does not bring it back.
         if session.type != self.kind and not (needs_auth and self.kind == UNAUTHENTICATED):
             self._set_client_class(session.type)

@@ -175,7 +175,8 @@ def command(
                 _register(COMMANDS, parent, words[0].encode())
             row.name = f"{words[0]}|{words[1]}".lower()
             row.parent = parent
-            parent.fewest, parent.most = 1, 0
+            parent.fewest = 1
+            parent.most = 0
             _register(parent.subcommands, row, words[1].encode())
         else:
             # Register a command.  If it is a container too, it keeps the subcommands that were declared before it.
@@ -184,8 +185,11 @@ def command(
                 for child in row.subcommands.values():
                     child.parent = row
             _register(COMMANDS, row, words[0].encode())
+
         # Fill in the row from the declaration and the handler.
-        row.usage, row.flags, row.since = usage, flags, since
+        row.usage = usage
+        row.flags = flags
+        row.since = since
         row.writes, row.reads = bool(flags & Flag.WRITE), bool(flags & Flag.READONLY)
         row.arity = arity_of(usage) if arity is None else arity
         if not row.subcommands:
@@ -196,7 +200,8 @@ def command(
         row.has_one_key = keys is None and row.first_key == row.last_key > 0
         if keys is not None:
             row.flags |= Flag.MOVABLEKEYS
-        row.handler, row.redact = handler, redact
+        row.handler = handler
+        row.redact = redact
         row.takes_session = _first_parameter(handler) == "session"
         row.docstring = inspect.getdoc(handler) or ""
         return handler
@@ -270,7 +275,8 @@ def arity_of(usage: str) -> int:
 
     def required(end: str) -> int:
         """Return how many of the words up to `end` are required.  Among alternatives, the shortest counts."""
-        shortest, count = None, 0
+        shortest = None
+        count = 0
         for word in words:
             if word == end:
                 break
@@ -279,7 +285,8 @@ def arity_of(usage: str) -> int:
             elif word == "<":
                 count += required(">")
             elif word == "|":
-                shortest, count = min(count, count if shortest is None else shortest), 0
+                shortest = min(count, count if shortest is None else shortest)
+                count = 0
             elif word != "...":
                 count += 1
         return count if shortest is None else min(count, shortest)

@@ -276,7 +276,8 @@ class Database:
 
     def put_quietly(self, pairs: Sequence[Any]) -> None:
         """Put alternating keys and values in, and tell nobody.  None of the keys may have a time to live."""
-        shards, stamp = self.shards, self.engine.first_stamp
+        shards = self.shards
+        stamp = self.engine.first_stamp
         words = iter(pairs)
         for key in words:
             shard = shards[hash_bytes(key)[0]] if shards else self
@@ -437,7 +438,8 @@ class Database:
         self._wake_for_present_keys()  # a stream that goes away concerns the consumers that wait for it
         other._wake_for_present_keys()
         for name in DATA:
-            mine, theirs = getattr(self, name), getattr(other, name)
+            mine = getattr(self, name)
+            theirs = getattr(other, name)
             setattr(self, name, theirs)
             setattr(other, name, mine)
 

@@ -75,7 +75,9 @@ class Engine(Modes):
         call_later: Callable[[float, Callable[[], None]], Timer],
     ) -> None:
         super().__init__()
-        self.settings, self.clock, self.random = settings, clock, random
+        self.settings = settings
+        self.clock = clock
+        self.random = random
         self.call_later = call_later  # seconds, callback
         self.now_ms = clock.now_ms()  # does not advance while a command runs
 
@@ -93,6 +95,7 @@ class Engine(Modes):
         self.dirty = 0  # changes since the last snapshot
         self.replaced = False  # the running command has called `propagate_instead`
         self.pending: Unit = []
+
         # Usually empty.  A script may send a change only to the log, or only to the replicas.
         self.restricted: dict[int, int] = {}
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
@@ -125,6 +128,7 @@ class Engine(Modes):
         self.session = outer_session
         if self.tracked or self.monitors:
             self._notify_observers(session, command, request)
+
         # If the command has changed data, the log and the replicas get it.
         if self.dirty != dirty and command.writes:
             if not self.replaced:
@@ -344,7 +348,8 @@ class Engine(Modes):
         """Return the sessions that have something to send at the end of this turn, and begin a new list."""
         if self.tracked:
             self.tracking.end_turn()
-        sessions, self.to_flush = self.to_flush, []
+        sessions = self.to_flush
+        self.to_flush = []
         return sessions
 
     # -- set-up -----------------------------------------------------------------------------------------------------

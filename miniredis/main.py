@@ -56,7 +56,8 @@ machine can see the arguments of a program: write a password into a file.
 
 def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Server:
     """Create the server of this process, which was started with `arguments`.  Raises StartError."""
-    settings, start_folder = process.settings, ""
+    settings = process.settings
+    start_folder = ""
     with suppress(FileNotFoundError):  # a process may be started in a folder that was removed
         start_folder = os.getcwd()
     overrides = [*read_environment(os.environ, PROGRAM.environment, OPTIONS), *read_arguments(arguments).given]

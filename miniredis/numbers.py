@@ -12,7 +12,8 @@ import re
 
 from miniredis.errors import NotAFloat, NotAnInteger, RedisError
 
-INT64_MIN, INT64_MAX = -(2**63), 2**63 - 1
+INT64_MIN = -(2**63)
+INT64_MAX = 2**63 - 1
 LONGEST_INTEGER = 20  # "-9223372036854775808"
 
 _DECIMAL = b"0123456789.e+-"
@@ -101,6 +102,7 @@ def format_float(number: float) -> bytes:
         return b"-0" if math.copysign(1, number) < 0 else b"0"
     if number.is_integer() and abs(number) <= INT64_MAX / 2:
         return b"%d" % int(number)
+
     # Take the significant digits and the power of ten from Python's repr.
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
@@ -116,6 +118,7 @@ def format_float(number: float) -> bytes:
     stripped = digits.rstrip("0")
     power += len(digits) - len(stripped)
     digits = stripped
+
     # Choose Redis's notation: trailing zeros, a decimal point, or an exponent.
     scientific = abs(power + len(digits) - 1)
     if power >= 0 and scientific < len(digits) + 7:

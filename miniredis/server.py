@@ -82,7 +82,8 @@ class Server:
         endpoints: Sequence[Endpoint] | None = None,
     ) -> None:
         self.loop = asyncio.get_running_loop()
-        self.settings, self.endpoints = settings, endpoints
+        self.settings = settings
+        self.endpoints = endpoints
         self.background = background or Background()
         self.engine = engine = Engine(settings, clock, random, self._call_later)
         engine.replication.running_s = RunningTime(lambda: clock.monotonic_us() / 1e6, TICK_MAX_S).read

@@ -107,16 +107,22 @@ class Driver:
         on_failed         called after a disk failure or a bug; the node has stopped, and the process should end
         """
         # The parts and their settings.
-        self.node, self.storage, self.machine = node, storage, machine
+        self.node = node
+        self.storage = storage
+        self.machine = machine
         self.failure: BaseException | None = None
         self.stopped = False
         self.waits_for_room = False  # a Ready has found the disk full
         self.snapshot_is_postponed = False  # the last snapshot has found the disk full
         self.coalesces_ticks = False  # an owner may set this, to wake its process less often: see `_until_tick`
-        self._send, self._on_failed = send, on_failed
-        self._tick_s, self._read_ticks, self._slow_disk_ticks = tick_s, read_ticks, slow_disk_ticks
+        self._send = send
+        self._on_failed = on_failed
+        self._tick_s = tick_s
+        self._read_ticks = read_ticks
+        self._slow_disk_ticks = slow_disk_ticks
         self.snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
         self._loop = asyncio.get_running_loop()
+
         # The saving and the snapshots that are in progress.
         self._scheduled = self._saving = False
         self._saving_since = 0  # in ticks
@@ -125,6 +131,7 @@ class Driver:
         self._snapshotting: asyncio.Task[None] | None = None
         self._taken: tuple[int, bytes] | None = None  # a snapshot that came while something was being saved
         self._installing: asyncio.Task[None] | None = None
+
         # The callers that wait: proposals by their index, and reads in three stages.
         self._proposals: dict[int, tuple[int, asyncio.Future[Any]]] = {}
         self._asked: list[asyncio.Future[None]] = []  # reads that begin in this turn, and share one round
@@ -134,6 +141,7 @@ class Driver:
         self._due: list[tuple[int, list[asyncio.Future[None]]]] = []  # confirmed; they wait until this index is applied
         self._ticks = self._rounds = 0
         self._elected: Leadership | None = None  # we lead, and have not applied our first entry yet
+
         # Start the clock and the first turn.
         self._is_aligned = False  # whether the coming tick coincides with the other timers
         self._timer = self._loop.call_later(tick_s, self._tick)
@@ -270,6 +278,7 @@ class Driver:
             return
         waiting = self._asked
         self._asked = []
+
         # The first number is random, so that a late reply to a read from before a restart matches no read of this run.
         if not self._rounds:
             self._rounds = self.node.random.getrandbits(62)
@@ -375,6 +384,7 @@ class Driver:
             self._apply(entry)
         self.node.advance(ready)
         applied = self.node.applied_index
+
         # A confirmed read may go on once its index is applied.
         for read in ready.reads:
             _, waiting = self._reads.pop(read.context, (0, []))
@@ -445,7 +455,8 @@ class Driver:
 
     def _compact_late(self) -> None:
         if self._taken is not None and self._snapshotting is None:
-            taken, self._taken = self._taken, None
+            taken = self._taken
+            self._taken = None
             self._compact(*taken)
 
     def _compact(self, applied: int, data: bytes) -> None:
@@ -491,7 +502,10 @@ class Driver:
         fail([future for _, future in self._proposals.values()], unknown)
         fail([*self._asked, *(each for _, waiting in self._reads.values() for each in waiting)], unknown)
         fail([each for _, waiting in self._due for each in waiting], unknown)
-        self._proposals, self._asked, self._reads, self._due = {}, [], {}, []
+        self._proposals = {}
+        self._asked = []
+        self._reads = {}
+        self._due = []
 
 
 def succeed(waiting: Iterable[asyncio.Future[None]]) -> None:

@@ -23,7 +23,10 @@ from typing import Any, cast
 
 import msgpack
 
-OPEN, PUT, CAS, GET = "open", "put", "cas", "get"
+OPEN = "open"
+PUT = "put"
+CAS = "cas"
+GET = "get"
 SESSIONS_MAX = 1000
 EXPIRED = "the session has expired"
 STALE = "a newer command of this session was carried out already"

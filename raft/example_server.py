@@ -38,7 +38,8 @@ class Client(Frames):
 
     def __init__(self, driver: Driver, table: Table) -> None:
         super().__init__()
-        self._driver, self._table = driver, table
+        self._driver = driver
+        self._table = table
 
     def payload(self, payload: bytes) -> None:
         number, kind, *arguments = msgpack.unpackb(payload, use_list=False)
@@ -85,7 +86,8 @@ class Client(Frames):
 
 def changed(membership: Membership, change: str, node: int) -> Membership:
     """Return the membership with one node more or less.  A new node first is a learner ("learn"), then a voter ("add")."""
-    others, learners = membership.voters - {node}, membership.learners - {node}
+    others = membership.voters - {node}
+    learners = membership.learners - {node}
     if change == "learn":
         return membership if node in membership.voters else Membership(membership.voters, learners | {node})
     if change == "add":

@@ -70,15 +70,19 @@ class Host:
 
         Raises CorruptJournal, Unreadable, OSError, because a node that has lost a part of its state must not vote.
         """
-        self.node_id, self.settings, self.tick_s = node_id, settings or Settings(), tick_s
+        self.node_id = node_id
+        self.settings = settings or Settings()
+        self.tick_s = tick_s
         self.drivers: dict[int, Driver] = {}
         self.refills: dict[int, Refill] = {}  # the groups in which this node may not vote yet
-        self._folder, journal = folder, join(folder, "journal")
+        self._folder = folder
+        journal = join(folder, "journal")
         self._had_journal = disk.exists(journal) and bool(disk.listdir(journal))
         self.store = Store(disk, folder, on_broken=self._fail, segment_bytes=segment_bytes)
         self.transport = Transport(node_id, self._receive, cluster=cluster, random=random)
         self.transport.on_hello = self._forget_progress
-        self._random, self._on_failed = random, on_failed
+        self._random = random
+        self._on_failed = on_failed
         self._failed = False
 
     async def listen(self, host: str | None, port: int) -> int:
@@ -103,7 +107,8 @@ class Host:
         founders  the first members of the group, if this node is one of them; None for a node that is added later and
                   waits until the leader contacts it
         """
-        storage, marker = self.store.group(group), join(self._folder, REFILLING.format(group))
+        storage = self.store.group(group)
+        marker = join(self._folder, REFILLING.format(group))
         if founders is not None and len(founders.voters) > 1 and (storage.is_new or not self._had_journal):
             replace_file(self.store.disk, marker, b"")  # first, because the next start finds a log and suspects nothing
         if founders is not None and storage.is_new:
@@ -111,7 +116,8 @@ class Host:
         saved = storage.take()
         if saved.snapshot.index:
             machine.restore(saved.snapshot.data)
-        random, may_vote = Random(self._random.getrandbits(64)), not self.store.disk.exists(marker)
+        random = Random(self._random.getrandbits(64))
+        may_vote = not self.store.disk.exists(marker)
         node = Node(self.node_id, saved, self.settings, random, saved.snapshot.index, may_vote)
         driver = self.drivers[group] = self.driver_class(
             node,
@@ -131,7 +137,8 @@ class Host:
 
     def _tick_refill(self, group: int, marker: str) -> None:
         """Go on with a refill at each tick.  When it is done, remove the marker and let the node vote."""
-        driver, refill = self.drivers[group], self.refills[group]
+        driver = self.drivers[group]
+        refill = self.refills[group]
         if driver.stopped:
             return
         if not refill.is_done():

@@ -177,7 +177,8 @@ class Log:
         term = self.term_at(base)
         assert term is not None
         del self._entries[: base - self.base_index]
-        self.base_index, self.base_term = base, term
+        self.base_index = base
+        self.base_term = term
 
     def hand_out_committed(self) -> tuple[Entry, ...]:
         """Return the committed entries that were not handed out before.  The caller applies them."""
@@ -212,7 +213,8 @@ def rooted(saved: SavedState) -> tuple[int, int, list[Entry]]:
     A log that does not reach the snapshot, or disagrees with it, is older than it: the crash came after the snapshot was
     saved and before the log was cut.
     """
-    snapshot, entries = saved.snapshot, list(saved.entries)
+    snapshot = saved.snapshot
+    entries = list(saved.entries)
     if entries and entries[0].index <= snapshot.index:
         first = entries[0].index
         reaches = first + len(entries) - 1 >= snapshot.index

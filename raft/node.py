@@ -87,7 +87,8 @@ class Node:
 
         # Persistent state on all servers ([R] Figure 2); the caller saves it.
         self.log = Log(saved)
-        self.term, self.vote = saved.hard_state.term, saved.hard_state.vote
+        self.term = saved.hard_state.term
+        self.vote = saved.hard_state.vote
         if self.log.last_term > self.term:  # a power failure kept the entries but lost their hard state
             self.term, self.vote = self.log.last_term, id  # we may have voted in that term, so the vote counts as used
 
@@ -282,7 +283,8 @@ class Node:
             raise ValueError(f"entry {index} is not applied yet; the last applied entry is {self.applied_index}")
         if index <= self.log.snapshot.index:
             return None
-        membership, term = self.log.membership_at(index), self.log.term_at(index)
+        membership = self.log.membership_at(index)
+        term = self.log.term_at(index)
         if not membership.voters or term is None:
             return None
         snapshot = Snapshot(index, term, membership, snapshot_data)
@@ -300,7 +302,9 @@ class Node:
 
     def has_ready(self) -> bool:
         """Return whether `ready` has any work for the caller."""
-        log, before, led = self.log, self._last_hard_state, self._last_leadership
+        log = self.log
+        before = self._last_hard_state
+        led = self._last_leadership
         return bool(
             self._at_once
             or self._after_save

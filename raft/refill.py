@@ -28,7 +28,8 @@ class Refill:
     """What an abstaining voter has learned since its start."""
 
     def __init__(self, node: Node, send: Callable[[Message], None]) -> None:
-        self._node, self._send = node, send
+        self._node = node
+        self._send = send
         self._answered = {node.id}
         self._majority_s = 0.0  # for how long a majority has been known to be empty
         self._context = node.random.randbytes(16)  # a reply to an earlier run does not match
@@ -50,7 +51,8 @@ class Refill:
 
     def tick(self, tick_s: float) -> None:
         """Ask the other voters for their terms, until one of them has a history."""
-        node, self._has_asked = self._node, False
+        node = self._node
+        self._has_asked = False
         if node.term == 0:
             for voter in node.other_voters():
                 self._send(Heartbeat(node.id, voter, NO_TERM, 0, 0))

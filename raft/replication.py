@@ -86,15 +86,19 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     if previous < log.base_index:  # a late message about entries that our snapshot already covers
         node.send(AppendReply(node.id, message.sender, node.term, True, log.committed))
         return
+
     # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
         node.send(AppendReply(node.id, message.sender, node.term, False, previous, hint_index, hint_term))
         return
+
     # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
     log.merge(message.entries)
+
     # 5. Commit no further than this message reaches: our later entries may be left over from another leader.
     last_new = previous + len(message.entries)
+
     # A setting saves the reply to a message that only tells of a commit.  You may skip `tells_commit`.
     tells_commit = not message.entries and log.committed < min(message.commit, last_new)
     log.commit_to(min(message.commit, last_new))
@@ -145,6 +149,7 @@ def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
         return
     progress.acknowledged_round = max(progress.acknowledged_round, reply.round)
     reading.release(node)
+
     # The member is alive, so messages that it has not answered may be lost.  Ask again.  An AppendEntries without entries
     # is enough: the member refuses it if something is missing.
     if progress.flow is Flow.SNAPSHOT:

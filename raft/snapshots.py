@@ -48,7 +48,8 @@ def begin(node: "Node", member: int, progress: Progress) -> None:
 
 
 def send_chunk(node: "Node", member: int, progress: Progress) -> None:
-    snapshot, offset = progress.snapshot, progress.offset
+    snapshot = progress.snapshot
+    offset = progress.offset
     assert snapshot is not None
     data = snapshot.data
     if progress.checked < len(data):
@@ -88,6 +89,7 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
     """Take one chunk ([R] Figure 13, InstallSnapshot RPC, receiver).  `Node.step` has refused lower terms (step 1)."""
     node.heard_from_leader(message.sender)
     log = node.log
+
     # 6. If the log has the snapshot's last entry, it matches up to there.  Keep the whole log.
     if message.last_index <= log.committed or log.has(message.last_index, message.last_term):
         log.commit_to(message.last_index)
@@ -96,17 +98,20 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
         return
     if message.size > node.settings.snapshot_bytes_max:
         return
+
     # 2. to 4. Add the chunk if it continues the same snapshot of the same leader.  Report how much we have.
     key = (message.term, message.last_index, message.last_term, message.size, message.checksum)
     if node.incoming is None or node.incoming.key != key:
         node.incoming = Incoming(key)
-    incoming, data = node.incoming, node.incoming.data
+    incoming = node.incoming
+    data = node.incoming.data
     if message.offset == len(data) and len(data) + len(message.chunk) <= message.size:
         data += message.chunk
         incoming.checksum = crc32(message.chunk, incoming.checksum)
     if len(data) < message.size:
         answer(node, message, len(data))
         return
+
     # 5., 7. and 8. The snapshot is complete.  It replaces the log, and then the state machine.
     node.incoming = None
     if incoming.checksum != message.checksum:

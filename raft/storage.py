@@ -70,7 +70,8 @@ class Store:
 
         on_broken  called when an fsync failed: no group may go on
         """
-        self.disk, self.snapshots = disk, join(folder, "snapshots")
+        self.disk = disk
+        self.snapshots = join(folder, "snapshots")
         self._groups: dict[int, GroupStorage] = {}
         self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
         disk.mkdir(self.snapshots)
@@ -154,7 +155,8 @@ class GroupStorage:
     """What one group has on disk."""
 
     def __init__(self, store: Store, group_id: int) -> None:
-        self.store, self.group_id = store, group_id
+        self.store = store
+        self.group_id = group_id
         self.snapshot_bytes = 0  # of the data in the latest snapshot file
         self._hard_state = HardState()
         self._snapshot: Snapshot | None = None
@@ -175,16 +177,19 @@ class GroupStorage:
                 raise Unreadable(str(error)) from None
         elif kind == STATE:
             self._hard_state = HardState(*fields)
-            self._state, self._state_at = [self.group_id, STATE, *fields], position
+            self._state = [self.group_id, STATE, *fields]
+            self._state_at = position
         elif kind == SNAPSHOT:
             index, term = fields
             self._truncate_prefix(index, term)
-            self._mark, self._mark_at = [self.group_id, SNAPSHOT, index, term], position
+            self._mark = [self.group_id, SNAPSHOT, index, term]
+            self._mark_at = position
         else:
             raise Unreadable(f"the journal has a record of the unknown kind {kind!r}.  {NEWER}")
 
     def _replay_entries(self, position: int, entries: list[Entry]) -> None:
-        log, first = self._entries, entries[0].index
+        log = self._entries
+        first = entries[0].index
         if log and first > log[-1].index + 1:
             raise Unreadable(f"group {self.group_id}: entry {first} follows entry {log[-1].index}")
         if log:
@@ -238,7 +243,8 @@ class GroupStorage:
     def take(self) -> SavedState:
         """Return the state that was read at the start.  Call this only once: afterwards the node keeps the state."""
         saved = SavedState(self._hard_state, self._snapshot or Snapshot(), tuple(self._entries))
-        self._entries, self._snapshot = [], None
+        self._entries = []
+        self._snapshot = None
         return saved
 
     # -- writing ------------------------------------------------------------------------------------------------
@@ -276,7 +282,8 @@ class GroupStorage:
 
         Raises OSError.
         """
-        disk, path = self.store.disk, self._path(snapshot)
+        disk = self.store.disk
+        path = self._path(snapshot)
         await replace_file_soon(disk, path, await packed_in_slices(snapshot))
         self.snapshot_bytes = len(snapshot.data)
         self._write_snapshot_record(snapshot.index, snapshot.term)

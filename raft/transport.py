@@ -40,7 +40,8 @@ CLUSTER_ID = b"cluster id "  # begins the frame behind the hello; no Raft messag
 PAYLOAD_MAX = 64 * 1024 * 1024  # bytes; a larger frame closes the connection
 QUEUE_BYTES = 8 * 1024 * 1024  # if more is queued for one peer, further frames are dropped
 CONNECT_S = 1.0
-ASK_S, SILENCE_S = 1.0, 3.0
+ASK_S = 1.0
+SILENCE_S = 3.0
 BACKOFF_S = 0.05, 1.0  # the wait before dialling again: first, and at most
 IDLE_S = 60.0  # a connection on which nothing was sent for this long is closed
 
@@ -85,7 +86,8 @@ class Frames(asyncio.Protocol):
         self._missing -= len(data)
         if self._missing > 0:
             return
-        data, start = b"".join(self._pieces), 0
+        data = b"".join(self._pieces)
+        start = 0
         while not self.transport.is_closing():
             size = int.from_bytes(data[start : start + 4], "big")
             end = start + 4 + size
@@ -146,7 +148,8 @@ class Dialled(Frames):
         return True
 
     def _flush(self) -> None:
-        gathered, self._gathered = self._gathered, []
+        gathered = self._gathered
+        self._gathered = []
         if not self.transport.is_closing():
             self.transport.write(b"".join(gathered))
 
@@ -206,9 +209,12 @@ class Peer:
         cluster_id: Callable[[], str] = str,
         connect: Connect = connect_plainly,
     ) -> None:
-        self.address, self.dropped, self._connect = address, 0, connect
+        self.address = address
+        self.dropped = 0
+        self._connect = connect
         self.used = asyncio.get_running_loop().time()
-        self._new_connection, self._random = lambda: Dialled(hello, cluster_id()), random
+        self._new_connection = lambda: Dialled(hello, cluster_id())
+        self._random = random
         self._connection: Dialled | None = None
         self._dialling = asyncio.get_running_loop().create_task(self._keep_connected())
 
@@ -260,7 +266,9 @@ class Transport:
         receive  called with the sender and the payload of each incoming frame
         cluster  nodes of another cluster are refused
         """
-        self.node_id, self.cluster, self.receive = node_id, cluster, receive
+        self.node_id = node_id
+        self.cluster = cluster
+        self.receive = receive
         self.cluster_id: Callable[[], str] = str
         self.connect: Connect = connect_plainly
         self.on_hello: Callable[[int], None] = lambda sender: None

@@ -87,7 +87,11 @@ class RateLimitMiddleware:
     ) -> None:
         """Load the rules.  Raises RulesError, OSError, TypeError; in a running loop, the lifespan's start fails instead."""
         self.app = app
-        self._user, self._cost, self._charge, self._denied, self._now_ms = user, cost, charge, denied, now_ms
+        self._user = user
+        self._cost = cost
+        self._charge = charge
+        self._denied = denied
+        self._now_ms = now_ms
         self._limited = frozenset({"http", "websocket"} if websockets else {"http"})
         self._mistake: Exception | None = None
         try:
@@ -117,6 +121,7 @@ class RateLimitMiddleware:
             return
         if self._mistake is not None:
             raise self._mistake
+
         # Decide about the request.
         rules = self._rules or cast(RulesFile, self._file).current()
         user = None if self._user is None else await awaited(self._user(scope))
@@ -139,6 +144,7 @@ class RateLimitMiddleware:
             return
         if verdict.parts or SCOPE_KEY not in scope:  # otherwise the verdict of an outer middleware says more
             scope[SCOPE_KEY] = verdict
+
         # A denied request never reaches the application.
         if not verdict.allowed:
             response = denial(rules, verdict, self._now_ms)
@@ -148,6 +154,7 @@ class RateLimitMiddleware:
             else:
                 await self._denied(scope, receive, with_fields(send, response.limits))
             return
+
         # An admitted request waits if its limit is a queue, and then runs.
         if verdict.delay_ms:
             await asyncio.sleep(verdict.delay_ms / 1000)
@@ -175,7 +182,8 @@ class RateLimitMiddleware:
             await self.app(scope, receive, send_and_record_status)
         finally:
             extra = int(await awaited(self._charge(scope, status))) - cost
-            elapsed_ms, refunds = self._now_ms() - began_ms, []
+            elapsed_ms = self._now_ms() - began_ms
+            refunds = []
             for (limit, key, paid), (policy, decision) in hits:
                 if (owed := paid * extra // cost) > 0:
                     await self._take_up_to(policy, key, min(owed, limit.capacity))
@@ -240,7 +248,8 @@ def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request
     client = scope.get("client")
     peer = client[0] if client else ""
     method, root = scope.get("method", "GET"), scope.get("root_path", "")  # a handshake is a GET, and has no method
-    path, sent = scope["path"], scope.get("raw_path")
+    path = scope["path"]
+    sent = scope.get("raw_path")
     target = if_ambiguous(sent.decode("utf-8", "replace")) if sent and PERCENT in sent else ""
     if not (reads := rules.reads_raw):
         return Request(method, path, peer or UNIX_SOCKET, {}, user, root, target)

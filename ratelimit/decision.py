@@ -42,4 +42,5 @@ class CostTooHigh(ValueError):
             return
         never = f"a cost of {cost} can never pass: the limit admits {capacity} at most"
         super().__init__(never if cost > 0 else f"a cost of {cost}: expected 1 or more")
-        self.cost, self.capacity = cost, capacity
+        self.cost = cost
+        self.capacity = capacity

@@ -148,7 +148,8 @@ def key_of_call(key: str | Callable[..., Any], function: Callable[..., Any]) -> 
     if not callable(key):
         raise TypeError(f"a key is a text, or a function that makes one, not {key!r}")
     try:
-        wanted, known = inspect.signature(key).parameters, inspect.signature(function)
+        wanted = inspect.signature(key).parameters
+        known = inspect.signature(function)
     except (TypeError, ValueError):  # a built-in function may have no signature
         return key
     names = list(known.parameters)

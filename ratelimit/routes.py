@@ -65,7 +65,8 @@ class TooManyRequests(HTTPException):
 
     def __init__(self, status: int, limit: Limit, decision: Decision, headers: dict[str, str]) -> None:
         super().__init__(status, f"Ask again in {retry_after(decision)} s.", headers)
-        self.limit, self.decision = limit, decision
+        self.limit = limit
+        self.decision = decision
 
     def __reduce__(self) -> tuple[object, ...]:
         """Tell pickle the arguments of the constructor, which are not `args`."""
@@ -129,7 +130,10 @@ class RouteLimit:
             logger.warning("RouteLimit: on_failure is open, closed or local, so %r has no effect", on_failure)
             if store is None or isinstance(store, Guard) or not awaits(store):  # a new GuardedStore raises ValueError
                 on_failure = None
-        self._key, self._name, self._cost, self._on_failure = key, name, cost, on_failure
+        self._key = key
+        self._name = name
+        self._cost = cost
+        self._on_failure = on_failure
         self._headers = HeaderWriter()
         if timeout_ms is None:
             self.store = guarded(store, on_failure or "open")
@@ -147,6 +151,7 @@ class RouteLimit:
         limits = limits_of(how_much if how_much is None or isinstance(how_much, str | Limit) else tuple(how_much))
         if not limits:
             return {}
+
         # Ask the store about the limits that no other limiter has counted for this request.
         caller = key_text(await awaited(self._key(request)))
         key = f"{{{short(caller)}}}:{self._name or route_of(request)}"
@@ -159,6 +164,7 @@ class RouteLimit:
             decisions = await hit(self.store, asks, self._on_failure)
         except CostTooHigh as error:
             raise HTTPException(400, str(error)) from None
+
         # The strictest decision counts, and the fields list all policies.
         spoken = [
             Spoken(policy_item(str(limit), limit), limit_prefix(str(limit)), limit, decision)
@@ -278,11 +284,14 @@ def route_of(request: Request) -> str:
     The name is the same in every worker.  It has no value of a path parameter, or a caller could choose a fresh count.
     """
     scope = request.scope
-    route, endpoint = scope.get("route"), scope.get("endpoint")
+    route = scope.get("route")
+    endpoint = scope.get("endpoint")
+
     # Newer versions of FastAPI keep the prefix of `include_router` beside the route, and not in its path.
     included = scope.get("fastapi", {}).get("effective_route_context")
     if included is not None and getattr(included, "original_route", None) is route:
         route = getattr(included, "starlette_route", None) or included
+
     # Mounts are known only by the text that they matched, so they are left out if they have parameters.
     mounts = ""
     if "app_root_path" in scope and set(request.path_params) <= set(getattr(route, "param_convertors", ())):

@@ -65,7 +65,9 @@ class Awaited:
     """A MemoryStore with the interface of an asynchronous store."""
 
     def __init__(self, store: MemoryStore) -> None:
-        self.hit, self.peek, self.reset = _as_async(store.hit), _as_async(store.peek), _as_async(store.reset)
+        self.hit = _as_async(store.hit)
+        self.peek = _as_async(store.peek)
+        self.reset = _as_async(store.reset)
         self.give_back = _as_async(store.give_back)
 
 
@@ -87,7 +89,10 @@ class Server:
         background: Background,
         now_ms: Callable[[], int] = steady_ms,
     ) -> None:
-        self.settings, self.rules_file, self.store, self.background = settings, rules, store, background
+        self.settings = settings
+        self.rules_file = rules
+        self.store = store
+        self.background = background
         self.now_ms = now_ms
         self.admin: Any = None  # /metrics and /health, if `admin-port` is set
         self.decided: dict[tuple[str, str], int] = {}  # by policy and result: see `decide`

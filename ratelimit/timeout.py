@@ -21,7 +21,8 @@ class PauseAwareTimeout:
     __slots__ = ("_cancelling", "_seconds", "_steps_left", "_task", "_timer")
 
     def __init__(self, seconds: float | None) -> None:
-        self._seconds, self._steps_left = seconds, STEPS
+        self._seconds = seconds
+        self._steps_left = STEPS
 
     def __enter__(self) -> None:
         if self._seconds is not None:

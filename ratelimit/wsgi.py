@@ -65,7 +65,8 @@ class RateLimitMiddleware:
         """Load the rules.  Raises RulesError, OSError, TypeError."""
         check_functions(app=app, user=user, cost=cost, denied=denied, now_ms=now_ms, sleep=sleep)
         warn_if_async(app=app, user=user, cost=cost, denied=denied, now_ms=now_ms, sleep=sleep)
-        self.app, self._denied = app, denied
+        self.app = app
+        self._denied = denied
         if store is not None:
             check_for_threads(store)
         self.store: Store = guarded(store)
@@ -73,7 +74,10 @@ class RateLimitMiddleware:
         warn_in_middleware(self._source, self.store, knows_users=user is not None)
         if isinstance(self._source, RulesFile) and isinstance(self.store, MemoryStore):
             self._source.keep_small(self.store)
-        self._user, self._cost, self._now_ms, self._sleep = user, cost, now_ms, sleep
+        self._user = user
+        self._cost = cost
+        self._now_ms = now_ms
+        self._sleep = sleep
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
         rules = self._source if isinstance(self._source, RuleSet) else self._source.current()

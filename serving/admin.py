@@ -121,7 +121,8 @@ class _TableCollector:
     """A collector for prometheus-client, which calls it at each scrape."""
 
     def __init__(self, prefix: str, metrics: Sequence[Metric]) -> None:
-        self._prefix, self._metrics = prefix, metrics
+        self._prefix = prefix
+        self._metrics = metrics
 
     def collect(self) -> Iterable[Family]:
         """Yield a family for each metric, and several of the same name for a large one."""

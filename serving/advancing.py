@@ -46,8 +46,10 @@ class AdvancedClock:
     """A clock whose wall time is ahead of that of `unmoved` by the sum of all jumps."""
 
     def __init__(self, unmoved: Clock, ahead_ms: Callable[[], int]) -> None:
-        self.unmoved, self.ahead_ms = unmoved, ahead_ms
-        self.monotonic_us, self.spent_us = unmoved.monotonic_us, unmoved.spent_us
+        self.unmoved = unmoved
+        self.ahead_ms = ahead_ms
+        self.monotonic_us = unmoved.monotonic_us
+        self.spent_us = unmoved.spent_us
 
     def now_ms(self) -> int:
         return self.unmoved.now_ms() + self.ahead_ms()

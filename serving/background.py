@@ -64,7 +64,9 @@ class Tick:
     """A synchronous function that is called at intervals.  If it raises, the error is reported and the calls go on."""
 
     def __init__(self, seconds: Callable[[], float], work: Callable[[], None], name: str) -> None:
-        self.seconds, self.work, self.name = seconds, work, name
+        self.seconds = seconds
+        self.work = work
+        self.name = name
         self.stopped = False
         self._loop = asyncio.get_running_loop()
         self._timer = self._loop.call_later(seconds(), self._run)

@@ -52,7 +52,10 @@ class SettingError(Exception):
 
     def __init__(self, name: str, value: str, where: str, reason: str) -> None:
         super().__init__(name, value, where, reason)
-        self.name, self.value, self.where, self.reason = name, value, where, reason
+        self.name = name
+        self.value = value
+        self.where = where
+        self.reason = reason
 
     def __str__(self) -> str:
         what = " ".join(part for part in (self.name, self.value) if part)

@@ -270,7 +270,8 @@ class Link(asyncio.BaseProtocol):
 
     def is_delivering(self) -> bool:
         """Return whether the amount of output that waits for the peer has changed since the last call."""
-        before, self._unsent = self._unsent, self.unread_bytes + output_left_in(self.transport)
+        before = self._unsent
+        self._unsent = self.unread_bytes + output_left_in(self.transport)
         return self._unsent != before
 
     def abort(self, why: str = "aborted by the server") -> None:
@@ -355,7 +356,8 @@ class Link(asyncio.BaseProtocol):
 
     def give_way(self) -> None:
         """Hold the connection, and stop reading, until the next turn of the loop."""
-        self._worked, self._has_given_way = 0.0, True
+        self._worked = 0.0
+        self._has_given_way = True
         if TURN not in self._holds:
             self.hold(TURN)
             self._stop_reading()
@@ -457,7 +459,8 @@ class Link(asyncio.BaseProtocol):
             self.write(data)
 
     def _write_posted(self) -> None:
-        posted, self.connections.posted = self.connections.posted, []
+        posted = self.connections.posted
+        self.connections.posted = []
         for link in posted:
             queued = link._queued
             if len(queued) == 1 and not link._congested and not link.limits.output_hard_bytes:
@@ -469,7 +472,8 @@ class Link(asyncio.BaseProtocol):
     def flush(self) -> None:
         """Write what `send` and `post` have queued."""
         if self._queued and not self.closing:
-            pieces, self._queued = self._queued, []
+            pieces = self._queued
+            self._queued = []
             self._update_write_path()
             size = sum(map(len, pieces))
             if len(pieces) == 1:
@@ -517,7 +521,8 @@ class Link(asyncio.BaseProtocol):
                 self.relieved()
 
     def _check_output(self) -> None:
-        limits, unread = self.limits, self.transport.get_write_buffer_size()
+        limits = self.limits
+        unread = self.transport.get_write_buffer_size()
         if self.closing:
             return
         if limits.output_hard_bytes and unread >= limits.output_hard_bytes:
@@ -570,7 +575,8 @@ class Connection(Link, asyncio.Protocol):
     """The most input that `data_received` may work on without calling `receive_in_slices`."""
     slice_bytes = SLICE_BYTES
     """The size of the next slice.  It grows while slices take little time, as those of large values do."""
-    slice_bytes_min, slice_bytes_max = SLICE_BYTES, SLICE_BYTES_MAX
+    slice_bytes_min = SLICE_BYTES
+    slice_bytes_max = SLICE_BYTES_MAX
 
     def receive_in_slices(self, data: bytes) -> None:
         """Call `data_received` with one slice of `data` after the other.  Keep what is left when the connection is held."""

@@ -116,13 +116,15 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         if self._large is not None:
             if self._large_filled < self._large_size:
                 return
-            frame, self._large = self._large, None
+            frame = self._large
+            self._large = None
             self.heard = True
             self.frame_received(frame)
             self._spare = frame if len(frame) <= SPARE_BYTES else None
             self._header_first = True
             self.large_received()
             now = self.count_work(now)
+
         # Cut frames from the shared buffer.  A frame that is too large for it gets a buffer of its own.
         header = self.header_bytes
         while not self.held and self._filled - self._start >= header:
@@ -174,7 +176,8 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
 
         The previous frame's buffer is reused if nobody kept it, because fresh memory costs a page fault for each 4 KiB.
         """
-        spare, self._spare = self._spare, None
+        spare = self._spare
+        self._spare = None
         if spare is None or getrefcount(spare) > NOBODY_ELSE or len(spare) < size // 2:
             return bytearray(size)
         if len(spare) < size:
@@ -200,6 +203,7 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         elif self._filled == SHARED_BYTES and self._start:
             rest = self._filled - self._start
             self._shared[:rest] = self._shared[self._start : self._filled]
-            self._start, self._filled = 0, rest
+            self._start = 0
+            self._filled = rest
         elif self._filled == SHARED_BYTES:
             self._stop_reading()

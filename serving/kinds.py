@@ -21,7 +21,9 @@ from serving.words import quote_if_needed
 if TYPE_CHECKING:
     from serving.config import Option
 
-INT64_MIN, INT64_MAX, UINT64_MAX = -(2**63), 2**63 - 1, 2**64 - 1
+INT64_MIN = -(2**63)
+INT64_MAX = 2**63 - 1
+UINT64_MAX = 2**64 - 1
 UNITS = {"": 1, "b": 1, "k": 1000, "kb": 1024, "m": 10**6, "mb": 2**20, "g": 10**9, "gb": 2**30}
 MEMORY = re.compile(r"([0-9]*)([a-z]*)", re.IGNORECASE)
 INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # as in Redis: no leading plus sign, space or zero
@@ -97,7 +99,8 @@ class Integer(Kind):
     """A whole number of 64 bits, within the option's bounds."""
 
     placeholder = "number"
-    lowest, highest = INT64_MIN, INT64_MAX
+    lowest = INT64_MIN
+    highest = INT64_MAX
 
     def read(self, text: str, option: Option) -> int:
         if not INTEGER.fullmatch(text) or not INT64_MIN <= int(text) <= INT64_MAX:
@@ -158,7 +161,8 @@ class Memory(Integer):
     """Bytes: 1k is 1000, 1kb is 1024, up to gb.  As in Redis, a text without digits is 0, and an overflow is the maximum."""
 
     placeholder = "bytes"
-    lowest, highest = 0, UINT64_MAX
+    lowest = 0
+    highest = UINT64_MAX
     complaint = "argument must be a memory value"
 
     def read(self, text: str, option: Option) -> int:

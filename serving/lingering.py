@@ -33,7 +33,8 @@ class _Lingering(asyncio.Protocol):
     """Takes the place of a connection's protocol, which is told only of the end."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
-        self._transport, self._former = transport, transport.get_protocol()
+        self._transport = transport
+        self._former = transport.get_protocol()
         self._loop = asyncio.get_running_loop()
         self._quiet_at = 0.0
         self._timer = self._loop.call_later(LOOK_SECONDS, self._close_if_delivered)

@@ -84,7 +84,8 @@ class Place:
         if isinstance(self.endpoint, Unix):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(self.endpoint.path)
-        self.servers, self.bound = [], []
+        self.servers = []
+        self.bound = []
 
 
 class Listener:
@@ -160,6 +161,7 @@ class Listener:
         ]
         for binding in in_the_way:
             binding.close()
+
         # Bind the new addresses.  If one fails, close the others and bind the old ones again.
         new: list[Place] = []
         try:
@@ -257,7 +259,8 @@ class Listener:
     # -- the start -------------------------------------------------------------------------------------------------
 
     async def _listen_tcp(self, endpoint: Tcp, host: str, port: int, tls: ssl.SSLContext | None) -> int:
-        optional, host = host.startswith("-"), host.removeprefix("-")
+        optional = host.startswith("-")
+        host = host.removeprefix("-")
         try:
             check_port(EVERYWHERE.get(host, host), port)
             server = await self._loop.create_server(
@@ -313,7 +316,8 @@ class _SetsKeepIdle(asyncio.Protocol):
     """Sets the idle time of keepalive on an accepted socket, and then hands the socket to `connection`."""
 
     def __init__(self, connection: asyncio.BaseProtocol, seconds: int) -> None:
-        self._connection, self._seconds = connection, seconds
+        self._connection = connection
+        self._seconds = seconds
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         with contextlib.suppress(OSError):  # the client may be gone already
@@ -384,6 +388,7 @@ def tls_context(
     context.minimum_version, context.maximum_version = TLS_VERSIONS[versions[0]], TLS_VERSIONS[versions[-1]]
     if prefer_server_ciphers:
         context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
+
     # Load the files and ciphers.  `using` names the current one for the error message.
     if not certificate:
         raise ListenError("TLS: there is no certificate")

@@ -97,7 +97,8 @@ class RepeatedLines(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         if record.levelno < logging.INFO:
             return True
-        call_site, now = (record.pathname, record.lineno), record.created
+        call_site = (record.pathname, record.lineno)
+        now = record.created
         tokens, then, left_out = self._buckets.get(call_site, (LINES_BURST, now, 0))
         tokens = min(LINES_BURST, tokens + max(now - then, 0))
         if tokens < 1:
@@ -105,7 +106,8 @@ class RepeatedLines(logging.Filter):
             return False
         self._buckets[call_site] = tokens - 1, now, 0
         if left_out:
-            record.msg, record.args = f"{record.getMessage()} ({left_out:,} lines like this were left out)", ()
+            record.msg = f"{record.getMessage()} ({left_out:,} lines like this were left out)"
+            record.args = ()
         return True
 
 

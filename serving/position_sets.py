@@ -87,11 +87,13 @@ def _alternatives(text: str, at: int, flags: int, count: Count) -> tuple[Part, i
 
 
 def _sequence(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
-    steps, weight = [], 0
+    steps = []
+    weight = 0
     while at < len(text) and text[at] not in "|)":
         part, at = _piece(text, at, flags, count)
         if found := QUANTIFIER.match(text, at):
-            part, at = _repeated(part, found), found.end()
+            part = _repeated(part, found)
+            at = found.end()
             if text.startswith("+", at):  # a possessive quantifier, which takes all or nothing
                 raise NotUnderstood(text[at:])
         steps.append(part.step)
@@ -147,10 +149,13 @@ def _repeated(part: Part, quantifier: re.Match[str]) -> Part:
 
     def repeat(name: str, positions: set[int]) -> set[int]:
         for _ in range(least):
-            before, positions = positions, step(name, positions)
+            before = positions
+            positions = step(name, positions)
             if positions == before:
                 break
-        reached, new, rounds = set(positions), positions, 0
+        reached = set(positions)
+        new = positions
+        rounds = 0
         while new and rounds != (most if most is None else most - least):
             new = step(name, new) - reached
             reached |= new

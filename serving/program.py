@@ -47,7 +47,9 @@ from serving.logs import LEVELS, Syslog, start_logging
 from serving.readers import Arguments, Include, read_arguments, read_environment
 from serving.signals import SUPERVISED_VARIABLE, Handlers, handling_signals
 
-OK, FAILED, PORT_TAKEN = 0, 1, 2
+OK = 0
+FAILED = 1
+PORT_TAKEN = 2
 CANCEL_START_S = 2.0
 
 
@@ -265,9 +267,11 @@ async def serve(program: Program, settings: Settings, config_file: str = "") -> 
 
 
 async def _start_and_run(program: Program, process: Process, server: Server, log: logging.Logger) -> int:
-    loop, settings = asyncio.get_running_loop(), process.settings
+    loop = asyncio.get_running_loop()
+    settings = process.settings
     may_write_early = isinstance(server, NamesPeers) and settings.ready_file and not settings.ready_file_strict
     on_absent_peers = partial(_announce_waiting, program, process, server, log) if may_write_early else None
+
     # Starting can take long, so a request to stop cancels it.
     starting = loop.create_task(start_serving(server, on_absent_peers), name="start")
     stop_asked = loop.create_task(process._stop.wait(), name="stop asked")

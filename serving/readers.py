@@ -127,7 +127,8 @@ def read_rabbitmq_conf(
 ) -> Iterator[Given]:
     """Yield the `name = value` settings of a rabbitmq.conf.  A `#` begins a comment, except in a single-quoted value."""
     for number, line in enumerate(lines_of(text), start=1):
-        line, where = line.strip(" \t"), f"{file}, line {number}"
+        line = line.strip(" \t")
+        where = f"{file}, line {number}"
         if not line or line.startswith("#"):
             continue
         if setting := RABBITMQ_SETTING.fullmatch(line):

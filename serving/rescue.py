@@ -85,7 +85,8 @@ class Rescue:
 
     def hand_over(self) -> None:
         """Hand the loop the connections that were accepted while it was blocked."""
-        accepted, self._accepted = self._accepted, {}
+        accepted = self._accepted
+        self._accepted = {}
         loop = asyncio.get_running_loop()
         for connection, transport in accepted.items():
             if connection.closing:

@@ -30,7 +30,8 @@ def rewrite(settings: Settings, old_text: str, skipped: Sequence[str] = ()) -> s
     The options that are named in `skipped` stay in the file as they are, whatever their values are now.
     """
     lines, line_numbers = _find_options(settings, old_text)
-    added, untouched = [], [settings.table.find(name) for name in skipped]
+    added = []
+    untouched = [settings.table.find(name) for name in skipped]
     for option in (each for each in settings.table.options if each not in untouched):
         value = getattr(settings, option.attribute)
         wanted = [f"{option.name} {line}" for line in option.kind.lines(value)]

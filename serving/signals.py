@@ -21,7 +21,8 @@ supervisor sends SIGKILL if the shutdown takes too long.
 @contextmanager
 def handling_signals(handlers: Handlers) -> Iterator[None]:
     """Let the running loop call `handlers` during the block, and restore the previous handlers afterwards."""
-    loop, previous = asyncio.get_running_loop(), {number: signal.getsignal(number) for number in handlers}
+    loop = asyncio.get_running_loop()
+    previous = {number: signal.getsignal(number) for number in handlers}
     for number, handler in handlers.items():
         loop.add_signal_handler(number, handler)
     try:

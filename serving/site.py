@@ -141,7 +141,9 @@ class Site:
     def __init__(
         self, answer: web.Application | Answer, guard: Guard, drain_seconds: float = 60, **options: Any
     ) -> None:
-        self._answer, self._guard, self._drain_seconds = answer, guard, max(drain_seconds, AT_ONCE_S)
+        self._answer = answer
+        self._guard = guard
+        self._drain_seconds = max(drain_seconds, AT_ONCE_S)
         self._options = {"logger": logger, "access_log": None, "max_field_size": FIELD_BYTES_MAX, **options}
         self._runner: web.AppRunner | web.ServerRunner | None = None
         self._last_client: object = None
@@ -163,7 +165,8 @@ class Site:
 
     async def stop(self) -> None:
         """Close the port and all connections.  Do nothing if the site does not run."""
-        runner, self._runner = self._runner, None
+        runner = self._runner
+        self._runner = None
         if runner is not None:
             # aiohttp would wait twice for a request: before it cancels the reading of the body, and after that.
             cleanup = asyncio.create_task(runner.cleanup())

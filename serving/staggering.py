@@ -34,7 +34,9 @@ async def first_to_accept(
         except OSError as error:
             return error
 
-    first, waiting, error = _FirstOnly(make), list(addresses), OSError("there is no address")
+    first = _FirstOnly(make)
+    waiting = list(addresses)
+    error = OSError("there is no address")
     attempts: list[asyncio.Task[asyncio.Transport | OSError]] = []
     try:
         while waiting or attempts:
@@ -66,7 +68,8 @@ class _FirstOnly(asyncio.Protocol, Generic[AnyProtocol]):
     protocol: AnyProtocol
 
     def __init__(self, make: Callable[[], AnyProtocol]) -> None:
-        self._make, self.is_over = make, False
+        self._make = make
+        self.is_over = False
         self.transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -39,7 +39,8 @@ On macOS, such a socket leaves clients without an answer, and keeps the server a
 
 # Processes
 
-PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+PR_SET_PDEATHSIG = 1
+PR_SET_NAME = 15
 _prctl = ctypes.CDLL(None).prctl if LINUX else None
 
 

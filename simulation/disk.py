@@ -167,7 +167,9 @@ class SimulatedFile:
 
     def __init__(self, disk: "SimulatedDisk", path: str, inode: Inode, writable: bool) -> None:
         self.path = path
-        self._disk, self._inode, self._writable = disk, inode, writable
+        self._disk = disk
+        self._inode = inode
+        self._writable = writable
         self._life = disk.life
         self._closed = False
 
@@ -238,7 +240,8 @@ class SimulatedFile:
 
 class SimulatedLock:
     def __init__(self, locks: dict[str, "SimulatedLock"], path: str) -> None:
-        self._locks, self._path = locks, path
+        self._locks = locks
+        self._path = path
 
     def close(self) -> None:
         if self._locks.get(self._path) is self:
@@ -249,7 +252,8 @@ class SimulatedDisk:
     """The disk of one host (`durable.disk.Disk`); it outlives the processes that use it."""
 
     def __init__(self, random: Random, options: DiskOptions | None = None) -> None:
-        self.random, self.options = random, options or DiskOptions()
+        self.random = random
+        self.options = options or DiskOptions()
         self.life = object()  # identifies the current process; files that an earlier one opened are dead
         self.fsyncs = 0
         self._names: dict[str, Inode] = {}
@@ -259,7 +263,8 @@ class SimulatedDisk:
         self._locks: dict[str, SimulatedLock] = {}
         self._planned_failures: list[tuple[Operation, int, str]] = []
         self._strike: Callable[[], None] | None = None
-        self._strike_in, self._strike_at = 0, ""
+        self._strike_in = 0
+        self._strike_at = ""
 
     # Fault injection
 
@@ -334,7 +339,9 @@ class SimulatedDisk:
 
         path  a change counts only if the file's path contains this
         """
-        self._strike_in, self._strike, self._strike_at = operation, strike, path
+        self._strike_in = operation
+        self._strike = strike
+        self._strike_at = path
 
     def strike_no_more(self) -> None:
         """Cancel a strike that has not happened yet."""
@@ -422,7 +429,8 @@ class SimulatedDisk:
         if normpath(old) in self._folders:
             self._rename_folder(normpath(old), normpath(new), new)
             return
-        inode, target = self._inode(old), normpath(new)
+        inode = self._inode(old)
+        target = normpath(new)
         if target in self._folders:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), new)
         if dirname(target) not in self._folders:

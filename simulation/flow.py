@@ -44,7 +44,9 @@ class Flow:
     """One direction of a connection: what was sent and has not arrived."""
 
     def __init__(self, network: "Network", source: "SimulatedTransport", target: "SimulatedTransport") -> None:
-        self.network, self.source, self.target = network, source, target
+        self.network = network
+        self.source = source
+        self.target = target
         self.path = source.local[0], target.local[0]
         self.unread = 0  # bytes sent which the receiving protocol has not been given
         self._items: deque[tuple[float, Item]] = deque()  # with arrival times, which never decrease

@@ -126,7 +126,9 @@ class _Entry:
 def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit: int = STEP_LIMIT) -> Verdict:
     """Decide whether one order explains `calls`, which all act on one object that began as `initial`."""
     head, unfinished = _linked(list(calls))
-    state, done, steps = initial, 0, 0
+    state = initial
+    done = 0
+    steps = 0
     taken: list[tuple[_Entry, State]] = []  # the order so far, each with the state before it
     seen = {(done, state)}
     entry = head.after
@@ -142,7 +144,8 @@ def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit
             if explained and (mark, after) not in seen:
                 seen.add((mark, after))
                 taken.append((entry, state))
-                state, done = after, mark
+                state = after
+                done = mark
                 unfinished -= entry.end is not None
                 _lift(entry)
                 entry = head.after
@@ -175,7 +178,8 @@ def _linked(calls: list[Call]) -> tuple[_Entry, int]:
     entries.sort(key=lambda entry: entry[0])
     head = last = _Entry(Call("", None, (), 0), -1, None)
     for _, entry in entries:
-        last.after, entry.before = entry, last
+        last.after = entry
+        entry.before = last
         last = entry
     return head, unfinished
 

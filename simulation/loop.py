@@ -93,10 +93,12 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         super().__init__()
         self.set_debug(False)
         self.get_debug = bool  # type: ignore[method-assign]  # each callback and future asks; this is False, and quick
-        self.event_budget, self.end_time = event_budget, end_time
+        self.event_budget = event_budget
+        self.end_time = end_time
         self.events = 0
         self.errors: list[HostError] = []
         self.tasks: weakref.WeakSet[SimulatedTask[Any]] = weakref.WeakSet()
+
         # What dead processes left behind.  It must stay reachable: a collected coroutine runs its `finally` blocks, and
         # a process killed with -9 does not.
         self.remains: list[object] = []
@@ -131,7 +133,9 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
     def _run_once(self) -> None:
         """Run one turn.  If nothing is ready, the clock first jumps to the next timer."""
-        runnable, timers = self._runnable, self._timers
+        runnable = self._runnable
+        timers = self._timers
+
         # Rebuild the heap if most of its timers are cancelled.
         if self._cancelled_timers > CANCELLED_TIMERS_MIN and self._cancelled_timers * 2 > len(timers):
             timers[:] = [entry for entry in timers if not entry[2]._cancelled]
@@ -142,6 +146,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         now = self._time
         while timers and timers[0][0] <= now:
             runnable.append(heapq.heappop(timers)[2])
+
         # Run what is ready now.  A paused process's callbacks are held back, and a dead one's are dropped.
         for _ in range(len(runnable)):
             handle = runnable.popleft()

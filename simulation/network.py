@@ -82,7 +82,9 @@ class SimulatedServer(asyncio.AbstractServer):
     """A listening socket, or several: what create_server returns."""
 
     def __init__(self, network: "Network", factory: Callable[[], asyncio.BaseProtocol], places: list["Place"]) -> None:
-        self.network, self.factory, self.places = network, factory, places
+        self.network = network
+        self.factory = factory
+        self.places = places
         self.process = RUNNING.get()
         self.context = copy_context()
         self._serving = self._closed = False
@@ -117,7 +119,8 @@ class SimulatedServer(asyncio.AbstractServer):
     def close(self) -> None:
         if self._closed:
             return
-        self._closed, self._serving = True, False
+        self._closed = True
+        self._serving = False
         self.network.unlisten(self)
         if self._forever is not None and not self._forever.done():
             self._forever.cancel()
@@ -171,7 +174,9 @@ class Network:
         options: NetworkOptions | None = None,
         note: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self.loop, self.random, self.note = loop, random, note
+        self.loop = loop
+        self.random = random
+        self.note = note
         self.options = options or NetworkOptions()
         loop.network = self
         self.hosts = {OUTSIDE}
@@ -192,7 +197,8 @@ class Network:
 
     def delay(self, path: tuple[str, str]) -> float:
         """Draw the seconds that a segment takes on `path`."""
-        random, options = self.random, self.options
+        random = self.random
+        options = self.options
         if path[0] == path[1]:
             return LOCAL_LATENCY_S + random.expovariate(1 / LOCAL_LATENCY_S)
         seconds = options.latency_min_s + random.expovariate(1 / options.latency_mean_s)
@@ -298,7 +304,8 @@ class Network:
         for flow in [flow for flow in self.stalled if not self.is_blocked(flow.path)]:
             del self.stalled[flow]
             flow.unblocked()
-        connecting, self._connecting = self._connecting, []
+        connecting = self._connecting
+        self._connecting = []
         for attempt in connecting:
             if not attempt.done():
                 attempt.set_result(None)
@@ -363,6 +370,7 @@ class Network:
         if target not in self.hosts:
             raise socket.gaierror(socket.EAI_NONAME, f"Name or service not known: {target!r}")
         deadline = self.loop.time() + self.random.uniform(*self.options.connect_s)
+
         # The SYN goes to the target, which refuses it if no server listens.
         await self._cross((source, target), deadline)
         listeners = [
@@ -373,6 +381,7 @@ class Network:
         if not listeners:
             await self._cross((target, source), deadline)
             raise ConnectionRefusedError(errno.ECONNREFUSED, f"Connect call failed ({target!r}, {port})")
+
         # The server accepts, and its SYN-ACK comes back.
         client = self._establish(listeners[0], (source, next(self._ports)), (target, port))
         try:

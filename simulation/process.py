@@ -55,16 +55,20 @@ class Oscillator:
 
     def change(self, rate: float, now: float) -> None:
         """Run at `rate` from now on.  Existing timers keep their moment in the world's time."""
-        self._here, self._there, self.rate = self.read(now), now, rate
+        self._here = self.read(now)
+        self._there = now
+        self.rate = rate
 
     def suspend(self, now: float) -> None:
-        self._here, self.asleep_since = self.read(now), now
+        self._here = self.read(now)
+        self.asleep_since = now
 
     def wake(self, now: float, skipped: float) -> float:
         """Go on from where the time has stood still.  Return the length of the sleep, with `skipped` seconds more."""
         assert self.asleep_since is not None
         seconds = now - self.asleep_since + skipped
-        self._there, self.asleep_since = now, None
+        self._there = now
+        self.asleep_since = None
         self.slept += seconds
         return seconds
 

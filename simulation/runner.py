@@ -72,7 +72,8 @@ class Summary:
         """Return a table of the shapes and faults, with the number of seeds that have met each."""
         if not self.met:
             return []
-        width, lines = max(map(len, self.met)) + 2, ["Shapes and faults, with the number of seeds that met them:"]
+        width = max(map(len, self.met)) + 2
+        lines = ["Shapes and faults, with the number of seeds that met them:"]
         for what, seeds in sorted(self.met.items()):
             # The spaces within one entry are protected, so that a line breaks only between two entries.
             counts = ", ".join(f"{value} ({count})".replace(" ", "\xa0") for value, count in seeds.items())
@@ -174,6 +175,7 @@ def run_seeds(
     summary = Summary()
     began = time.monotonic()
     workers = workers or os.cpu_count() or 1
+
     # Spawned workers inherit no state from this process.
     context = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(workers, mp_context=context, initializer=_exit_with_parent) as pool:
@@ -239,7 +241,8 @@ class Progress:
     """A progress line.  On a terminal it is overwritten; elsewhere a new line is printed now and then."""
 
     def __init__(self, output: TextIO, total: int | None) -> None:
-        self._output, self._total = output, total
+        self._output = output
+        self._total = total
         self._terminal = output.isatty()
         self._next = 0.0
         self._width = 0

@@ -15,7 +15,8 @@ class Trace:
     """Lines `time count event`; the last `keep` of them are kept (None: all), the hash covers every one."""
 
     def __init__(self, now: Callable[[], float], count: Callable[[], int], keep: int | None = 200) -> None:
-        self._now, self._count = now, count
+        self._now = now
+        self._count = count
         self._hash = hashlib.blake2b(digest_size=16)
         self.lines: deque[str] = deque(maxlen=keep)
 

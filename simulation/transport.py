@@ -35,10 +35,13 @@ HIGH_WATER = 64 * 1024
 class SimulatedSocket:
     """What get_extra_info("socket") and Server.sockets hand out: addresses, and options that do nothing."""
 
-    family, type, proto = socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP
+    family = socket.AF_INET
+    type = socket.SOCK_STREAM
+    proto = socket.IPPROTO_TCP
 
     def __init__(self, local: Address, remote: Address | None = None) -> None:
-        self._local, self._remote = local, remote
+        self._local = local
+        self._remote = remote
         self._options: dict[tuple[int, int], Any] = {}
         self.received: deque[Item] = deque()  # has arrived and is unread: `select` would call the socket readable
 
@@ -72,13 +75,17 @@ class SimulatedTransport(asyncio.Transport):
         here, there = ((network.addresses.get(host, host), port) for host, port in (local, remote))
         its_socket = SimulatedSocket(here, there)
         super().__init__({"sockname": here, "peername": there, "socket": its_socket})
-        self.network, self.process, self.context = network, process, context
-        self.local, self.remote = local, remote
+        self.network = network
+        self.process = process
+        self.context = context
+        self.local = local
+        self.remote = remote
         self.server: SimulatedServer | None = None
         self._protocol: asyncio.BaseProtocol | None = None
         self._received = its_socket.received
         self._unsent = bytearray()
-        self._high, self._low = HIGH_WATER, HIGH_WATER // 4
+        self._high = HIGH_WATER
+        self._low = HIGH_WATER // 4
         self._protocol_paused = False  # it was told pause_writing
         self._reading_paused = True  # until the protocol is there
         self._broken = False  # a reset has arrived, noticed or not
@@ -190,7 +197,8 @@ class SimulatedTransport(asyncio.Transport):
             low = high // 4
         if not high >= low >= 0:
             raise ValueError(f"high ({high!r}) must be >= low ({low!r}) must be >= 0")
-        self._high, self._low = high, low
+        self._high = high
+        self._low = low
         if not self._protocol_paused and len(self._unsent) > high:
             self._protocol_paused = True
             self._call_protocol(self.get_protocol().pause_writing)
@@ -272,7 +280,8 @@ class SimulatedTransport(asyncio.Transport):
 
     def _joined(self, data: bytes) -> bytes:
         """Return `data` joined with the bytes that arrived after it, as one read from a kernel would."""
-        pieces, size = [data], len(data)
+        pieces = [data]
+        size = len(data)
         while self._received and isinstance(following := self._received[0], bytes):
             size += len(following)
             if size > READ_BYTES_MAX:
@@ -388,7 +397,9 @@ class SimulatedTransport(asyncio.Transport):
 
     def process_died(self, *, power_failed: bool) -> None:
         """Close the socket as the kernel does for a killed process.  After a power failure, nothing is sent."""
-        was_lost, self._lost, self._closing = self._lost, True, True
+        was_lost = self._lost
+        self._lost = True
+        self._closing = True
         self._unsent.clear()
         self.network.forget(self)
         if not was_lost and not power_failed:

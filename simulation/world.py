@@ -60,7 +60,8 @@ class Host:
     """One machine: what survives the death of its processes."""
 
     def __init__(self, world: "World", name: str) -> None:
-        self.world, self.name = world, name
+        self.world = world
+        self.name = name
         self.oscillator = Oscillator()
         self.clock = SimulatedClock(lambda: self.oscillator.read(world.loop.now))
         self.disk = SimulatedDisk(world.random(f"disk of {name}"), world.disk_options(name))
@@ -108,6 +109,7 @@ class World:
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
         self.met: Met = {}
+
         # A kill may come just before a task's error is awaited, so it discards such errors, except for these.
         self.is_failed_check: Callable[[BaseException], object] = _has_assertion
         self._disk_options = disk
@@ -255,7 +257,8 @@ class World:
         host = self.host(name)
         if not host.asleep:
             self.note(f"suspend {name}")
-            host.stays_paused, host.process.paused = host.process.paused, True
+            host.stays_paused = host.process.paused
+            host.process.paused = True
             host.oscillator.suspend(self.loop.now)
             self.loop.reschedule(host.process)
 

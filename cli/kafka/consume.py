@@ -122,7 +122,8 @@ def consume(
         key_separator.encode(),
     )
     line = json_line if as_json else line
-    count, reading = 0, False
+    count = 0
+    reading = False
 
     async def work(cluster: Cluster) -> None:
         nonlocal count, reading
@@ -138,7 +139,8 @@ def consume(
                 partitions = range(len(known.partitions)) if partition is None else [partition]
                 await consumer.assign({(topic, index): start for index in partitions})
             # Print records until the count or the timeout is reached.
-            loop, reading = asyncio.get_running_loop(), True
+            loop = asyncio.get_running_loop()
+            reading = True
             while max_messages is None or count < max_messages:
                 most = 500 if max_messages is None else min(500, max_messages - count)
                 asked = loop.time()

@@ -268,7 +268,8 @@ async def offset_rows(cluster: Cluster, group: admin.Group) -> list[list[object]
     rows: list[list[object]] = []
     for partition in partitions:
         current = committed[partition].offset if partition in committed else None
-        end, member = ends.get(partition), readers.get(partition)
+        end = ends.get(partition)
+        member = readers.get(partition)
         lag = end - current if end is not None and current is not None else None
         reader = [member.member_id, member.client_host, member.client_id] if member else [None, None, None]
         rows.append([group.group_id, *partition, current, end, lag, *reader])
@@ -335,12 +336,15 @@ def ago(text: str) -> int:
     days, _, clock = text.upper().removeprefix("P").partition("T")
     amounts: Mapping[str, timedelta] = {"D": timedelta(days=1)}
     of_clock = {"H": timedelta(hours=1), "M": timedelta(minutes=1), "S": timedelta(seconds=1)}
-    total, valid = timedelta(), False
+    total = timedelta()
+    valid = False
     for part, units in ((days, amounts), (clock, of_clock)):
         number = ""
         for letter in part:
             if letter in units and number:
-                total, number, valid = total + float(number) * units[letter], "", True
+                total = total + float(number) * units[letter]
+                number = ""
+                valid = True
             elif letter.isdigit() or letter == ".":
                 number += letter
             else:

@@ -186,7 +186,8 @@ class Tally:
 
     def is_stuck(self) -> bool:
         """Return whether the start or some records are waited for, and no record has ended since the last call."""
-        before, self._ended_before = self._ended_before, self.produced + self.failures.total()
+        before = self._ended_before
+        self._ended_before = self.produced + self.failures.total()
         return before == self._ended_before != self.sent
 
     def report(self) -> None:
@@ -217,7 +218,8 @@ async def records_of(body: str | None) -> AsyncIterator[list[bytes]]:
 
 async def pieces() -> AsyncIterator[list[bytes]]:
     """Yield lists of input lines as they arrive, without their line ends."""
-    loop, arrived = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    arrived = asyncio.Event()
     read_ahead: queue.Queue[list[bytes] | Exception | None] = queue.Queue(PIECES_AHEAD)
 
     def read() -> None:

@@ -161,7 +161,8 @@ class Rebalance:
 
     async def _watch(self, targets: Assignment) -> None:
         """Show the progress until these partitions are at their targets."""
-        left, still_polls = targets, 0
+        left = targets
+        still_polls = 0
         with live(stderr=True) as show:
             while left:
                 await asyncio.sleep(POLL_S)
@@ -210,7 +211,8 @@ def text_of(report: Report, limit: int) -> str:
         return " -> ".join(map(str, dict.fromkeys([row[key], row[f"planned_{key}"]])))
 
     brokers = [(row["id"], row["rack"], change(row, "replicas"), change(row, "leaders")) for row in report["brokers"]]
-    texts, moves = [table(("broker", "rack", "replicas", "leaders"), brokers), ""], report["moves"]
+    texts = [table(("broker", "rack", "replicas", "leaders"), brokers), ""]
+    moves = report["moves"]
     if moves:
         shown = sorted(moves, key=lambda row: row["topic"].startswith("__"))[:limit]
         rows = [(f"{row['topic']}-{row['partition']}", words(row["from"]), words(row["to"])) for row in shown]

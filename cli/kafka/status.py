@@ -64,7 +64,8 @@ def sentence_of(voter: Status) -> str:
 
 def paragraphs(found: Status, limit: int) -> list[str]:
     """Return a table each of brokers, partitions, and groups or records.  An empty table is left out."""
-    totals, controller = found["totals"], found["controller"]
+    totals = found["totals"]
+    controller = found["controller"]
     brokers = [
         (each["id"], each["address"], state_of(each), each["leads"], role_of(each, controller))
         for each in found["brokers"]

@@ -177,6 +177,7 @@ def describe(
         found = [topic for topic in found if not (exclude_internal and topic.internal)]
         settings = await admin.describe_configs(cluster, admin.TOPIC, [topic.name for topic in found])
         eligible = await admin.eligible_leaders(cluster, [topic.name for topic in found])
+
         # Print what passes the filters.
         described = []
         for topic in found:

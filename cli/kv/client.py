@@ -43,10 +43,8 @@ def _addresses(text: str) -> list[str]:
 
 def node_option(f: Command) -> Command:
     """Add --node and --address to a command that asks one node."""
-    flags, text = (
-        ("--node", "--http", "--url"),
-        "The node to ask: its name in the lab, or [HOST:]PORT of its HTTP port.",
-    )
+    flags = ("--node", "--http", "--url")
+    text = "The node to ask: its name in the lab, or [HOST:]PORT of its HTTP port."
     return address_option("kv", *flags, parse=_address, default="8098", metavar="NODE", help=text)(f)
 
 
@@ -217,7 +215,8 @@ def props(bucket: str, changes: tuple[str, ...], bucket_type: str, node: Address
 
     NAME= resets a property.  If BUCKET is "", the command is for the bucket type, and a change creates that type.
     """
-    path, wanted = f"{_bucket_path(bucket_type, bucket)}/props", {}
+    path = f"{_bucket_path(bucket_type, bucket)}/props"
+    wanted = {}
     for name, sign, value in (change.partition("=") for change in changes):
         if not sign or name not in PROPERTIES:
             raise click.UsageError(f"expected NAME=VALUE, where NAME is one of {', '.join(PROPERTIES)}")
@@ -251,7 +250,8 @@ def ring(bucket: str, key: str, bucket_type: str, node: Address, as_json: bool =
 
 
 def _servers_of_key(place: dict[str, Any]) -> str:
-    partition, lines = place["partition"], []
+    partition = place["partition"]
+    lines = []
     for name in place["owners"]:
         remark = f", but {place['name']} cannot reach it" if name in place["unreachable"] else ""
         lines.append(f"{name}  owner of partition {partition}{remark}")
@@ -316,7 +316,8 @@ def leave(node: Address, no_wait: bool) -> None:
     is_named = context.meta["address"] or context.get_parameter_source("node") is not ParameterSource.DEFAULT
     if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
         node = _address("kv-1")
-    name, said = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"], ""
+    name = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"]
+    said = ""
     click.echo(f"{name} is leaving")
     while not no_wait:
         try:

@@ -14,7 +14,8 @@ from lab.status.kv import Document, locate, read
 from lab.terminal import WIDTH, printable, table
 
 PATIENCE_S = 2.0
-PAIRS_SHOWN, SIBLINGS_SHOWN = 10, 4
+PAIRS_SHOWN = 10
+SIBLINGS_SHOWN = 4
 
 
 def _no_answer(addresses: list[str]) -> click.ClickException:
@@ -49,7 +50,8 @@ def status(addresses: list[str], as_json: bool, watch: bool) -> None:
 
 
 def _status(state: Document) -> Iterator[str]:
-    ring, differing = state["ring"], state["differing"]
+    ring = state["ring"]
+    differing = state["differing"]
     change = "stable" if ring["stable"] else "changing"
     yield f"Ring {ring['version']}, {change}: N={ring['n_val']} R={ring['r']} W={ring['w']}"
     yield table(("node", "state", "keys", "hints", "suspects", "believes dead"), map(_node_row, state["nodes"]))

@@ -312,9 +312,11 @@ def show(message: Message, as_json: bool) -> None:
     line = message.body
     if as_json:
         try:
-            payload, encoding = message.body.decode(), "string"
+            payload = message.body.decode()
+            encoding = "string"
         except UnicodeDecodeError:
-            payload, encoding = base64.b64encode(message.body).decode(), "base64"
+            payload = base64.b64encode(message.body).decode()
+            encoding = "base64"
         whole = {
             "exchange": message.exchange,
             "routing_key": message.routing_key,

@@ -60,6 +60,7 @@ def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None
     url = urlunsplit((parts.scheme, address, f"{parts.path.rstrip('/')}/api/{path}{below}", "", ""))
     login = f"{unquote(parts.username or 'guest')}:{unquote(parts.password or 'guest')}".encode()
     headers = {"Authorization": f"Basic {base64.b64encode(login).decode()}", "Content-Type": "application/json"}
+
     # A proxy in the environment cannot reach this machine's loopback, and would see the password.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({} if _is_local(parts.hostname) else None))
     try:
@@ -111,7 +112,8 @@ def status(api: str, limit: int, as_json: bool) -> None:
     read = cache(lambda: rabbit.read([api], PATIENCE_S, limit))
 
     def paragraphs(found: dict[str, Any]) -> Iterator[str]:
-        totals, cluster = found["totals"], found.get("cluster")
+        totals = found["totals"]
+        cluster = found.get("cluster")
         if cluster:
             if cluster["nodes"]:
                 yield table_of_nodes(cluster)

@@ -58,7 +58,8 @@ def _rescue_a_copy(survivor: Path, new: Path, accept_data_loss: bool) -> Rescued
             stack.callback(disk.lock(str(survivor / "lock")).close)
         disk.mkdir(str(new.parent))
         work = stack.enter_context(TemporaryDirectory(prefix=f"{new.name}.unfinished-", dir=new.parent))
-        copy, target = f"{work}/copy", f"{work}/new"
+        copy = f"{work}/copy"
+        target = f"{work}/new"
         _copy(survivor, Path(copy))
         try:
             rescued = asyncio.run(

@@ -91,7 +91,8 @@ def decided_here(file: Path, question: dict[str, Any], times: int) -> Any:
     from ratelimit.service.questions import BadQuestion, asked_by
     from ratelimit.stores.memory import MemoryStore
 
-    rules, store = read(file), MemoryStore()
+    rules = read(file)
+    store = MemoryStore()
     for _ in range(times):
         try:
             asked = asked_by(rules, question)

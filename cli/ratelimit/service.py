@@ -39,7 +39,8 @@ def status(url: str, limit: int, as_json: bool) -> None:
     """Show what each policy of a service has allowed and denied, and whether its store answers."""
 
     def paragraphs(found: dict[str, Any]) -> list[str]:
-        head, store = ("name", "limit", "algorithm", "allowed", "denied"), found["store"]
+        head = ("name", "limit", "algorithm", "allowed", "denied")
+        store = found["store"]
         rows = [[policy[key] for key in head] for policy in found["policies"]]
         return [
             table(("policy", *head[1:]), rows) + more(len(rows), found["totals"]["policies"], "policies"),

@@ -52,7 +52,8 @@ def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:
     most = max(row["passed_per_s"] + row["denied_per_s"] for row in busiest)
     rows = []
     for row in busiest:
-        passed, denied = row["passed_per_s"], row["denied_per_s"]
+        passed = row["passed_per_s"]
+        denied = row["denied_per_s"]
         bar = "█" * round(BAR * passed / most) + "░" * round(BAR * denied / most)
         rows.append((row["key"][:48], row["rule"][:32], f"{passed:.1f}", f"{denied:.1f}", bar))
     return lines + table(("key", "rule", "passed/s", "denied/s", ""), rows).splitlines()

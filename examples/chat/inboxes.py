@@ -48,7 +48,8 @@ class Inboxes:
     """The inboxes of all users, as one server sees them."""
 
     def __init__(self, redis: Redis) -> None:
-        self._redis, self._deliver = redis, redis.register_script(DELIVER)
+        self._redis = redis
+        self._deliver = redis.register_script(DELIVER)
         self._waiting: dict[str, set[asyncio.Event]] = {}  # for each user, one event for each connection
 
     async def create_group(self, group: str, members: set[str]) -> None:

@@ -13,7 +13,8 @@ from pydantic import BaseModel
 
 logger = logging.getLogger("uvicorn.error")
 
-RETRY_DELAY_MS, DELIVERIES_MAX = 2000, 10
+RETRY_DELAY_MS = 2000
+DELIVERIES_MAX = 10
 TIMEOUT_SECONDS = 5
 BROKER_ERRORS = (*CONNECTION_EXCEPTIONS, TimeoutError)
 
@@ -59,7 +60,8 @@ class Broker:
     """One connection to any of `urls`.  `begin` is called with each new channel, and starts the consumers."""
 
     def __init__(self, urls: Sequence[str], begin: Callable[[AbstractChannel], Awaitable[None]]) -> None:
-        self._urls, self._begin = urls, begin
+        self._urls = urls
+        self._begin = begin
         self._channel: AbstractChannel | None = None
 
     def channel(self) -> AbstractChannel:

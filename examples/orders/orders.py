@@ -52,7 +52,8 @@ STEPS: Steps = {
 
 def create_app(kafka_servers: str, data: Path) -> FastAPI:
     service = Service("orders", kafka_servers, data, SCHEMA, STEPS)
-    app, database = service.app, service.database
+    app = service.app
+    database = service.database
 
     @app.get("/prices")
     async def prices() -> dict[str, int]:
@@ -65,7 +66,8 @@ def create_app(kafka_servers: str, data: Path) -> FastAPI:
         """Accept an order, and begin its saga.  If its key is known, answer 200 with the order that has this key."""
         if new.item not in PRICES_CENTS:
             raise HTTPException(400, "body.item: there is no such item")
-        order, request = Order(**dict(new), cents=PRICES_CENTS[new.item] * new.quantity), new.model_dump_json()
+        order = Order(**dict(new), cents=PRICES_CENTS[new.item] * new.quantity)
+        request = new.model_dump_json()
 
         # The key, the order and its first event are stored together, or not at all.
         with database:

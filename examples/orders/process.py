@@ -14,7 +14,8 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse
 
 Job = Callable[[], Awaitable[None]]
-RETRY_SECONDS, STOP_SECONDS = 1.0, 2.0
+RETRY_SECONDS = 1.0
+STOP_SECONDS = 2.0
 
 log = logging.getLogger(__name__)
 

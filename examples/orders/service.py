@@ -35,7 +35,9 @@ class Service:
     """One service: its database, and an HTTP application that runs its consumer and its relay."""
 
     def __init__(self, name: str, kafka_servers: str, data: Path, schema: str, steps: Steps) -> None:
-        self._name, self._servers, self._steps = name, kafka_servers, steps
+        self._name = name
+        self._servers = kafka_servers
+        self._steps = steps
         self._outbox_filled = asyncio.Event()
         self.database = open_database(data / f"{name}.sqlite", SCHEMA + schema)
         self.app = app_with(self.database, self.consume, self.relay)

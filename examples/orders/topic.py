@@ -15,7 +15,8 @@ from pydantic import ValidationError
 
 from .messages import Message
 
-TOPIC, PARTITIONS = "orders", 3
+TOPIC = "orders"
+PARTITIONS = 3
 CLIENT_SETTINGS = {
     "request_timeout_ms": 5000,  # a paused broker holds a client up for this long; the default is 40 seconds
     "retry_backoff_ms": 500,  # aiokafka logs each attempt to reach a dead broker, by default ten a second

@@ -16,7 +16,8 @@ from .messages import ENDS, Message
 from .process import app_with, open_database, serve
 from .topic import PARTITIONS, TOPIC, connected, messages_in, next_batches
 
-BATCH, NEWEST = 500, 20
+BATCH = 500
+NEWEST = 20
 SCHEMA = """
     CREATE TABLE IF NOT EXISTS orders (id TEXT PRIMARY KEY, time REAL NOT NULL, document TEXT NOT NULL);
     CREATE INDEX IF NOT EXISTS orders_by_time ON orders (time);
@@ -29,7 +30,8 @@ class View:
     """One document for each order, in the shape that the page needs."""
 
     def __init__(self, kafka_servers: str, data: Path) -> None:
-        self._servers, self._must_seek = kafka_servers, True
+        self._servers = kafka_servers
+        self._must_seek = True
         self.database = open_database(data / "orders-view.sqlite", SCHEMA)
 
     def find(self, order_id: str) -> Document | None:

@@ -15,7 +15,8 @@ DIGITS = string.digits + string.ascii_lowercase + string.ascii_uppercase
 RANGE_SIZE = 1000
 FIRST_OF_RANGES = 62**6  # the first id with seven digits
 EPOCH_MS = 1_767_225_600_000  # 1 January 2026
-WORKER_BITS, SEQUENCE_BITS = 14, 8
+WORKER_BITS = 14
+SEQUENCE_BITS = 8
 FIRST_MS = 2**20  # so every Snowflake id has more than seven digits, and cannot equal one from a range
 
 
@@ -40,7 +41,8 @@ class Ranges:
     """Ids from leased ranges.  A server takes a thousand at once; those that it has not used when it dies are lost."""
 
     def __init__(self, file: Path) -> None:
-        self._file, self._lock = file, threading.Lock()
+        self._file = file
+        self._lock = threading.Lock()
         self._next = self._end = 0
 
     def next_id(self) -> int:
@@ -67,7 +69,8 @@ class Snowflake:
         self._worker = take_number(file, "workers")
         if self._worker >= 2**WORKER_BITS:
             raise OverflowError(f"all worker numbers in {file} are used up")
-        self._now_ms, self._lock = now_ms, threading.Lock()
+        self._now_ms = now_ms
+        self._lock = threading.Lock()
         self._tick = FIRST_MS << SEQUENCE_BITS  # the milliseconds and the sequence of the last id, as one number
 
     def next_id(self) -> int:

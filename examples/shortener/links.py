@@ -9,7 +9,8 @@ from redis.asyncio import BlockingConnectionPool, Redis
 from redis.exceptions import RedisError
 
 CACHE_SECONDS = 60
-CACHE_TIMEOUT_SECONDS, STORE_TIMEOUT_SECONDS = 0.2, 2.0
+CACHE_TIMEOUT_SECONDS = 0.2
+STORE_TIMEOUT_SECONDS = 2.0
 POOL_WAIT_SECONDS = 1.0
 
 
@@ -31,7 +32,8 @@ class Links:
         pool = BlockingConnectionPool.from_url(redis_url, decode_responses=True, timeout=POOL_WAIT_SECONDS, **timeouts)
         self._cache = Redis.from_pool(pool)
         self._http = httpx.AsyncClient(timeout=STORE_TIMEOUT_SECONDS, trust_env=False)
-        self._nodes, self._first = kv_urls, 0
+        self._nodes = kv_urls
+        self._first = 0
 
     async def add(self, code: str, url: str) -> None:
         """Return when most owners of the key have the link.  Raises Unavailable."""

@@ -46,7 +46,8 @@ async def set_properties(call: Call) -> web.Response:
     except NotFound:
         if "bucket" in call.names:
             raise
-        n, changes["active"] = call.node.view.ring.n_val, True
+        n = call.node.view.ring.n_val
+        changes["active"] = True
     await call.node.set_properties(call.prefix, changes, n)
     if names := [name for name, value in changes.items() if name not in KNOWN and value is not None]:
         logger.info("Without effect here, for %s: %s", call.request.raw_path, ", ".join(names))
@@ -68,7 +69,8 @@ async def describe(call: Call) -> web.StreamResponse:
 async def list_names(call: Call, with_properties: bool = False) -> web.StreamResponse:
     """Answer `?keys=` for a bucket, or `?buckets=` for a type: `true` with one JSON object, `stream` with many."""
     field = "keys" if "bucket" in call.names else "buckets"
-    properties, pages = _shown_properties(call), call.node.listing.pages(call.prefix, call.switch("local"))
+    properties = _shown_properties(call)
+    pages = call.node.listing.pages(call.prefix, call.switch("local"))
     if call.request.query.get(field) == "stream":
         if call.request.method == "HEAD":
             return web.Response(content_type="application/json")

@@ -29,7 +29,8 @@ class Call:
     """
 
     def __init__(self, node: Node, request: web.BaseRequest, names: Mapping[str, str | None]) -> None:
-        self.node, self.request = node, request
+        self.node = node
+        self.request = request
         self.names = {part: _unquoted(name) for part, name in names.items() if name}
         bucket = [self.names["bucket"]] if "bucket" in self.names else []
         self.prefix = prefix_of(self.names.get("type", DEFAULT_TYPE), *bucket)

@@ -70,7 +70,8 @@ async def create(call: Call) -> web.Response:
 
 async def delete(call: Call) -> web.Response:
     """Write a tombstone.  Without X-Riak-Vclock, the key is read first, and what that finds is deleted."""
-    overwrite, context = not keeps_siblings(call.properties), _context(call)
+    overwrite = not keeps_siblings(call.properties)
+    context = _context(call)
     await _check_conditions(call)
     if not context:
         read = await _read_siblings(call)
@@ -85,7 +86,8 @@ async def delete(call: Call) -> web.Response:
 
 async def preflist(call: Call) -> web.Response:
     """Answer with the nodes that a request would go to: the owners that are up, and a fallback for each other one."""
-    node, partition = call.node, partition_of(call.key)
+    node = call.node
+    partition = partition_of(call.key)
     owners, _, _, fallbacks = node.coordinator.preference(call.key, call.quorum)
     names = [name for name in owners + fallbacks if node.view.membership.is_up(name)][: len(owners)]
     return web.json_response({"preflist": [{"partition": partition, "node": n, "primary": n in owners} for n in names]})

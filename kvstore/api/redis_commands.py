@@ -51,7 +51,8 @@ class Keyspace:
     """The bucket that Redis clients see."""
 
     def __init__(self, node: Node) -> None:
-        self.node, self.prefix = node, prefix_of(DEFAULT_TYPE, node.settings.resp_bucket.encode())
+        self.node = node
+        self.prefix = prefix_of(DEFAULT_TYPE, node.settings.resp_bucket.encode())
         self._usual: tuple[int, Quorum] | None = None  # the bucket's quorum, and the fingerprint that it was made for
 
     def quorum(self, options: Sequence[bytes] = ()) -> Quorum:
@@ -72,7 +73,10 @@ class Session:
     """What one client has set.  `reply` gets the result of each command, which is a Value or a KvError."""
 
     def __init__(self, keyspace: Keyspace, reply: Reply) -> None:
-        self.node, self.prefix, self.quorum, self.reply = keyspace.node, keyspace.prefix, keyspace.quorum, reply
+        self.node = keyspace.node
+        self.prefix = keyspace.prefix
+        self.quorum = keyspace.quorum
+        self.reply = reply
         self.reply_ok, self.reply_newest = self.then(lambda _: OK), self.then(_newest)
         self.protocol = 2
         self.client_name: bytes | None = None
@@ -117,7 +121,8 @@ class Session:
 
     async def results_of(self, work: Callable[[bytes], Awaitable[Any]], names: Sequence[bytes]) -> list[Any]:
         """Run `work` for the key of each name, some at a time, and return the results.  Raises KvError."""
-        results, size = [], 0
+        results = []
+        size = 0
         for batch in batches(map(partial(key_of, self.prefix), names), KEYS_AT_ONCE):
             for result in await asyncio.gather(*map(work, batch), return_exceptions=True):
                 if isinstance(result, KvError):
@@ -160,7 +165,8 @@ def command(usage: str) -> Callable[[Handler], Handler]:
     """Declare a command.  Its function calls `session.reply` once, now or later, or raises KvError."""
 
     def declare(function: Handler) -> Handler:
-        required, words = usage.partition("[")[0].split(), usage.split()
+        required = usage.partition("[")[0].split()
+        words = usage.split()
         COMMANDS[words[0].encode()] = Command(function, len(required), ARGUMENTS_MAX if "..." in usage else len(words))
         return function
 
@@ -191,7 +197,8 @@ def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
     """Replace all that the writing owner holds of the key."""
     if options:
         raise BadRequest(f"SET takes no options here; {INSTEAD.get(options[0].upper(), NO_EXPIRY)}")
-    key, change = key_of(session.prefix, name), as_change((_checked(value), {}, True, ()))
+    key = key_of(session.prefix, name)
+    change = as_change((_checked(value), {}, True, ()))
     session.node.coordinator.put(key, change, session.quorum(), False, session.reply_ok)
 
 
@@ -220,7 +227,8 @@ def mset(session: Session, *pairs: bytes) -> None:
     """Do a SET for each key.  Unlike in Redis, a reader may see only some of them, and an error may leave some written."""
     if len(pairs) % 2:
         raise BadRequest("wrong number of arguments for 'mset' command")
-    values, start = dict(zip(pairs[::2], pairs[1::2], strict=True)), len(session.prefix)
+    values = dict(zip(pairs[::2], pairs[1::2], strict=True))
+    start = len(session.prefix)
     _checked(max(values.values(), key=len))
     session.for_each(list(values), lambda key: session.write(key, Change(values[key[start:]], {}, True)), lambda _: OK)
 
@@ -266,7 +274,8 @@ async def _matching(session: Session, pattern: bytes, partitions: range) -> list
     if b"[" in pattern or b"\\" in pattern or len(pattern) > PATTERN_BYTES_MAX:
         raise BadRequest(f"a pattern may have the wildcards * and ?, no [ and no \\, and {PATTERN_BYTES_MAX} bytes")
     matches = re.compile(fnmatch.translate(pattern.decode("latin-1")).encode("latin-1")).match
-    names, size = [], 0
+    names = []
+    size = 0
     async for page in session.node.listing.pages(session.prefix, False, partitions):
         names += [encode(name, session.protocol) for name in page if matches(name)]
         if (size := size + sum(map(len, page))) > REPLY_BYTES_MAX:
@@ -310,7 +319,8 @@ def kv_get(session: Session, name: bytes, *options: bytes) -> None:
 def kv_put(session: Session, name: bytes, value: bytes | None, *rest: bytes) -> None:
     """Replace the siblings that the context has seen.  Answer as KV.GET does, with the writing owner's copy."""
     context, options = (rest[0], rest[1:]) if len(rest) % 2 else (b"", rest)
-    key, quorum = key_of(session.prefix, name), session.quorum(options)
+    key = key_of(session.prefix, name)
+    quorum = session.quorum(options)
     change = Change(value and _checked(value), decode_context(context, key, session.node.view.ring.cluster))
     reply = session.then(lambda copy: _context_and_values(session, key, decode(copy)))
     session.node.coordinator.put(key, change, quorum, True, reply)

@@ -61,7 +61,8 @@ async def leave(call: Call) -> web.Response:
 async def remove(call: Call) -> web.Response:
     """Take the dead members in `{"nodes": [...]}` out of the ring.  `"force": true` accepts a loss of data."""
     document = await call.json_object("nodes", list)
-    names, force = document["nodes"], switch_of("force", document.get("force", False))
+    names = document["nodes"]
+    force = switch_of("force", document.get("force", False))
     if not names or not all(isinstance(name, str) and name.isascii() for name in names):
         raise BadRequest("nodes must be a list of names")
     await call.node.changes.remove(tuple(names), force)

@@ -27,7 +27,8 @@ from .ring import REMOVAL_STEP, Names, Ring, without
 
 logger = logging.getLogger("kvstore")
 
-PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 0.5
+PAUSE_MIN_S = 0.02
+PAUSE_MAX_S = 0.5
 VERDICT_S = 15.0
 """How long a removal waits for gossip to declare a silent member dead."""
 
@@ -36,8 +37,11 @@ class Changes:
     """One node's part in the changes of the ring."""
 
     def __init__(self, peers: Peers, gossip: Gossip, anti_entropy: AntiEntropy, hints: Hints) -> None:
-        self._peers, self._view = peers, peers.view
-        self._gossip, self._anti_entropy, self._hints = gossip, anti_entropy, hints
+        self._peers = peers
+        self._view = peers.view
+        self._gossip = gossip
+        self._anti_entropy = anti_entropy
+        self._hints = hints
         self._received: Ring | None = None  # the ring whose new ranges this node has received
         self._woken = asyncio.Event()
         self._view.listeners.append(self._woken.set)
@@ -81,7 +85,8 @@ class Changes:
 
     async def _until_dead(self, name: str) -> None:
         """Return when gossip says that a member is dead.  Raises Conflict if it is up, or NotFound."""
-        view, deadline = self._view, self._peers.now() + VERDICT_S
+        view = self._view
+        deadline = self._peers.now() + VERDICT_S
         if name not in view.ring.members:
             raise NotFound(f"{name} is not a member")
         while not await self._gossip.ping(name) and not await self._gossip.ping_through_others(name):
@@ -111,7 +116,9 @@ class Changes:
 
     async def run(self) -> None:
         """Do this node's part whenever the ring has changed, and again and again while a change is under way."""
-        view, pause, owners = self._view, PAUSE_MIN_S, self._view.ring.before
+        view = self._view
+        pause = PAUSE_MIN_S
+        owners = self._view.ring.before
         while True:
             self._woken.clear()
             if view.ring.before != owners:
@@ -127,7 +134,8 @@ class Changes:
             pause = PAUSE_MIN_S if self._woken.is_set() else min(1.5 * pause, PAUSE_MAX_S)
 
     async def _step(self, ring: Ring) -> None:
-        view, me = self._view, self._view.name
+        view = self._view
+        me = self._view.name
         if view.leaving and ring.members == (me,):  # all members were asked to leave, and the last one must stay
             view.leaving = False
             view.save()
@@ -143,7 +151,9 @@ class Changes:
 
     async def _receive(self, ring: Ring) -> None:
         """Get this node's new ranges from all members that are up, and note whether those were enough."""
-        me, asked, complete = self._view.name, set(), set()
+        me = self._view.name
+        asked = set()
+        complete = set()
         for name in filter(self._view.membership.is_up, self._view.others):
             with suppress(KvError):
                 was_refilling = await self._peers.ask(name, REFILLING)
@@ -170,7 +180,8 @@ class Changes:
 
     async def _on_change(self, action: str, names: Names, rumours: dict[str, Any]) -> Any:
         """Begin a change if this node may, and return the cluster state.  If that lacks the change, the sender asks again."""
-        view, name = self._view, names[0]
+        view = self._view
+        name = names[0]
         if action == "remove":
             await self._gossip.spread([other for other in view.others if other not in names])
             if view.ring.without(names).claimant != view.name:

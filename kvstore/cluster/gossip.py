@@ -24,7 +24,9 @@ class Gossip:
     """Sends this node's pings, and answers those of others."""
 
     def __init__(self, peers: Peers) -> None:
-        self._peers, self._view, self._membership = peers, peers.view, peers.view.membership
+        self._peers = peers
+        self._view = peers.view
+        self._membership = peers.view.membership
         peers.serve(PING, self._on_ping)
         peers.serve_in_task(PING_REQ, self.ping)
 

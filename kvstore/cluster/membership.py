@@ -16,7 +16,9 @@ from typing import NamedTuple
 
 logger = logging.getLogger("kvstore")
 
-ALIVE, SUSPECT, DEAD = 0, 1, 2
+ALIVE = 0
+SUSPECT = 1
+DEAD = 2
 STATUS_NAMES = ("alive", "suspect", "dead")
 HELPERS = 3
 """How many members are asked to ping one that has not answered.  SWIM calls it k."""
@@ -38,7 +40,10 @@ class Membership:
     def __init__(
         self, name: str, random: Random, suspicion_rounds: int, on_change: Callable[[str, Rumour | None, Rumour], None]
     ) -> None:
-        self._name, self._random, self._suspicion_rounds, self._on_change = name, random, suspicion_rounds, on_change
+        self._name = name
+        self._random = random
+        self._suspicion_rounds = suspicion_rounds
+        self._on_change = on_change
         self.table = {name: Rumour(1, ALIVE, ("", 0))}
         self._round = 0
         self._suspected_in: dict[str, int] = {}

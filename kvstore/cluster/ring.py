@@ -106,7 +106,8 @@ class Ring(NamedTuple):
 
     def without(self, names: Names, step: int = 1) -> Ring:
         """Return the ring in which `names` are gone.  If they still own ranges, those begin to move."""
-        version, members = self.version + step, without(self.members, names)
+        version = self.version + step
+        members = without(self.members, names)
         gone = tuple((dict(self.gone) | dict.fromkeys(names, version)).items())
         return self._replace(version=version, members=members, after=without(self.after, names) or members, gone=gone)
 

@@ -62,10 +62,18 @@ class View:
         Raises UnusableFolder or OSError.
         """
         self.name: str = settings.name
-        self._settings, self._disk, self._random, self._path = settings, disk, random, f"{settings.dir}/node.state"
-        self.ring, self.catalog, self.since = NO_RING, Catalog(), 0
+        self._settings = settings
+        self._disk = disk
+        self._random = random
+        self._path = f"{settings.dir}/node.state"
+        self.ring = NO_RING
+        self.catalog = Catalog()
+        self.since = 0
         self.leaving = self.refilling = self.unsaved = self._is_failing = False
-        self._location, self.generation, self.trusted_from, self.stopped = place, 0, 0, False
+        self._location = place
+        self.generation = 0
+        self.trusted_from = 0
+        self.stopped = False
         self.last_address: Address | None = None
         self.refusal: str | None = None
         self._may_return: bool = settings.accept_data_loss
@@ -116,7 +124,8 @@ class View:
 
     def bootstrap(self) -> None:
         """Begin a new cluster with this node as its only member."""
-        alone, settings = (self.name,), self._settings
+        alone = (self.name,)
+        settings = self._settings
         self.since = 1
         ring = Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone)
         self.change(ring, [next_lineage((), self.name, self._location)])
@@ -178,7 +187,9 @@ class View:
     def become_copy(self, place: str) -> None:
         """Note that this folder, whose location is `place`, is not the one that the other members know."""
         logger.info("%s is a copy, or was moved", self._settings.dir)
-        self.generation, self.last_address, self.unsaved = self.generation + 1, None, True
+        self.generation = self.generation + 1
+        self.last_address = None
+        self.unsaved = True
         self.catalog.merge([next_lineage(self.catalog.rows(), self.name, place)])
         self._derive()
 

@@ -28,7 +28,8 @@ async def look_for_original(peers: Peers, address: Address) -> None:
 
     This finds the copies of a whole machine, and those of a folder in which an older version has recorded no location.
     """
-    view, last = peers.view, peers.view.last_address
+    view = peers.view
+    last = peers.view.last_address
     if last and last != address and await _member_at(peers, last, view.name, view.generation):
         view.become_copy(f"{address[0]}:{address[1]}")
         view.save()
@@ -36,7 +37,8 @@ async def look_for_original(peers: Peers, address: Address) -> None:
 
 def has_same_addresses(view: View, other: Greeting) -> bool:
     """Return whether this node and `other` both listen where the other one expects it."""
-    ours, theirs = view.membership.table, other.news[1]
+    ours = view.membership.table
+    theirs = other.news[1]
     return all(
         name in ours and name in theirs and ours[name].address == Rumour(*theirs[name]).address
         for name in (view.name, other.name)
@@ -45,8 +47,10 @@ def has_same_addresses(view: View, other: Greeting) -> bool:
 
 async def replace_original(peers: Peers, other: Greeting) -> None:
     """Make this node's folder a member of the cluster of `other`, which has an earlier generation, or refuse to go on."""
-    view, generation = peers.view, generation_in(other.news)
-    ours, theirs = view.news()[2], other.news[2]
+    view = peers.view
+    generation = generation_in(other.news)
+    ours = view.news()[2]
+    theirs = other.news[2]
     if other.name != view.name and not continues(lineage_in(theirs, other.name), lineage_in(ours, other.name)):
         return  # this node has met a copy of `other`, and stays with that
 

@@ -36,10 +36,12 @@ class Channel(Connection):
 
     def __init__(self, peers: Peers) -> None:
         super().__init__(peers.connections, LIMITS)
-        self.peers, self.reader = peers, FrameReader()
+        self.peers = peers
+        self.reader = FrameReader()
         self.clock_offset = 0.0  # the answering node's clock minus ours
         self._batch: list[bytes] = []
-        self._batch_bytes, self._batch_time = 0, 0.0
+        self._batch_bytes = 0
+        self._batch_time = 0.0
 
     def frame_received(self, time: float, content: Any) -> None:
         raise NotImplementedError
@@ -69,7 +71,8 @@ class Channel(Connection):
     def send_batch(self) -> None:
         if self._batch:
             frame = encode_frame(self._batch_time, self._batch, self._batch_bytes)
-            self._batch, self._batch_bytes = [], 0
+            self._batch = []
+            self._batch_bytes = 0
             self.peers.counts["peer_bytes_sent"] += len(frame)
             self.write(frame)
 
@@ -104,6 +107,7 @@ class Asking(Channel):
 
     def frame_received(self, time: float, content: Any) -> None:
         self.heard_at = now = uptime_s()
+
         # too small by the reply's travel time, so a request never seems younger than it is
         self.clock_offset = time - now
         for number, error, result in content:
@@ -148,7 +152,8 @@ class Answering(Channel):
         elif self._accepted_under != peers.view.fingerprint and peers.rejection_reason(self._sender):
             self.abort("a node is no longer a member")
         else:
-            reply, self._accepted_under = self._reply, peers.view.fingerprint
+            reply = self._reply
+            self._accepted_under = peers.view.fingerprint
             for number, message, version, arguments in content:
                 if self.is_crowded:
                     reply(number, Unavailable(f"{peers.name} is overloaded"))
@@ -167,7 +172,8 @@ class Answering(Channel):
         self.peers.greeted_by(sender)
         self._reply(number, self.peers.greeting(to=sender))
         if not self.peers.rejection_reason(sender):
-            self._sender, self.reader.size_max = sender, FRAME_BYTES_MAX
+            self._sender = sender
+            self.reader.size_max = FRAME_BYTES_MAX
 
     def _reply(self, number: int, result: Any) -> None:
         if not isinstance(result, KvError):

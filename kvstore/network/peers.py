@@ -74,7 +74,11 @@ class Peers:
     def __init__(
         self, view: View, settings: KvSettings, process: int, background: Background, counts: dict[str, int]
     ) -> None:
-        self.view, self.name, self.process, self.background, self.counts = view, view.name, process, background, counts
+        self.view = view
+        self.name = view.name
+        self.process = process
+        self.background = background
+        self.counts = counts
         self.request_timeout: float = settings.request_timeout
         self.silence_max: float = max(settings.failure_timeout, 2 * SLOW_AFTER_S)
         self._loop = asyncio.get_running_loop()
@@ -116,7 +120,8 @@ class Peers:
         self, names: Iterable[str], message: Message, *arguments: Any, version: int = 0
     ) -> dict[str, Any]:
         """Send a request to several nodes at once, and return the results of those that have answered without an error."""
-        names, replies = list(names), asyncio.Queue[tuple[str, Any]]()
+        names = list(names)
+        replies = asyncio.Queue[tuple[str, Any]]()
         for name in names:
             self.call(name, message, version, arguments, lambda name, result: replies.put_nowait((name, result)))
         await asyncio.sleep(0)  # a loop that asks only this node must let clients in, too
@@ -138,7 +143,8 @@ class Peers:
         self._sending.append(channel)
 
     def _send_batches(self) -> None:
-        sending, self._sending = self._sending, []
+        sending = self._sending
+        self._sending = []
         for channel in sending:
             channel.send_batch()
 
@@ -218,7 +224,8 @@ class Peers:
         """Learn from a node that has connected to this one."""
         if other.protocol not in PROTOCOLS or other.name == self.name:
             return
-        ring, view = Ring(*other.news[0]), self.view
+        ring = Ring(*other.news[0])
+        view = self.view
         if not ring.version and not view.ring.version:
             self.seekers.add(other.name)
         if view.is_unattached and self.name in ring.members and ring.cluster != view.ring.cluster:
@@ -270,7 +277,8 @@ class Peers:
 
     async def greet(self, address: Address, name: str = "", ours: Greeting | None = None) -> tuple[Asking, Greeting]:
         """Connect to `address`, and exchange greetings with whatever node is there.  Raises Unavailable."""
-        channel, greeting = Asking(self, name), None
+        channel = Asking(self, name)
+        greeting = None
         try:
             async with asyncio.timeout(self.silence_max):
                 await create_connection(lambda: channel, *address)
@@ -333,7 +341,9 @@ class Peers:
 
     def tick(self) -> None:
         """Look after the routes, and bring `down` and `slow` up to date."""
-        now, view, self.slow = self.now(), self.view, []
+        now = self.now()
+        view = self.view
+        self.slow = []
         for routes in self._routes.values():
             for name, route in list(routes.items()):
                 route.tick(now)

@@ -39,18 +39,22 @@ class Route:
     """The requests of one lane to one node."""
 
     def __init__(self, peers: Peers, name: str, lane: str) -> None:
-        self._peers, self.name, self._lane = peers, name, lane
+        self._peers = peers
+        self.name = name
+        self._lane = lane
         self.channel: Asking | None = None
         self._connecting_since: float | None = None
         self._unsent: list[tuple[str, int, tuple[Any, ...], Callback]] = []
         self._told = 0  # the fingerprint of the cluster state that the node has got on this connection
-        self._silent_ticks, self._retry_at = 0, 0.0
+        self._silent_ticks = 0
+        self._retry_at = 0.0
 
     def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
         """Send a request, or keep it until the connection is open.  `callback` may be called before this returns."""
         if self._peers.is_idle:
             self._peers.wake()
-        channel, view = self.channel, self._peers.view
+        channel = self.channel
+        view = self._peers.view
         if channel is None or channel.closing:
             if self._lane == REQUESTS and self.name in self._peers.down:
                 callback(self.name, Unavailable(f"{self.name} is down"))
@@ -93,7 +97,8 @@ class Route:
             self._peers.background.start(self._connect(self._connecting_since), f"connect to {self.name}")
 
     async def _connect(self, began: float) -> None:
-        peers, failure = self._peers, None
+        peers = self._peers
+        failure = None
         self._told = peers.view.fingerprint
         try:
             self.channel = await peers.connect(self.name)
@@ -105,7 +110,9 @@ class Route:
             self._set_down(down=False)
         if not failure and peers.now() - began > peers.request_timeout:  # requests must not grow old here either
             failure = Unavailable(f"{self.name} did not answer in time")
-        unsent, self._unsent, self._connecting_since = self._unsent, [], None
+        unsent = self._unsent
+        self._unsent = []
+        self._connecting_since = None
         for message, version, arguments, callback in unsent:
             if failure:
                 callback(self.name, failure)
@@ -119,7 +126,8 @@ class Route:
 
     def tick(self, now: float) -> None:
         """Try a failed node again, expire old requests, and end a connection that is silent or unused."""
-        peers, channel = self._peers, self.channel
+        peers = self._peers
+        channel = self.channel
         if channel is None or channel.closing:
             self._silent_ticks = 0
             if self._lane == REQUESTS and self.name in peers.down and now >= self._retry_at:

@@ -29,7 +29,10 @@ class AntiEntropy:
     """Compares this node's trees with those of others, and answers their requests for hashes."""
 
     def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
-        self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
+        self._peers = peers
+        self._view = peers.view
+        self._replica = replica
+        self._transfer = transfer
         self._one_round = asyncio.Lock()
         peers.serve_in_task(HASHES, self._on_hashes)
         peers.serve(DIGESTS, self._digests)
@@ -135,7 +138,9 @@ class AntiEntropy:
         return hashes_at(self._shared(name), depth, parents)
 
     def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:
-        wanted, partitions, shift = set(branches), partitions_of(depth, branches), 64 - BITS[depth]
+        wanted = set(branches)
+        partitions = partitions_of(depth, branches)
+        shift = 64 - BITS[depth]
         return {
             key: digest
             for partition, n in self._shared(name)

@@ -26,7 +26,10 @@ class Hints:
     """Delivers this node's hints, and answers the offers of other nodes."""
 
     def __init__(self, peers: Peers, replica: Replica, transfer: Transfer) -> None:
-        self._peers, self._view, self._replica, self._transfer = peers, peers.view, replica, transfer
+        self._peers = peers
+        self._view = peers.view
+        self._replica = replica
+        self._transfer = transfer
         self._one_round = asyncio.Lock()
         self._delivered: dict[Range, tuple[Names, int]] = {}  # while an owner is down: who has got which tree root
         peers.serve_later(OFFER, self._on_offer)
@@ -50,6 +53,7 @@ class Hints:
         """Deliver the hints in `ranges` to the `owners` that are up.  An owner that fails is added to `failed`."""
         fingerprint = self._view.fingerprint
         up = tuple(name for name in owners if self._view.membership.is_up(name) and name not in failed)
+
         # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
         offers = {each: (up, self._replica.trees[each].root) for each in ranges}
         to_offer = [each for each in ranges if up == owners or self._delivered.get(each) != offers[each]]

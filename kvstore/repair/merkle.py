@@ -23,7 +23,8 @@ from ..keys import PARTITION_BITS
 
 BITS = (0, 5, PARTITION_BITS, PARTITION_BITS + 4, PARTITION_BITS + 8)
 """How many bits of a position name a branch at each depth."""
-PARTITION_DEPTH, LEAF_DEPTH = 2, 4
+PARTITION_DEPTH = 2
+LEAF_DEPTH = 4
 LEAVES = 1 << (BITS[LEAF_DEPTH] - PARTITION_BITS)
 LEAF_SHIFT = 64 - BITS[LEAF_DEPTH]
 

@@ -13,7 +13,9 @@ class Repairs:
     """Asks all members to repair, and answers that request."""
 
     def __init__(self, peers: Peers, hints: Hints, anti_entropy: AntiEntropy) -> None:
-        self._peers, self._hints, self._anti_entropy = peers, hints, anti_entropy
+        self._peers = peers
+        self._hints = hints
+        self._anti_entropy = anti_entropy
         self._running: asyncio.Task[int | None] | None = None
         peers.serve_in_task(REPAIR, self._on_repair)
 

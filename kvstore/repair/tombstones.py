@@ -32,13 +32,16 @@ class Tombstones:
     """Removes the tombstones whose first owner this node is, and answers the requests of other nodes about theirs."""
 
     def __init__(self, peers: Peers, replica: Replica) -> None:
-        self._peers, self._view, self._replica = peers, peers.view, replica
+        self._peers = peers
+        self._view = peers.view
+        self._replica = replica
         peers.serve_later(REMOVABLE, self._on_removable)
         peers.serve(REAP, self._on_reap)
 
     async def round(self) -> None:
         """Remove the tombstones that every member calls removable, both now and after the grace period."""
-        view, ring = self._view, self._view.ring
+        view = self._view
+        ring = self._view.ring
         if not ring.is_stable or len(view.up) < len(ring.members):
             return
         candidates = []
@@ -63,7 +66,9 @@ class Tombstones:
         return {key: digest for key, digest in digests.items() if key in agreed}
 
     def _on_removable(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
-        view, n_of, removable = self._view, n_finder(self._view.n_values), []
+        view = self._view
+        n_of = n_finder(self._view.n_values)
+        removable = []
         for key, digest in digests.items():
             is_owner = view.name in view.ring.preference(partition_of(key), n_of(key)).owners
             if self._replica.digest(key) == (digest if is_owner else 0):

@@ -37,7 +37,8 @@ class Transfer:
     """Pulls and pushes copies under one version of the ring, and answers the pulls and pushes of others."""
 
     def __init__(self, peers: Peers, replica: Replica) -> None:
-        self._peers, self._replica = peers, replica
+        self._peers = peers
+        self._replica = replica
         peers.serve(PULL, self._read_batch)
         peers.serve_later(PUSH, self._on_push)
 

@@ -31,7 +31,9 @@ async def check_withheld(peers: Peers, replica: Replica) -> None:
 
     Raises Unavailable or OSError if the disk refuses.
     """
-    view, withheld, discarded = peers.view, replica.store.withheld, 0
+    view = peers.view
+    withheld = replica.store.withheld
+    discarded = 0
     for batch in batches(list(withheld.items())):
         digests = {key: digest_in(entry) for key, entry in batch}
         others = [name for name in view.others if view.membership.is_up(name)]
@@ -39,7 +41,8 @@ async def check_withheld(peers: Peers, replica: Replica) -> None:
         differing = await peers.ask_all(before, OFFER, digests, version=view.version)
         after = await peers.ask_all(differing, REFILLING)
         unconfirmed = set(digests).intersection(*differing.values())
-        another_lost_records, n_of = any((*before.values(), *after.values())), n_finder(view.n_values)
+        another_lost_records = any((*before.values(), *after.values()))
+        n_of = n_finder(view.n_values)
         for key in digests:
             has_one_owner = len(view.preference(partition_of(key), n_of(key)).owners) == 1
             if key not in unconfirmed or has_one_owner or another_lost_records:

@@ -45,7 +45,10 @@ class Coordinator:
     """
 
     def __init__(self, peers: Peers, replica: Replica, clock: Clock, syncs_always: bool) -> None:
-        self.peers, self.view, self.replica, self._clock = peers, peers.view, replica, clock
+        self.peers = peers
+        self.view = peers.view
+        self.replica = replica
+        self._clock = clock
         self.counts = peers.counts
         self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
         self.operations: dict[Operation, None] = {}

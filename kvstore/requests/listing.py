@@ -28,7 +28,9 @@ class Listing:
     """Asks all nodes for their keys or buckets, and answers such requests."""
 
     def __init__(self, coordinator: Coordinator, replica: Replica) -> None:
-        self._coordinator, self._peers, self._view = coordinator, coordinator.peers, coordinator.view
+        self._coordinator = coordinator
+        self._peers = coordinator.peers
+        self._view = coordinator.view
         self._replica = replica
         self._peers.serve(LIST, self._on_list)
 
@@ -44,6 +46,7 @@ class Listing:
         buckets_seen: set[bytes] = set()
         refilling = {} if local else await self._peers.ask_all(self._view.up, REFILLING)
         complete = {name for name, is_refilling in refilling.items() if not is_refilling}
+
         # Other nodes have about as many keys in a partition as this one.
         for partitions in batches(within, min(PAGE_PARTITIONS, self._replica.store.partitions_per_turn())):
             asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
@@ -92,7 +95,8 @@ class Listing:
         return decode(self._replica.read(key)).last_write().exists
 
     def _on_list(self, prefix: bytes, partitions: Sequence[int]) -> dict[bytes, bool]:
-        store, keydir = self._replica.store, self._replica.store.keydir
+        store = self._replica.store
+        keydir = self._replica.store.keydir
         if any(key.startswith(prefix) for key in store.withheld):
             raise Unavailable(f"{self._view.name} has lost records, and withholds copies")
         entries = {

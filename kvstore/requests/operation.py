@@ -51,16 +51,23 @@ class Operation:
         reply: Reply | None,
         deadline: float = 0.0,
     ) -> None:
-        peers, now = coordinator.peers, coordinator.peers.now()
-        self.coordinator, self.peers, self.key, self.quorum, self.reply = coordinator, peers, key, quorum, reply
+        peers = coordinator.peers
+        now = coordinator.peers.now()
+        self.coordinator = coordinator
+        self.peers = peers
+        self.key = key
+        self.quorum = quorum
+        self.reply = reply
         self.version = coordinator.view.version
         self.tally = Tally(preference, preference.fallbacks if quorum.sloppy else ())
         self.agreed: set[str] = set()
-        self.is_over, self._last_failure = False, ""
+        self.is_over = False
+        self._last_failure = ""
         self.votes_needed, self.primary_needed = self.counts_of(quorum)
         if (owners := len(preference.owners)) < quorum.n:  # the ring has fewer than N nodes
             self.votes_needed, self.primary_needed = min(self.votes_needed, owners), min(self.primary_needed, owners)
-        self.deadline, self._slow_at = deadline or now + peers.request_timeout, now + SLOW_AFTER_S
+        self.deadline = deadline or now + peers.request_timeout
+        self._slow_at = now + SLOW_AFTER_S
 
     # What a read and a write do differently
 

@@ -30,7 +30,8 @@ class Read(Operation):
         self._copies: dict[str, bytes] = {}
         is_holder = self.peers.name in self.tally.holders
         self._merged = self._own = self.coordinator.replica.read(self.key) if is_holder else b""
-        self._arguments, self._hinted = (self.key, digest_of(self.key, self._own) if self._own else 0), b""
+        self._arguments = (self.key, digest_of(self.key, self._own) if self._own else 0)
+        self._hinted = b""
         self.ask_holders()
 
     def ask(self, name: str) -> None:
@@ -59,7 +60,9 @@ class Read(Operation):
 
     def _votes(self) -> tuple[int, int]:
         """Return the votes so far: all of them, and those of owners alone."""
-        tally, quorum, copies = self.tally, self.quorum, self._copies
+        tally = self.tally
+        quorum = self.quorum
+        copies = self._copies
         if tally.expects_more:
             if quorum.notfound_ok:
                 return tally.votes(self.agreed)

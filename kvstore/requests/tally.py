@@ -19,7 +19,8 @@ class Tally:
     __slots__ = ("fallbacks", "given_up", "holders", "preference", "waiting")
 
     def __init__(self, preference: Preference, fallbacks: Names) -> None:
-        self.preference, self.fallbacks = preference, fallbacks
+        self.preference = preference
+        self.fallbacks = fallbacks
         self.holders = preference.holders
         self.waiting = {*self.holders}
         self.given_up: set[str] = set()

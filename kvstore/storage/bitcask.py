@@ -67,11 +67,16 @@ class Bitcask:
 
         With `refuses_loss`, it raises CorruptRecord if durable records are lost, and then no data file has changed.
         """
-        self._disk, self._folder, self.file_bytes, self._on_broken = disk, folder, file_bytes, on_broken
+        self._disk = disk
+        self._folder = folder
+        self.file_bytes = file_bytes
+        self._on_broken = on_broken
         self.keydir: defaultdict[int, dict[bytes, bytes]] = defaultdict(dict)
         self.files: dict[int, File] = {}
         self.withheld: dict[bytes, bytes] = {}
-        self.damaged, self.trusted_from, self._refuses_loss = False, 0, refuses_loss
+        self.damaged = False
+        self.trusted_from = 0
+        self._refuses_loss = refuses_loss
         self._listed = {listed.number: listed for listed in inventory}
         self._damaged_bytes = {number: listed.damaged for number, listed in self._listed.items()}
         self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
@@ -260,7 +265,8 @@ class Bitcask:
 
     def entries_in(self, number: int) -> Iterable[tuple[bytes, bytes]]:
         """Return each key of a closed file with its entry.  A hint file that is missing or torn is rebuilt."""
-        size, hint_file = self.files[number].size(), self._read_hint_file(number)
+        size = self.files[number].size()
+        hint_file = self._read_hint_file(number)
         if columns := self._columns_in(hint_file, number):
             return zip(*columns, strict=True)
         index = record.scan(self._disk.read(self._path(number)), number)

@@ -34,7 +34,8 @@ def is_due(store: Bitcask, was_full: bool = False) -> bool:
 
 async def emptiest_files(store: Bitcask) -> list[int]:
     """Return the closed files that are at least half dead.  The one with the fewest live bytes comes first."""
-    live, at_once = dict.fromkeys(store.files.keys() - {store.active}, 0), store.partitions_per_turn()
+    live = dict.fromkeys(store.files.keys() - {store.active}, 0)
+    at_once = store.partitions_per_turn()
     for count, entries in enumerate(list(store.keydir.values()), 1):
         for _, number, _, size, _ in map(ENTRY.unpack, entries.values()):
             if number in live:

@@ -102,7 +102,9 @@ class GrowingHint:
 
     def __init__(self, recent: dict[bytes, bytes]) -> None:
         self.recent = recent
-        self._keys, self._entries, self._count = bytearray(), bytearray(), 0
+        self._keys = bytearray()
+        self._entries = bytearray()
+        self._count = 0
 
     def encode_recent(self) -> None:
         """Append the recent keys and entries to their encoded arrays, without an array's header."""
@@ -115,7 +117,8 @@ class GrowingHint:
     def pieces(self, data_size: int) -> list[bytes | bytearray]:
         """Return the whole hint file in pieces: a CRC-32, and the msgpack array [data_size, keys, entries]."""
         self.encode_recent()
-        packer, checksum = msgpack.Packer(), 0
+        packer = msgpack.Packer()
+        checksum = 0
         header = packer.pack_array_header(self._count)
         body = [packer.pack_array_header(3) + packer.pack(data_size) + header, self._keys, header, self._entries]
         for piece in body:

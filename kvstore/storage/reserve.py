@@ -31,7 +31,8 @@ class Reserve:
 
     def resize(self, merge_bytes: int) -> None:
         """Make the reserve as large as a merge of `merge_bytes` needs, or as large as the disk allows."""
-        self.wanted, self.error = merge_bytes * 3 // 2, None
+        self.wanted = merge_bytes * 3 // 2
+        self.error = None
         try:
             self._file.shrink_to(self.wanted)
             self._file.grow_to(self.wanted)

@@ -32,7 +32,8 @@ def decode_context(context: bytes | str, key: bytes, cluster: bytes) -> Vector:
         signed = b64decode(context, validate=True)
     except ValueError:
         raise BadRequest("the context is not base64") from None
-    signature, packed = signed[:SIGNATURE_BYTES], signed[SIGNATURE_BYTES:]
+    signature = signed[:SIGNATURE_BYTES]
+    packed = signed[SIGNATURE_BYTES:]
     if not compare_digest(signature, _signature(packed, key, cluster)):
         raise BadRequest("the context does not come from a read of this key in this cluster")
     vector: Vector = msgpack.unpackb(packed, use_list=False, strict_map_key=False)

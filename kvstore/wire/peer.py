@@ -22,7 +22,8 @@ PROTOCOL_WITH_FOLDERS = 2
 PROTOCOLS = (PROTOCOL, PROTOCOL_WITH_FOLDERS)
 HEADER = Struct(">Id")
 HEADER_AND_ARRAY = Struct(">IdBI")
-HEADER_BYTES, ARRAY_BYTES = HEADER.size, HEADER_AND_ARRAY.size - HEADER.size
+HEADER_BYTES = HEADER.size
+ARRAY_BYTES = HEADER_AND_ARRAY.size - HEADER.size
 ARRAY_32 = 0xDD
 """In msgpack, this byte and a count of 32 bits begin an array.  Writing them by hand saves packing the items again."""
 GREETING_BYTES_MAX = 8 * 1024 * 1024
@@ -108,7 +109,8 @@ class FrameReader:
         if self._buffer:
             self._buffer += data
             data = self._buffer
-        frames, start = [], 0
+        frames = []
+        start = 0
         while start + HEADER_BYTES <= len(data):
             size, time = HEADER.unpack_from(data, start)
             if size > self.size_max:

@@ -74,13 +74,15 @@ class RequestReader:
                 self._arguments.append(bytes(buffer[end : end + size]))
                 self._missing, self._size, end = self._missing - 1, self._size + size, end + size + 2
             elif line.startswith(b"*"):
-                self._missing, self._size = _length(line, b"*", ARGUMENTS_MAX, "invalid multibulk length"), 0
+                self._missing = _length(line, b"*", ARGUMENTS_MAX, "invalid multibulk length")
+                self._size = 0
             else:
                 self._arguments = _inline(line)
             if not self._missing and not self._arguments and (empty := EMPTY_REQUESTS.match(buffer, end)):
                 end = empty.end()  # one by one, a flood of them would stall the node
             del buffer[:end]
-        request, self._arguments = self._arguments, []
+        request = self._arguments
+        self._arguments = []
         return request
 
 

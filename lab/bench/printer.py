@@ -64,7 +64,8 @@ def value(measured: Measured, name: str, figure: str) -> float | None:
 
 def ratio(measured: Measured, figure: str, other: str, by_round: bool = False) -> float | None:
     """Return our median divided by that of `other`, or None if one is missing.  See BY_ROUND for `by_round`."""
-    ours, theirs = value(measured, MINI, figure), value(measured, other, figure)
+    ours = value(measured, MINI, figure)
+    theirs = value(measured, other, figure)
     if ours is None or not theirs:
         return None
     return median(map(truediv, measured[MINI].of(figure), measured[other].of(figure))) if by_round else ours / theirs

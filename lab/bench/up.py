@@ -31,7 +31,8 @@ KAFKA_MB = 50
 
 def mini(data: Path, *words: str, lines: bytes = b"") -> bytes:
     """Run a command beside the lab in `data`, and return its output.  Raises CalledProcessError."""
-    command, variables = our_program("cli.main", *words), environment() | {"MINI_DATA": str(data)}
+    command = our_program("cli.main", *words)
+    variables = environment() | {"MINI_DATA": str(data)}
     return subprocess.run(command, input=lines, env=variables, capture_output=True, check=True).stdout
 
 
@@ -61,7 +62,8 @@ def under_load(data: Path, up: Child, seconds: float) -> dict[str, float]:
     """Return the figures of the two clusters whose traffic passes the relays."""
     family = family_of(up)
     ports = [row["other_ports"]["resp"] for row in json.loads(mini(data, "ps", "--json")) if row["server"] == "kv"]
-    alone, crowd = Load(ports, 1), Load(ports, 50)
+    alone = Load(ports, 1)
+    crowd = Load(ports, 50)
     uvloop.run(alone.flat_out(seconds))
     _, kv_s = with_cpu(family, lambda: uvloop.run(crowd.flat_out(seconds)))
     done = len(crowd.latencies) - crowd.latencies.count(inf)

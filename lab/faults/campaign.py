@@ -193,7 +193,9 @@ class Campaign:
     """
 
     def __init__(self, path: Path, name: str, commit: str) -> None:
-        self.path, self.passed, self.started = path, set[int](), False
+        self.path = path
+        self.passed = set[int]()
+        self.started = False
         self._heading = f"{name} commit {commit}"
         lines = path.read_text().splitlines() if path.exists() else []
         if lines[:1] == [self._heading] and commit != "unknown" and not commit.endswith("+"):

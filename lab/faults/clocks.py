@@ -36,7 +36,10 @@ class WrongClocks:
     def __init__(
         self, world: World, kind: str, hosts: Callable[[], Sequence[str]], seconds: tuple[float, float] = (0.3, 4.0)
     ) -> None:
-        self._world, self._kind, self._hosts, self._seconds = world, kind, hosts, seconds
+        self._world = world
+        self._kind = kind
+        self._hosts = hosts
+        self._seconds = seconds
         self._random = world.random("clocks")
         self._touched: set[str] = set()
         self.skipped_ms = 0  # the nights so far; a right clock is so far ahead of the world's time
@@ -58,7 +61,8 @@ class WrongClocks:
             self._world.set_clock(name, self.skipped_ms)
 
     async def _repeat(self) -> None:
-        world, random = self._world, self._random
+        world = self._world
+        random = self._random
         await asyncio.sleep(random.uniform(0, self._seconds[0]))
         while True:
             self._touched.add(name := random.choice(self._hosts()))

@@ -71,7 +71,8 @@ class BaseNemesis(ABC):
 
     async def run(self) -> None:
         """Cause the faults of the schedule, and return when all have ended."""
-        schedule, now = self._schedule, asyncio.get_running_loop().time
+        schedule = self._schedule
+        now = asyncio.get_running_loop().time
         until = now() + schedule.most_s
         under_way: list[asyncio.Task[None]] = []
         for _ in range(schedule.faults_max):

@@ -28,7 +28,8 @@ from simulation.runner import TRACE_HEADING
 from simulation.world import Scenario, World
 
 ROOT = Path(__file__).parents[2]
-FURTHER_SEEDS, BATCH_SEEDS = 60, 10
+FURTHER_SEEDS = 60
+BATCH_SEEDS = 10
 _CRASH = re.compile(r"\b(Name|UnboundLocal|Attribute|Type|Lookup|Key|Index|Syntax|Indentation)Error\b")
 """The exceptions of a change that does not fit the code around it."""
 
@@ -49,8 +50,10 @@ class Change:
     @contextmanager
     def applied(self) -> Iterator[None]:
         """Let the function run the wrong code until the end of the block, under every name that it has."""
-        function, wrong_code = self._function(), _compiled(self)
-        right_code, function.__code__ = function.__code__, wrong_code
+        function = self._function()
+        wrong_code = _compiled(self)
+        right_code = function.__code__
+        function.__code__ = wrong_code
         try:
             yield
         finally:
@@ -76,11 +79,13 @@ class Change:
             path = Path(inspect.getfile(self._function()))
             text = path.read_text(encoding="utf-8")
             lines, first = inspect.getsourcelines(self._function())
-            source, start = "".join(lines), sum(len(each) + 1 for each in text.split("\n")[: first - 1])
+            source = "".join(lines)
+            start = sum(len(each) + 1 for each in text.split("\n")[: first - 1])
         if source.count(self.right) != 1:
             raise LookupError(f"a planted bug expects {self.right!r} exactly once in {self.where}")
         start += source.index(self.right)
-        head, tail = text[:start], text[start + len(self.right) :]
+        head = text[:start]
+        tail = text[start + len(self.right) :]
         line = text[head.rfind("\n") + 1 :]
         indent = " " * (len(line) - len(line.lstrip(" ")))
         return path, head.count("\n") + 1, text, head + self.wrong.replace("\n", "\n" + indent) + tail
@@ -114,8 +119,12 @@ class Bug:
     def __init__(
         self, name: str, mistake: str, *changes: Change, verdict: str, needs: Scenario[object], seed: int
     ) -> None:
-        self.name, self.mistake, self.changes = name, mistake, changes
-        self.verdict, self.needs, self.seed = verdict, needs, seed
+        self.name = name
+        self.mistake = mistake
+        self.changes = changes
+        self.verdict = verdict
+        self.needs = needs
+        self.seed = seed
 
     async def judge(self, world: World) -> object:
         """Run one seed with this bug planted."""

@@ -126,7 +126,9 @@ class RealServer:
     role = "the only node"
 
     def __init__(self, child: Child, port: int, relay: Relay | None = None) -> None:
-        self.child, self.port, self.relay = child, port, relay
+        self.child = child
+        self.port = port
+        self.relay = relay
 
     async def connect(self) -> Streams:
         return await asyncio.open_connection("127.0.0.1", self.relay.port if self.relay else self.port)
@@ -187,7 +189,8 @@ class RealNodes(Generic[Node]):
     """
 
     def __init__(self, children: dict[Node, Child], *, silent: bool = False) -> None:
-        self.children, self.silent = children, silent
+        self.children = children
+        self.silent = silent
         self.links: dict[tuple[Node, Node], list[Relay]] = {}
         self._cut: set[tuple[Node, Node]] = set()
 

@@ -42,7 +42,8 @@ class Recording:
 
     def rates(self) -> list[dict[str, int]]:
         """Return the acknowledged and the failed requests of each second, and how many of the former were lost later."""
-        answers, losses = self.answers, Counter(self.writes.get(write) for write in self.losses)
+        answers = self.answers
+        losses = Counter(self.writes.get(write) for write in self.losses)
         return [
             {
                 "time": second,

@@ -74,7 +74,8 @@ class SingleServer(Stage):
 
     def __init__(self, world: World, software: Software) -> None:
         super().__init__(world)
-        self._software, self._random = software, world.random("strikes")
+        self._software = software
+        self._random = world.random("strikes")
 
     async def connect(self) -> Streams:
         return await self.open_connection(self.name)
@@ -216,7 +217,8 @@ class Workers(Stage):
 
     def bring_store_near(self) -> None:
         """Make the network and the store's disk quick.  The default timeouts are shorter than a slow round trip."""
-        network, disk = self.world.network, self.host(None).disk
+        network = self.world.network
+        disk = self.host(None).disk
         network.options = replace(network.options, latency_mean_s=min(network.options.latency_mean_s, 0.002))
         disk.options.fsync_s = min(disk.options.fsync_s, (0.0005, 0.01))
 
@@ -246,7 +248,9 @@ def break_disk(world: World, disk: SimulatedDisk, fault: str, random: Random) ->
 async def mend_disk(world: World, disk: SimulatedDisk) -> None:
     """Repair a disk, and wait until a server that has given up because of the fault has exited."""
     world.note("the disk is well again")
-    disk.options.capacity, disk.options.append_error, disk.options.fsync_error = None, 0.0, 0.0
+    disk.options.capacity = None
+    disk.options.append_error = 0.0
+    disk.options.fsync_error = 0.0
     await asyncio.sleep(LAST_BREATH_S)
 
 

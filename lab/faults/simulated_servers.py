@@ -31,14 +31,17 @@ from minikafka.settings.options import OPTIONS as KAFKA_OPTIONS
 from serving.readers import read_arguments
 from simulation.world import Host, World
 
-MASTER_NAME, SENTINEL_PORT, RIAK_PORT = "mymaster", 26379, 8098
+MASTER_NAME = "mymaster"
+SENTINEL_PORT = 26379
+RIAK_PORT = 8098
 
 
 class Servers(ABC):
     """A server alone, or the nodes of a cluster.  `hosts` are their names."""
 
     def __init__(self, world: World, hosts: Sequence[str]) -> None:
-        self.world, self.hosts = world, list(hosts)
+        self.world = world
+        self.hosts = list(hosts)
         self.running: dict[str, Any] = {}  # the newest server object of each host, even if it is dead
 
     @abstractmethod
@@ -55,7 +58,8 @@ class Servers(ABC):
 
     def _leads(self, name: str, voters: Sequence[str] = ()) -> bool:
         """Return whether a host is awake, and reaches most of `voters`.  By default, those are all nodes."""
-        host, voters = self.world.host(name), voters or self.hosts
+        host = self.world.host(name)
+        voters = voters or self.hosts
         reached = sum(not self.world.network.is_blocked((name, voter)) for voter in voters)
         return host.running and not host.process.paused and 2 * reached > len(voters)
 
@@ -139,7 +143,9 @@ class Redis(Servers):
         self, world: World, servers: Sequence[str], sentinels: Sequence[str], arguments: Sequence[str], password: str
     ) -> None:
         super().__init__(world, [*servers, *sentinels])
-        self._servers, self._sentinels, secret = servers, sentinels, json.dumps(password, ensure_ascii=False)
+        self._servers = servers
+        self._sentinels = sentinels
+        secret = json.dumps(password, ensure_ascii=False)
         master = f"{servers[0]} {redis.PORT}"
         lines = ['save ""', "appendonly yes"]
         if sentinels:
@@ -235,7 +241,8 @@ class KeyValue(Servers):
 
     def leader(self, bucket: str = "", key: str = "") -> str | None:
         """Return the first owner of a key that answers."""
-        view, prefix = self._cluster.nodes[self.hosts[0]].view, prefix_of(DEFAULT_TYPE, bucket.encode())
+        view = self._cluster.nodes[self.hosts[0]].view
+        prefix = prefix_of(DEFAULT_TYPE, bucket.encode())
         owners = view.preference(partition_of(prefix + key.encode()), view.properties(prefix)["n_val"]).owners
         return next((name for name in owners if self._leads(name, [name])), None)
 

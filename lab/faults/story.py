@@ -138,13 +138,15 @@ def logged_in(world: World) -> Iterator[list[Line]]:
     class Gatherer(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:
             if hasattr(record, "event") or record.levelno >= logging.WARNING:
-                host, text = running_host(), printable(shorten(record.getMessage(), LOGGED_WIDTH))
+                host = running_host()
+                text = printable(shorten(record.getMessage(), LOGGED_WIDTH))
                 if last_said.get(host) != text:
                     lines.append(Line(world.loop.now, world.loop.events, f"  {host} says: {text}"))
                 last_said[host] = text
 
     root = logging.getLogger()
-    level, handlers = root.level, root.handlers
+    level = root.level
+    handlers = root.handlers
     root.handlers = [Gatherer()]
     root.setLevel(logging.INFO)
     try:

@@ -61,7 +61,9 @@ class Child:
     """One program and its log.  The same object can be started again after it ended."""
 
     def __init__(self, name: str, command: Sequence[str], log: Path, env: Mapping[str, str] | None = None) -> None:
-        self.name, self.command, self.log = name, list(command), log
+        self.name = name
+        self.command = list(command)
+        self.log = log
         self._env = {**environment(), **(env or {})}
         self._process: Process | None = None
         self._lifeline: Lifeline | None = None

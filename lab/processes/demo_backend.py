@@ -30,9 +30,12 @@ class DemoConnection(asyncio.Protocol):
     """One client of a demo backend."""
 
     def __init__(self, name: str, delay: float, faults: Path | None = None) -> None:
-        self._name, self._delay, self._faults = name.encode(), delay, faults
+        self._name = name.encode()
+        self._delay = delay
+        self._faults = faults
         self._parser = httptools.HttpRequestParser(self)
-        self._target, self._received = b"", 0
+        self._target = b""
+        self._received = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -65,7 +68,8 @@ class DemoConnection(asyncio.Protocol):
             asyncio.get_running_loop().call_later(delay, self._send, response, last)
         else:
             self._send(response, last)
-        self._target, self._received = b"", 0
+        self._target = b""
+        self._received = 0
 
     def _send(self, response: bytes, last: bool) -> None:
         if self._transport.is_closing():

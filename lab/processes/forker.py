@@ -76,7 +76,8 @@ class Fork:
     def __init__(self) -> None:
         self.pid: int | None = None  # until the forker has imported its modules
         self.exit_code: int | None = None
-        self.started, self.ended = threading.Event(), threading.Event()
+        self.started = threading.Event()
+        self.ended = threading.Event()
 
     def poll(self) -> int | None:
         return self.exit_code
@@ -131,7 +132,8 @@ class ForkedChild(Child):
 
     def __init__(self, name: str, log: Path, forker: Forker, modules: Sequence[str]) -> None:
         super().__init__(name, [], log, SUPERVISED)
-        self._forker, self._modules = forker, modules
+        self._forker = forker
+        self._modules = modules
 
     def _spawn(self, log: IO[bytes]) -> Process:
         if self._process is None and self.command[: len(PYTHON)] == PYTHON:

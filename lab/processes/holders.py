@@ -12,7 +12,8 @@ def holders_of(folder: Path) -> dict[int, str]:
     """
     import psutil  # only here, so that `mini up` does not wait for it
 
-    folder, found = folder.resolve(), {}
+    folder = folder.resolve()
+    found = {}
     for process in psutil.process_iter():
         with suppress(psutil.Error, OSError):  # the process has ended, or belongs to another user
             has_file = any(Path(file.path).is_relative_to(folder) for file in process.open_files())

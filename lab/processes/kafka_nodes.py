@@ -34,7 +34,8 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
     A `number` above `nodes` is that of an added broker.
     """
     port = port_of(base_port, number)
-    copies, is_controller = min(nodes, 3), number <= nodes
+    copies = min(nodes, 3)
+    is_controller = number <= nodes
     return {
         "process.roles": "broker,controller" if is_controller else "broker",
         "node.id": str(number),

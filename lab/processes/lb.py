@@ -148,6 +148,7 @@ def lb_command(port: int, directory: Path, *demo_ports: int, admin: int, **setti
     `settings` are those of mini.toml that belong in that file.  Raises ChildError.
     """
     file = directory / "lb.toml"
+
     # These refusals come at the balancer's start, so that they keep no other server of the project from starting.
     if settings.get("mode") == "udp":
         raise ChildError("lb: the mode in mini.toml must be http or tcp, because the demo backends take no UDP")

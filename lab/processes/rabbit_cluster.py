@@ -86,8 +86,10 @@ class Cluster:
     """
 
     def __init__(self, folder: Path, nodes: int = NODES, options: Sequence[str] = (), links: Links | None = None):
-        self.links, self.names = links or Links(relayed=False), [f"rabbit-{each}" for each in range(1, nodes + 1)]
-        port, further = free_ports(0, nodes), ("management", "prometheus", "cluster")
+        self.links = links or Links(relayed=False)
+        self.names = [f"rabbit-{each}" for each in range(1, nodes + 1)]
+        port = free_ports(0, nodes)
+        further = ("management", "prometheus", "cluster")
         firsts = {purpose: free_ports(0, nodes) for purpose in further}
         self.ports = {name: port + step for step, name in enumerate(self.names)}  # of AMQP
         self.management_ports = {name: firsts["management"] + step for step, name in enumerate(self.names)}

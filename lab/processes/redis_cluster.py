@@ -29,7 +29,8 @@ SETTINGS = {
     "repl-diskless-sync-delay": "0",
     "repl-ping-replica-period": "1",
 }
-DEADLINE_S, POLL_S = 60.0, 0.05
+DEADLINE_S = 60.0
+POLL_S = 0.05
 RESTART_PATIENCE_S = 15.0
 
 Ports = Mapping[str, int]
@@ -52,7 +53,8 @@ def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = ""
     The first nodes become masters, and the others their replicas.  Each step is left out if it was done before.  So a
     second call completes an interrupted one, and changes nothing in a whole cluster.  Returns whether slots were assigned.
     """
-    addresses, masters = [f"{HOST}:{ports['port']}" for ports in nodes], masters_among(len(nodes), replicas)
+    addresses = [f"{HOST}:{ports['port']}" for ports in nodes]
+    masters = masters_among(len(nodes), replicas)
     states = [node_at(address, DEADLINE_S, password) for address in addresses]
 
     def send(node: int, *words: object) -> str:
@@ -69,10 +71,12 @@ def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = ""
             if not state["epoch"]:
                 send(node, "SET-CONFIG-EPOCH", node + 1)
             send(node, "ADDSLOTSRANGE", first, end - 1)
-            state["slots"], is_new = [[first, end - 1]], True
+            state["slots"] = [[first, end - 1]]
+            is_new = True
 
     # A node without slots follows the master that has the fewest replicas.  It must know that master first.
-    followers, pairs = Counter(state["master"] for state in states), []
+    followers = Counter(state["master"] for state in states)
+    pairs = []
     owners = [node for node, state in enumerate(states) if state["slots"]]
     for node, state in enumerate(states):
         if owners and not state["slots"] and not state["master"]:
@@ -131,7 +135,8 @@ def redis_cluster_form(
     A user may have left an older cluster with slots that nobody serves.  It starts anyway, so that it can be fixed.
     """
     chosen = [nodes[name] for name in names or nodes]
-    is_new, addresses = form(chosen, replicas, password), [f"{HOST}:{ports['port']}" for ports in chosen]
+    is_new = form(chosen, replicas, password)
+    addresses = [f"{HOST}:{ports['port']}" for ports in chosen]
     try:
         until_agreed(addresses, password, DEADLINE_S if is_new else RESTART_PATIENCE_S)
     except TimeoutError as error:

@@ -14,7 +14,8 @@ from lab.processes.child import our_program
 from lab.processes.redis import mini_redis_command, redis_answers, redis_server_binary
 
 MASTER_NAME = "mymaster"
-SERVERS, SENTINELS = (1, 2, 3), (4, 5, 6)
+SERVERS = (1, 2, 3)
+SENTINELS = (4, 5, 6)
 NODES = len(SERVERS) + len(SENTINELS)
 DOWN_AFTER_MS = 2000
 SHUTDOWN_TIMEOUT_S = 3
@@ -57,7 +58,8 @@ def redis_ha_command(
     lines   further lines for a new file
     real    the node is redis-server, which cannot be told to `dial`
     """
-    own_port, file = port + number - 1, directory / ("redis.conf" if number in SERVERS else "sentinel.conf")
+    own_port = port + number - 1
+    file = directory / ("redis.conf" if number in SERVERS else "sentinel.conf")
     directory.mkdir(parents=True, exist_ok=True)
     if file.exists():
         _move_ports(file, own_port)

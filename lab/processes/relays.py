@@ -40,7 +40,9 @@ class Relay:
     """One listening port in front of one target.  `async with` starts and stops it."""
 
     def __init__(self, target_port: int, target_host: str = "127.0.0.1", delay_s: float = 0.0) -> None:
-        self.target_port, self.target_host, self.delay_s = target_port, target_host, delay_s
+        self.target_port = target_port
+        self.target_host = target_host
+        self.delay_s = delay_s
         self.port = 0  # the kernel chooses it, unless it is set before the start
         self.is_between_nodes = True  # or else clients connect to it
         self.on_lack_of_files: Callable[[], None] = lambda: None
@@ -180,7 +182,8 @@ class Side(asyncio.Protocol):
     other: "Side"
 
     def __init__(self, relay: Relay, counter: str) -> None:
-        self._relay, self._counter = relay, counter
+        self._relay = relay
+        self._counter = counter
         self._loop = asyncio.get_running_loop()
         self.joining: asyncio.Task[None] | None = None  # the task that has yet to dial the target
         self._transport: asyncio.Transport | None = None

@@ -120,7 +120,8 @@ class Nodes:
     """A connection to each node that answers.  Unlike `Cluster`, it never retries, since a failure is a result here."""
 
     def __init__(self, patience_s: float, dialler: Dialler = UNPROTECTED) -> None:
-        self.patience_s, self.dialler = patience_s, dialler
+        self.patience_s = patience_s
+        self.dialler = dialler
         self._refusal = ""  # why TLS or authentication failed
         self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
         self._connections: dict[Address, ClientConnection | None] = {}
@@ -172,7 +173,8 @@ class Nodes:
 
     async def recall(self, address: Address, request: Any) -> Any:
         """Return a broker's earlier response to this kind of request if its metadata is still the same, or else ask."""
-        key, version = (address, type(request)), (self._cluster_id, self._metadata_offsets[address])
+        key = (address, type(request))
+        version = (self._cluster_id, self._metadata_offsets[address])
         remembered, response = _responses.get(key, (None, None))
         if remembered != version and (response := await self.ask(address, request)):
             _responses[key] = version, response
@@ -211,6 +213,7 @@ async def active_controller(nodes: Nodes) -> Status | None:
     The controllers are asked directly.  A broker would forward the request, and wait while no controller is active.
     """
     known = await voters_by_broker(nodes)
+
     # A broker that is a controller names only itself, because it may reach the others through relays.
     named = [each.get(broker) or ",".join(each.values()) for broker, each in known.items() if each]
     voters = {voter for text in named for voter in parse_bootstrap(text)}
@@ -375,7 +378,8 @@ async def offsets_of(
 
 async def tails_of(nodes: Nodes, leader: int, topic: MetadataResponse.Topic, count: int) -> list[Consumed]:
     """Return the last `count` records of each partition that a broker leads, as far as FETCH_BYTES holds them."""
-    name, Topic = topic.name or "", FetchRequest.Topic
+    name = topic.name or ""
+    Topic = FetchRequest.Topic
     places = [(name, each.partition_index) for each in topic.partitions if each.leader_id == leader]
     starts = await offsets_of(nodes, leader, places, EARLIEST, CONSUMER)
     ends = await offsets_of(nodes, leader, starts, LATEST, CONSUMER)

@@ -16,7 +16,8 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 50) -> 
     An address may be a URL with a user and a password.  The default user is guest.  The first node that serves clients
     counts.  If all are paused, the lists are empty, and `cluster` has the `reason`.
     """
-    paused, errors = [], []
+    paused = []
+    errors = []
     for address in addresses:
         try:
             found = _read_one(address, patience_s, limit)

@@ -20,7 +20,8 @@ from typing import Any
 
 from durable.system import flock
 
-SOCKET, LOCK = "control.sock", "lab.lock"
+SOCKET = "control.sock"
+LOCK = "lab.lock"
 ACTIONS = ("ps", "start", "stop", "kill", "pause", "resume", "restart", "cut", "slow", "heal", "wipe", "up", "down")
 PATH_BYTES_MAX = 103  # sockaddr_un holds 104 on macOS and 108 on Linux, one of them the final zero
 ANSWER_DEADLINE_S = 90.0

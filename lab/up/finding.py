@@ -31,7 +31,8 @@ def project_folder() -> Path:
 
 def usual_folders() -> list[Path]:
     """Return the data folders in which commands look for a lab.  If MINI_DATA is set, only that folder counts."""
-    named, project = os.environ.get("MINI_DATA"), project_folder()
+    named = os.environ.get("MINI_DATA")
+    project = project_folder()
     return [Path(named).absolute()] if named else [project / lab for lab in LABS]
 
 

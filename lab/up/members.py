@@ -51,7 +51,9 @@ class Member:
         """Start the process, without waiting until it is ready.  Raises ChildError."""
         self.links.set_running(self.name, True)
         self.child.start()
-        self.expected, self.ready, self.killed = True, False, False
+        self.expected = True
+        self.ready = False
+        self.killed = False
 
     def note_end(self) -> None:
         """Note that the process has ended."""
@@ -75,7 +77,8 @@ class Member:
 
     def row(self) -> dict[str, Any]:
         """Return what `mini ps` shows of this process."""
-        role, login = self.server.role_of(self.name), self.server.login
+        role = self.server.role_of(self.name)
+        login = self.server.login
         scheme = "rediss" if self.server.has_only_tls else SCHEMES.get(role, "http")
         return {
             "name": self.name,
@@ -162,7 +165,8 @@ class Lab:
 
     def obstacle_of(self, member: Member) -> str:
         """Return what a member may have to wait for until it can serve, in words that follow "waits", or ""."""
-        server, sides = member.server, member.links.sides
+        server = member.server
+        sides = member.links.sides
         if member.name in sides:
             return "to be healed"
         voters = [each for each in self.cluster_of(member) if each.server.is_voter and each.name in each.server.names()]

@@ -154,7 +154,9 @@ def _rabbit_overrides(placed: Placed) -> Overrides:
 
 
 def _kafka_overrides(placed: Placed) -> Overrides:
-    name, values, ports = placed.server.name, placed.server.values(), placed.ports
+    name = placed.server.name
+    values = placed.server.values()
+    ports = placed.ports
     usual = [f"PLAINTEXT://:{ports['port']}"] * _has_role(values, "broker")
     usual += [f"CONTROLLER://:{ports['controller' if usual else 'port']}"] * _has_role(values, "controller")
     listeners = _ports_in(values.get("listeners", ",".join(usual)))

@@ -188,7 +188,8 @@ def _counting_in(candidates: Sequence[Server], limiter: Server) -> Server:
 
 def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     """Return a row of the table of servers with the changes that its table in the file asks for."""
-    name, kind = server.name, server.kind
+    name = server.name
+    kind = server.kind
     keys: dict[str, Reader] = {"port": PORT} | {f"{purpose}_port": PORT for purpose, _ in server.further}
     keys |= {"nodes": number(1, NODES_MAX)} if server.nodes > 1 and not server.node_names else {}
     keys |= {"settings": _flat} if kind in FIXTURES else {}
@@ -317,7 +318,8 @@ def _read_clusters(
             if member in read and read[member][0].has_bus() and read[member][1].role != "shard":
                 node, server = read[member]
                 form = _forming(reading, (name, "cluster"), members, found.get("replicas")) if member == name else None
-                stop_rank, connect = redis_cluster.redis_cluster_stop_rank, ROWS["redis-cluster"].connect
+                stop_rank = redis_cluster.redis_cluster_stop_rank
+                connect = ROWS["redis-cluster"].connect
                 server = replace(server, group="redis-cluster", role="shard", form=form, stop_rank=stop_rank)
                 read[member] = node, replace(server, connect=_hint_with(server.login, connect))
             else:
@@ -384,7 +386,8 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
 def _redis_ha_tables(reading: _Reading, section: Any) -> dict[str, dict[str, Any]]:
     """Return redis-ha as six named servers.  Only so it can have a password, and sentinels on ports of their own."""
     found = reading.section(("redis-ha",), section, {"port": PORT, "sentinel_port": PORT, "password": text})
-    names, port = ROWS["redis-ha"].names(), found.get("port", 0)
+    names = ROWS["redis-ha"].names()
+    port = found.get("port", 0)
     servers: Any = [f"{{{name}.port}}" for name in names[:3]]
     firsts = port, found.get("sentinel_port", port and port + 3)
     password = json.dumps(found.get("password", ""), ensure_ascii=False)  # redis.conf has the same quotes
@@ -408,7 +411,8 @@ def _checked(
     """Return a setting's name and words as its server reads them, and note a mistake if that server would refuse them."""
     module = import_module(OPTIONS.get(kind) or f"{FIXTURES[kind].package}.main")
     table = module.OPTIONS if kind in OPTIONS else module.PROGRAM.table
-    place, is_named = (server, "settings", *key.split(".")), forbidden is PLACES
+    place = (server, "settings", *key.split("."))
+    is_named = forbidden is PLACES
     name = key if table.find(key) else key.replace("_", "-")  # the servers' own TOML files allow both
     try:
         if (option := table.find(name)) is None:

@@ -25,7 +25,8 @@ async def carry_out(usual: Start, action: str, names: Sequence[str], details: Ma
     usual      how the lab's first servers were started
     details    `delay_ms` for the action "slow"; `ports`, `strict_ports` and `relays` for "up"
     """
-    lab, lines = usual.lab, list[str]()
+    lab = usual.lab
+    lines = list[str]()
     if action not in control.ACTIONS:
         raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
     if not names and action != "heal":
@@ -122,7 +123,8 @@ async def _until_ready(start: Start, members: Sequence[Member]) -> None:
 
     For a member that may not be able to answer, the waiting soon goes on in the background.
     """
-    lab, now = start.lab, asyncio.get_running_loop().time
+    lab = start.lab
+    now = asyncio.get_running_loop().time
     waits = [asyncio.create_task(start.until_ready([member])) for member in members]
     for wait in waits:  # the watch reports a late death
         wait.add_done_callback(lambda done: done.cancelled() or done.exception())

@@ -46,8 +46,10 @@ class Start:
 
     async def servers(self, servers: Sequence[Server]) -> None:
         """Start servers that the lab does not have yet, and return when they are ready or the lab is ending."""
-        lab, now = self.lab, asyncio.get_running_loop().time
-        ready, since = {server.name: asyncio.Event() for server in servers}, now()
+        lab = self.lab
+        now = asyncio.get_running_loop().time
+        ready = {server.name: asyncio.Event() for server in servers}
+        since = now()
         later = {server.name for server in servers if server.beside}
 
         async def start(server: Server) -> None:
@@ -74,7 +76,8 @@ class Start:
 
     def add_node(self, server: Server, name: str) -> Member:
         """Give a further node of a cluster its ports and its folder, and return it.  It is not started yet."""
-        first, step = self.lab.members_of(server.name)[0], server.number_of(name) - 1
+        first = self.lab.members_of(server.name)[0]
+        step = server.number_of(name) - 1
         port = self._free(name, first.port + step * server.ports_each, server.ports_each)
         further = {purpose: self._free(name, wanted + step, 1) for purpose, wanted in first.further.items()}
         member = self._place(server, name, port, further, first.links)
@@ -144,7 +147,8 @@ class Start:
             port, further = self._ports_of(server, self.ports.get(server.name, server.port))
             self._place(server, server.name, port, further, links[server.peers])
         for server in servers:
-            member, folder = self.lab.members[server.name], self.lab.data / server.name
+            member = self.lab.members[server.name]
+            folder = self.lab.data / server.name
             folder.mkdir(exist_ok=True)
             (folder / ".gitignore").write_text("*\n")
             ports = {name: self.lab.members[name].ports() for name in server.peers}
@@ -157,13 +161,15 @@ class Start:
 
     def _ports_of(self, server: Server, wanted: int) -> tuple[int, dict[str, int]]:
         """Return the port of a server's first node, and its further ports.  Warn if one of mini.toml is not had."""
-        name, exact = server.name, server.exact_ports
+        name = server.name
+        exact = server.exact_ports
         port = self._free(name, wanted, server.nodes * server.ports_each, exact=exact)
         firsts = {
             purpose: self._free(name, first if wanted or exact else 0, server.nodes, is_main=False, exact=exact)
             for purpose, first in server.further
         }
-        had, written = {"port": port, **firsts}, dict(server.further, port=0 if name in self.ports else server.port)
+        had = {"port": port, **firsts}
+        written = dict(server.further, port=0 if name in self.ports else server.port)
         for purpose in sorted(server.written_ports):
             if written[purpose] not in (0, had[purpose]):
                 self.say(MOVED.format(name=name, written=written[purpose], had=had[purpose]))
@@ -171,7 +177,8 @@ class Start:
 
     def _check_size(self, server: Server) -> None:
         """Refuse another number of nodes for a cluster whose nodes vote: two different majorities could be formed."""
-        data, mark = self.lab.data, self.lab.data / f"{server.name}.nodes"
+        data = self.lab.data
+        mark = self.lab.data / f"{server.name}.nodes"
         if server.linked and server.name != "kv" and not server.folders:
             usual = next((each.nodes for each in ALL_SERVERS if each.name == server.name), server.nodes)
             before = mark.read_text().strip() if mark.exists() else str(usual)
@@ -207,7 +214,8 @@ class Start:
         return True
 
     def _place(self, server: Server, name: str, port: int, further: Mapping[str, int], links: Links) -> Member:
-        lab, log = self.lab, self.lab.log_of(name)
+        lab = self.lab
+        log = self.lab.log_of(name)
         child = ForkedChild(name, log, lab.forker, server.modules) if lab.forker else Child(name, [], log, SUPERVISED)
         member = lab.members[name] = Member(name, server, port, child, further, expected=False, links=links)
         links.place(name, member.ports())
@@ -215,8 +223,10 @@ class Start:
 
     def _give_command(self, member: Member) -> None:
         """Create the folder of a member, and set its command.  The other nodes of its cluster must have their ports."""
-        server, names = member.server, [*member.server.names(), *member.server.spare_names()]
-        number, folder = server.number_of(member.name), self.lab.data / server.folder_of(member.name)
+        server = member.server
+        names = [*member.server.names(), *member.server.spare_names()]
+        number = server.number_of(member.name)
+        folder = self.lab.data / server.folder_of(member.name)
         folder.mkdir(parents=True, exist_ok=True)
         if server.plays_faults:
             demo.order_faults(folder)
@@ -240,7 +250,9 @@ class Start:
 
         If the member refuses its own folder for good, it is started once more with an empty one.
         """
-        server, child, ending = member.server, member.child, self.lab.ending
+        server = member.server
+        child = member.child
+        ending = self.lab.ending
 
         def is_over() -> bool:
             return ending.is_set() or self.lab.serves(member)

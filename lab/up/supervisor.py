@@ -67,10 +67,12 @@ class Supervisor:
         on_offer: Callable[[], Sequence[Server]] = tuple,
         page: bool = False,
     ) -> None:
-        self.data, self.say = data.absolute(), say
+        self.data = data.absolute()
+        self.say = say
         self.lab = Lab(self.data, say, log_files.new_logger(), on_offer)
         self.members = self.lab.members
-        self._servers, self._has_page = servers, page
+        self._servers = servers
+        self._has_page = page
         self._start = Start(self.lab, say, ports or {}, strict_ports, relays)
         self.traffic = Traffic(self.data, self.lab.rows, act=self.act, log=self.lab.log)
         self._hurried = self._started = False
@@ -94,7 +96,8 @@ class Supervisor:
                     self.lab.forker = None  # its imports may be stale by the time that a server is added
                 if not self.lab.ending.is_set():
                     if self._has_page:
-                        port, strict = self._start.ports.get("page"), self._start.strict_ports
+                        port = self._start.ports.get("page")
+                        strict = self._start.strict_ports
                         await held.enter_async_context(serving_page(self.data, self.act, port, strict, logs))
                     self._started = True
                     self.say(self.farewell())
@@ -153,7 +156,8 @@ class Supervisor:
                 await asyncio.wait_for(lab.ending.wait(), WATCH_S)
 
     def _report_end(self, member: Member) -> None:
-        name, how = member.name, ending(member.child.exit_code)
+        name = member.name
+        how = ending(member.child.exit_code)
         member.note_end()
         self.lab.log.warning("%s ended by itself, %s", name, how, extra={"event": "ended"})
         if member.child.exit_code == 0 and member.server.folder_is_spent:  # it has left its cluster
@@ -203,7 +207,8 @@ class Supervisor:
         """
         if action == "traffic":
             return await self.traffic.answer(name, details)
-        text, ok = "", True
+        text = ""
+        ok = True
         if action == "down":
             self.lab.ending.set()
         elif action != "ps":
@@ -212,7 +217,8 @@ class Supervisor:
                 if text and self.repeats_answers:
                     self.say(text)
             except (ChildError, Refused, ProjectError, OSError) as error:
-                text, ok = str(error), False
+                text = str(error)
+                ok = False
             self.traffic.notice_faults()
         return {"ok": ok, "text": text, "servers": self.lab.rows(), "started": self._started, "pid": os.getpid()}
 

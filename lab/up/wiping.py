@@ -29,7 +29,8 @@ def _kafka_caught_up(nodes: Sequence[Member]) -> list[Member]:
             partitions = [each for topic in await cluster.topics() for each in topic.partitions]
         return {broker for each in partitions for broker in each.replica_nodes if broker not in each.isr_nodes}
 
-    lagging, server = asyncio.run(out_of_sync()), nodes[0].server
+    lagging = asyncio.run(out_of_sync())
+    server = nodes[0].server
     return [
         node
         for node in nodes
@@ -86,7 +87,9 @@ async def wipe(lab: Lab, members: Sequence[Member]) -> list[str]:
     """Give one stopped node a folder without data.  Raises Refused, OSError."""
     if len(members) != 1:
         raise Refused("only one node can be wiped at a time")
-    member, server, name = members[0], members[0].server, members[0].name
+    member = members[0]
+    server = members[0].server
+    name = members[0].name
     nodes = [node for node in lab.members_of(server.name) if not node.name.startswith("sentinel-")]
     if server.name not in CAUGHT_UP or server.nodes < NODES_MIN or member not in nodes:
         raise Refused(f"{name}: is not a replica in a cluster of at least {NODES_MIN}, so nothing would refill it")

@@ -18,7 +18,8 @@ from ..backend import Backend
 
 logger = logging.getLogger("lb")
 
-BATCH_SECONDS, BATCH_ENTRIES = 0.1, 1024
+BATCH_SECONDS = 0.1
+BATCH_ENTRIES = 1024
 UNSAFE = re.compile(rb"[^ !#-\[\]-~]")
 """Bytes that could end a line or a quoted part of it, or steer a terminal.  They are written as escapes."""
 SAFE = UNSAFE.sub(b"", bytes(range(256)))
@@ -33,7 +34,9 @@ class AccessLog:
     def __init__(
         self, write: Callable[[bytes], None] | None, as_json: bool, now: Callable[[], float], wall_ms: Callable[[], int]
     ) -> None:
-        self._write, self._now, self._wall_ms = write, now, wall_ms
+        self._write = write
+        self._now = now
+        self._wall_ms = wall_ms
         self._lines = _json_lines if as_json else _common_lines
         self._entries: list[Entry] = []
         self._grpc_statuses: dict[int, int] = {}  # by the index of the entry
@@ -71,7 +74,9 @@ class AccessLog:
         """Write the queued entries."""
         if self._timer is not None:
             self._timer.cancel()
-        entries, self._entries, self._timer = self._entries, [], None
+        entries = self._entries
+        self._entries = []
+        self._timer = None
         grpc_statuses = self._grpc_statuses
         self._grpc_statuses = {}
         if not entries or self._write is None:

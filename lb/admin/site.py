@@ -47,7 +47,8 @@ class AdminSite:
     """The HTTP server beside one balancer.  `source` is the path of its configuration, or ""."""
 
     def __init__(self, server: Server, source: str) -> None:
-        self._server, self._source = server, source
+        self._server = server
+        self._source = source
         routes: list[tuple[str, str, Handler]] = [
             *(("GET", path, self._get_page) for path in PAGE),
             ("GET", "/api/status", self._get_status),
@@ -118,7 +119,8 @@ class AdminSite:
         return await self._get_status(request)
 
     async def _post_pool(self, request: web.Request) -> web.Response:
-        pool, now = self._pool(request), self._server.shared.now()
+        pool = self._pool(request)
+        now = self._server.shared.now()
         to_standbys = request.match_info["command"] == "failover"
         if not any(each.standby == to_standbys and each.state(now) == "up" for each in pool.backends.values()):
             raise web.HTTPConflict(
@@ -128,7 +130,8 @@ class AdminSite:
         return await self._get_status(request)
 
     async def _post_purge(self, request: web.Request) -> web.Response:
-        caches, purged = self._server.shared.caches, 0
+        caches = self._server.shared.caches
+        purged = 0
         if caches.totals() is None:
             raise web.HTTPConflict(text="No listener or route has a cache.")
         try:

@@ -10,7 +10,8 @@ from ..server import Server
 
 def status_of(server: Server) -> dict[str, Any]:
     """Return the listeners, pools and counters of `server` as they are now."""
-    shared, now = server.shared, server.shared.now()
+    shared = server.shared
+    now = server.shared.now()
     listeners = [(each.address, each.port.frontend.settings) for each in server.listeners]
     return {
         "listeners": [{"address": str(address), "mode": its.mode, "tls": bool(its.tls)} for address, its in listeners],

@@ -38,7 +38,8 @@ class Algorithm(ABC):
 
     def __init__(self, members: Sequence[Backend], random: Random, load_factor: float = 0, layout: Any = None) -> None:
         self.members = sorted(members, key=lambda backend: backend.name)  # so that several balancers hash alike
-        self.random, self.load_factor = random, load_factor
+        self.random = random
+        self.load_factor = load_factor
         self.turn = -1
         self.layout = layout or _result_of(self.lay_out({backend.name: backend.weight for backend in members}))
         self.prepare()

@@ -31,14 +31,17 @@ class Maglev(Algorithm):
         steps = {name: position_of(f"step {name}".encode()) % (SLOTS - 1) + 1 for name in names}
         levels = range(max(weights.values(), default=0))
         turns = cycle(name for level in levels for name in names if weights[name] > level)
-        owners, free = [""] * SLOTS, SLOTS
+        owners = [""] * SLOTS
+        free = SLOTS
         while free:
             claims = free // 32 + 1  # the fewer slots are free, the longer it takes to find one
             for name in islice(turns, claims):
-                slot, step = next_slot[name], steps[name]
+                slot = next_slot[name]
+                step = steps[name]
                 while owners[slot]:
                     slot = (slot + step) % SLOTS
-                owners[slot], next_slot[name] = name, slot
+                owners[slot] = name
+                next_slot[name] = slot
             free -= claims
             yield
         return list(filter(None, owners))

@@ -21,7 +21,8 @@ class WeightedRoundRobin(Algorithm):
         self.credit = dict.fromkeys(self.members, 0)
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
-        credit, earned = self.credit, 0
+        credit = self.credit
+        earned = 0
         for backend in candidates:
             credit[backend] += backend.weight
             earned += backend.weight

@@ -41,7 +41,9 @@ class Bypass:
     """Stands before `asker`, and looks at the response on its way.  `cache` is that of the request's route, if it has one."""
 
     def __init__(self, exchange: Exchange, asker: Downstream, cache: Cache | None) -> None:
-        self._exchange, self._asker, self._cache = exchange, asker, cache
+        self._exchange = exchange
+        self._asker = asker
+        self._cache = cache
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
         """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""

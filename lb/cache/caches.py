@@ -51,7 +51,8 @@ class Cache:
 
 def key_of(exchange: Exchange, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     """Return the URL of a request, its scope, and the field lines that a backend would get, each after a line feed."""
-    head, caller = exchange.asked, exchange.caller
+    head = exchange.asked
+    caller = exchange.caller
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
     lines = b"\n" + (exchange.block or encode_fields(exchange.fields))
     origin = reported_origin(lines) if cache.trusts_proxies else b""
@@ -73,7 +74,8 @@ class Caches:
         return {id(each): self._of_route(listener, None if each is listener else each) for each in users} or None
 
     def _of_route(self, listener: ListenerSettings, route: Handling | None) -> Cache:
-        own_keys, owner = replace(listener, routes=()), route if route and route.cache else None
+        own_keys = replace(listener, routes=())
+        owner = route if route and route.cache else None
         if (own_keys, route) not in self._routes:
             settings = (owner or listener).cache
             assert settings

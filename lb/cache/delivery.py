@@ -23,7 +23,9 @@ class Delivery:
     """The rest of one response whose head has been sent.  `part` holds the offsets that are wanted, or is None for all."""
 
     def __init__(self, exchange: Exchange, store: Store, content: Content, part: range | None) -> None:
-        self._exchange, self._store, self._content = exchange, store, content
+        self._exchange = exchange
+        self._store = store
+        self._content = content
         self._position, self._stop = (0, content.length) if part is None else (part.start, part.stop)
         self._paused = False
         self._timer: asyncio.TimerHandle | None = None
@@ -34,11 +36,13 @@ class Delivery:
 
     def send(self) -> None:
         """Send what is there, for as long as the client keeps up, and end the response after its last byte."""
-        content, exchange = self._content, self._exchange
+        content = self._content
+        exchange = self._exchange
         while self.is_open and not self._paused:
             there = len(content.data) if self._stop is None else min(len(content.data), self._stop)
             if self._position < there:
-                start, self._position = self._position, min(self._position + PIECE_BYTES, there)
+                start = self._position
+                self._position = min(self._position + PIECE_BYTES, there)
                 exchange.answer_data(bytes(content.data[start : self._position]))
             elif content.is_whole or self._position == self._stop:
                 self.close()
@@ -77,7 +81,8 @@ class Delivery:
     def close(self) -> None:
         """Let go of the body.  A second call does nothing."""
         if self.is_open:
-            self.is_open, self.caught_up = False, None
+            self.is_open = False
+            self.caught_up = None
             self._store.let_go(self._content)
             if self._timer is not None:
                 self._timer.cancel()

@@ -51,8 +51,12 @@ class Fetch:
     """
 
     def __init__(self, request: CachedRequest, stored: Entry | None, validates: bool, is_shared: bool) -> None:
-        self.request, self._store, self._exchange = request, request.store, request.exchange
-        self._stored, self._validates, self.is_shared = stored, validates, is_shared
+        self.request = request
+        self._store = request.store
+        self._exchange = request.exchange
+        self._stored = stored
+        self._validates = validates
+        self.is_shared = is_shared
         self.entry: Entry | None = None
         self.leader: CachedRequest | None = None
         self.waiters: dict[CachedRequest, None] = {}
@@ -89,7 +93,8 @@ class Fetch:
         """Give the fetch up if no client is sure to get its response, unless it is likely to serve others."""
         if self.leader or self.readers or self._is_over or (self.waiters and self.evidence):
             return
-        orphans, is_useful = self._store.orphans, (self.is_shared or self.entry) and self.evidence
+        orphans = self._store.orphans
+        is_useful = (self.is_shared or self.entry) and self.evidence
         if is_useful and self._may_still_store() and (self in orphans or len(orphans) < ORPHANS_MAX):
             orphans.add(self)
             return
@@ -105,7 +110,8 @@ class Fetch:
     # The head
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
-        stored, leader = self._stored, self.leader
+        stored = self._stored
+        leader = self.leader
         is_about_stored = self._validates if head.status == 304 else self.request.is_head
         if head.status in ERRORS and (leader is None or leader.stand_in()):
             self._upstream.request_abort()
@@ -125,7 +131,8 @@ class Fetch:
 
     def _receive(self, head: ResponseHead, body: Body | None) -> None:
         """Take a new response, and keep it if that is allowed and there is room."""
-        whole, content = ranges.as_whole(head), Content(bytearray(), head.length)
+        whole = ranges.as_whole(head)
+        content = Content(bytearray(), head.length)
         knows_end = head.length is not None or head.chunked  # otherwise a crash would look like the end
         entry = self._entry_for(whole, content) if knows_end and not self.request.is_head else None
         if entry is not None and self._store.grow(content, head.length or 0):
@@ -135,12 +142,15 @@ class Fetch:
 
     def _entry_for(self, head: ResponseHead, content: Content) -> Entry | None:
         """Return the entry for a response that has just arrived, or None if it must not be stored."""
-        request, frontend = self.request, self._exchange.frontend
+        request = self.request
+        frontend = self._exchange.frontend
         is_from_fallback = self._upstream.pool.name != self._exchange.chosen_pool()  # such as a page "back soon"
         if not self._may_still_store() or request.demands.no_store or is_from_fallback:
             return None
-        now, wall = uptime_s(), frontend.shared.wall_ms() / 1000
-        said, vary = freshness.directives_of(head.values, request.cache.is_cdn), head.values.get(b"vary", b"")
+        now = uptime_s()
+        wall = frontend.shared.wall_ms() / 1000
+        said = freshness.directives_of(head.values, request.cache.is_cdn)
+        vary = head.values.get(b"vary", b"")
         date = syntax.date(head.values.get(b"date"), wall) or int(wall)
         allowed = freshness.freshness_of(head, said, date, request.cache.guesses)
         if not (request.cache.guesses or freshness.is_offered(head, said, allowed)):
@@ -158,7 +168,8 @@ class Fetch:
         if b"date" not in head.values:
             fields += (date_field(date),)
         kept = validation.head_with(head.status, head.reason, fields, head.length)
-        age, names = freshness.initial_age(head.values, date, wall, now - self._asked_at), varying_names(vary)
+        age = freshness.initial_age(head.values, date, wall, now - self._asked_at)
+        names = varying_names(vary)
         variant = variant_of(request.lines, names)
         return Entry(
             request.url, request.scope, names, variant, kept, content, allowed, self._asked_at, now - age, wall - age
@@ -248,7 +259,8 @@ class Fetch:
 
     def _complete(self, entry: Entry) -> None:
         """Store a response, now that it is known to be whole."""
-        content, head = entry.content, entry.head
+        content = entry.content
+        head = entry.head
         content.data, content.length, content.is_whole = bytes(content.data), len(content.data), True
         if head.length is None:
             fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
@@ -285,7 +297,8 @@ class Fetch:
 
     def _stop_accepting_waiters(self, entry: Entry | None) -> None:
         """Take no further waiters.  `entry` is the outcome, which shows whether waiting for this URL is worth it."""
-        store, url = self._store, self.request.url
+        store = self._store
+        url = self.request.url
         if entry is not None and entry.freshness.lifetime > uptime_s() - entry.born:
             store.unshared.pop(hash(url), None)
         elif entry is not None:

@@ -118,7 +118,8 @@ def freshness_of(head: ResponseHead, said: Directives, date: int, guesses: bool 
     elif b"Expires" in said:
         lifetime = max(0, (syntax.date(said[b"Expires"], date) or 0) - date)
     else:
-        modified, is_heuristic = syntax.date(head.values.get(b"last-modified"), date), True
+        modified = syntax.date(head.values.get(b"last-modified"), date)
+        is_heuristic = True
         unchanged_for = 0 if modified is None or not guesses else max(0, date - modified)
         lifetime = min(unchanged_for * HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX)
     if said.get(b"no-cache") == b"" or not FORBID_STALE.isdisjoint(said):

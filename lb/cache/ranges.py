@@ -42,10 +42,14 @@ def partial(head: ResponseHead, part: range, length: int) -> ResponseHead:
     """Return the head for a part of a response of `length` bytes: 206, or 416 if the part is empty."""
     if not part:  # it has none of the response's directives, or another cache might store it
         fields = tuple(field for field in head.fields if field[0].lower() in (b"date", b"cache-status"))
-        status, reason, content_range = 416, b"Range Not Satisfiable", b"bytes */%d" % length
+        status = 416
+        reason = b"Range Not Satisfiable"
+        content_range = b"bytes */%d" % length
     else:
         fields = without(head.fields, {b"content-length", b"content-range"})
-        status, reason, content_range = 206, b"Partial Content", b"bytes %d-%d/%d" % (part[0], part[-1], length)
+        status = 206
+        reason = b"Partial Content"
+        content_range = b"bytes %d-%d/%d" % (part[0], part[-1], length)
     fields += ((b"Content-Range", content_range), (b"Content-Length", b"%d" % len(part)))
     return head_with(status, reason, fields, len(part))
 

@@ -54,7 +54,9 @@ class CachedRequest:
     )  # fmt: skip
 
     def __init__(self, exchange: Exchange, cache: Cache) -> None:
-        self.exchange, self.cache, self.store = exchange, cache, cache.store
+        self.exchange = exchange
+        self.cache = cache
+        self.store = cache.store
         self.is_head = exchange.asked.method == b"HEAD"
         self.url, self.scope, self.lines = key_of(exchange, cache)
         self._values = picked(self.lines, STEERING)
@@ -67,7 +69,8 @@ class CachedRequest:
 
     def is_cacheable(self) -> bool:
         """Return whether a cache may answer the request.  A body could change the response, and is not part of the key."""
-        head, values = self.exchange.asked, self._values
+        head = self.exchange.asked
+        values = self._values
         is_plain = (head.method == b"GET" or self.is_head) and head.length == 0 and not head.upgrade
         return is_plain and b"if-match" not in values and b"if-unmodified-since" not in values  # §4.3.2
 
@@ -83,7 +86,8 @@ class CachedRequest:
 
     def start(self, varies_by: Names = ()) -> None:
         """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
-        exchange, demands = self.exchange, self.demands
+        exchange = self.exchange
+        demands = self.demands
         if (entry := self._find()) is not None:
             age = self._age(entry)
             if entry.freshness.satisfies(age, demands):
@@ -126,7 +130,8 @@ class CachedRequest:
 
     def _begin_fetch(self, stored: Entry | None, leader: CachedRequest | None) -> None:
         """Ask a backend, with the validators of `stored` in place of the client's."""
-        exchange, stored = self.exchange, None if self.demands.no_store else stored
+        exchange = self.exchange
+        stored = None if self.demands.no_store else stored
         conditions = () if stored is None else validation.conditions_for(stored.head)
         replaced = NARROWING if leader is None else validation.CONDITIONS if conditions else frozenset()
         exchange.fields = without(exchange.fields, replaced) + conditions
@@ -142,7 +147,8 @@ class CachedRequest:
     def _shared_fetch(self, varies_by: Names) -> Fetch | None:
         """Return a running fetch that is likely to bring the response for this request."""
         for fetch in islice(self.store.fetches.get(self.url, ()), VARIANTS_MAX):
-            names, other = varies_by if fetch.entry is None else fetch.entry.varies_by, fetch.request
+            names = varies_by if fetch.entry is None else fetch.entry.varies_by
+            other = fetch.request
             is_alike = other.scope == self.scope and variant_of(other.lines, names) == variant_of(self.lines, names)
             if fetch.is_shared and is_alike and self._is_worth_waiting(fetch):
                 return fetch
@@ -191,7 +197,8 @@ class CachedRequest:
         if entry is not None and self._may_get(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
             self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._why)
             return
-        self._fetch, self._waits = None, WAITS_MAX
+        self._fetch = None
+        self._waits = WAITS_MAX
         if not (has_failed and self._fall_back()):
             self.start()
 
@@ -218,7 +225,9 @@ class CachedRequest:
 
     def take_over(self, upstream: Forward) -> None:
         """Let the rest of the response go from `upstream` to the client directly."""
-        self._fetch, self._delivery, self._upstream = None, None, upstream
+        self._fetch = None
+        self._delivery = None
+        self._upstream = upstream
 
     def stand_in(self) -> Entry | None:
         """Return the stored response that may be sent in place of an error, or None."""
@@ -244,7 +253,8 @@ class CachedRequest:
 
     def _serve(self, entry: Entry, age: float, outcome: bytes) -> None:
         """Send a stored response with its Age (§5.1), and with `outcome` in its Cache-Status."""
-        lifetime, content = entry.freshness.lifetime, entry.content
+        lifetime = entry.freshness.lifetime
+        content = entry.content
         status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(lifetime) - int(age)))
         head = with_fields(entry.head, (b"Age", b"%d" % age), status)
         is_plain_hit = outcome == b"hit" and not self._values and len(content.data) <= PIECE_BYTES
@@ -256,11 +266,14 @@ class CachedRequest:
 
     def _send(self, head: ResponseHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""
-        exchange, values, part = self.exchange, self._values, None
+        exchange = self.exchange
+        values = self._values
+        part = None
         if values:
             wall = exchange.frontend.shared.wall_ms() / 1000
             if validation.is_not_modified(values, head, wall):
-                head, part = validation.not_modified(head), range(0)
+                head = validation.not_modified(head)
+                part = range(0)
             elif content.length is not None and not self.is_head:
                 part = ranges.wanted_range(values, head, content.length, wall)
                 head = head if part is None else ranges.partial(head, part, content.length)
@@ -280,7 +293,8 @@ class CachedRequest:
     # Calls from the client's side
 
     def request_abort(self) -> None:
-        fetch, self._fetch = self._fetch, None
+        fetch = self._fetch
+        self._fetch = None
         if self._timer is not None:
             self._timer.cancel()
         if self._upstream is not None:

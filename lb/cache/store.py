@@ -65,7 +65,8 @@ class Entry:
 
     def age(self, now: float, wall: float) -> float:
         """Return the age in seconds.  The wall clock can be set back, and the steady one may miss the pause of a VM."""
-        steady, by_wall = now - self.born, wall - self.born_wall
+        steady = now - self.born
+        by_wall = wall - self.born_wall
         return steady if steady > by_wall else by_wall
 
     def matches(self, scope: Hashable, lines: bytes) -> bool:
@@ -83,7 +84,8 @@ class Store:
     """
 
     def __init__(self, size: int, max_object: int) -> None:
-        self.size, self.max_object = size, max_object
+        self.size = size
+        self.max_object = max_object
         self.used = self.evictions = 0
         self.entries: dict[bytes, list[Entry]] = {}
         self.fetches: dict[bytes, dict[Fetch, None]] = {}
@@ -167,7 +169,8 @@ class Store:
         content.users -= 1
         if not content.users:
             self.used -= content.counted
-            content.data, content.counted = b"", 0
+            content.data = b""
+            content.counted = 0
 
     def _reserve(self, size: int) -> bool:
         """Count `size` more bytes, and evict what is in their way.  Returns False if bodies in transit leave no room."""

@@ -22,7 +22,8 @@ DICTIONARY_MEMBER = re.compile(rb"(%b)(?:=(%b))?(?:; *%b(?:=%b)?)*+" % (_KEY, _I
 """One member of a dictionary of Structured Fields (RFC 8941 §3.2): its key, its value, and parameters."""
 
 MONTHS = b"jan feb mar apr may jun jul aug sep oct nov dec".split()
-_DAY, _MONTH = rb"(?:mon|tue|wed|thu|fri|sat|sun)", rb"(?P<month>%b)" % b"|".join(MONTHS)
+_DAY = rb"(?:mon|tue|wed|thu|fri|sat|sun)"
+_MONTH = rb"(?P<month>%b)" % b"|".join(MONTHS)
 _TIME = rb"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)"
 DATES = (
     re.compile(rb"%b, (?P<day>\d\d) %b (?P<year>\d{4}) %b gmt" % (_DAY, _MONTH, _TIME)),  # Sun, 06 Nov 1994 08:49:37 GMT

@@ -54,7 +54,8 @@ def confirms(new: ResponseHead, stored: ResponseHead) -> bool:
 
 def agrees(new: ResponseHead, stored: ResponseHead) -> bool:
     """Return whether nothing in a 304, or in a response to HEAD, contradicts the stored response (§4.3.4, §4.3.5)."""
-    theirs, ours = new.values, stored.values
+    theirs = new.values
+    ours = stored.values
     if b"etag" in theirs and opaque(theirs[b"etag"]) != opaque(ours.get(b"etag", b"")):
         return False
     if new.status == 304:

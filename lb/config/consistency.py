@@ -143,7 +143,8 @@ def _unknown_pool(key_path: Place, name: str | None, pools: Pools) -> Mistakes:
 
 
 def _pool_errors(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> Mistakes:
-    pool, key_path = pools[name], ("pools", name)
+    pool = pools[name]
+    key_path = ("pools", name)
     if not re.fullmatch(POOL_NAME, name):
         yield key_path, "a name has 1 to 64 letters, digits, dashes and underscores"
 
@@ -208,7 +209,8 @@ def _http2_errors(key_path: Place, pool: PoolSettings, pools: Pools) -> Mistakes
 
 
 def _transport_errors(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Mistakes:
-    tls, has_udp = pool.tls, any(user.mode == "udp" for user in users)
+    tls = pool.tls
+    has_udp = any(user.mode == "udp" for user in users)
     if any(isinstance(backend.address, UnixAddress) for backend in pool.backends):
         if has_udp:
             yield (*key_path, "backends"), "a Unix socket needs the mode http or tcp"

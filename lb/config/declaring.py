@@ -6,7 +6,10 @@ from typing import Any
 from ratelimit.config.toml_reading import Reader
 
 REQUIRED = MISSING
-ANY_MODE, STREAMS, HTTP, TCP = ("http", "tcp", "udp"), ("http", "tcp"), ("http",), ("tcp",)
+ANY_MODE = ("http", "tcp", "udp")
+STREAMS = ("http", "tcp")
+HTTP = ("http",)
+TCP = ("tcp",)
 
 
 @dataclass(frozen=True)

@@ -85,7 +85,8 @@ def _restrictions(handling: Handling, listener: ListenerSettings) -> Iterator[st
 
 def _changes(route: Route) -> Iterator[str]:
     if route.strip_prefix or route.add_prefix:
-        asked, sent = route.strip_prefix or "", route.add_prefix or ""
+        asked = route.strip_prefix or ""
+        sent = route.add_prefix or ""
         yield f"For {asked}/x a backend gets {sent}/x.  Its links and redirects are not changed back."
     if route.timeouts and route.timeouts.given():
         yield _timeouts(route.timeouts.given())

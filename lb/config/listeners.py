@@ -38,8 +38,10 @@ from .values import (
     utf8,
 )
 
-HOSTS, NETWORKS = one_or_more(host_pattern), one_or_more(rules_schema.network)
-PATHS, METHODS = one_or_more(rules_schema.path), one_or_more(rules_schema.method)
+HOSTS = one_or_more(host_pattern)
+NETWORKS = one_or_more(rules_schema.network)
+PATHS = one_or_more(rules_schema.path)
+METHODS = one_or_more(rules_schema.method)
 OWNER = key_source("header:NAME", "cookie:NAME", "source", "anyone")
 CACHE_NAME = matching(r"[A-Za-z][\w.-]{0,63}", "a letter, and then letters, digits, dots and dashes")
 COOKIES = one_or_more(matching(r"[^\s=;,*]+\*?|\*", "the name of a cookie, which may end with *"))

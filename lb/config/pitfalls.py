@@ -148,7 +148,8 @@ def _prefix_pitfalls(key_path: Place, route: Route) -> Pitfalls:
 
 def _detours(key_path: Place, listener: ListenerSettings) -> Pitfalls:
     """Yield a pitfall for each `strip_prefix` that leads to a path that another route closes."""
-    wheres, by_path = [Where(route.path) for route in listener.routes], LiteralIndex()
+    wheres = [Where(route.path) for route in listener.routes]
+    by_path = LiteralIndex()
     closed_below = defaultdict(list)  # by the pool, and by each beginning of the path that a slash follows
     for number, route in enumerate(listener.routes):
         by_path.add(number, wheres[number].literals())
@@ -159,7 +160,8 @@ def _detours(key_path: Place, listener: ListenerSettings) -> Pitfalls:
     for number, route in enumerate(listener.routes):
         if not route.strip_prefix or _denies_access(route):
             continue
-        prefix, added = unquote(route.strip_prefix), unquote(route.add_prefix or "")
+        prefix = unquote(route.strip_prefix)
+        added = unquote(route.add_prefix or "")
         for closer, closed in closed_below[route.pool, added]:
             path = sample(detour := prefix + closed.removeprefix(added), 1)
             if number == next((each for each in by_path.find(path) if wheres[each].matches("GET", path)), None):
@@ -180,7 +182,8 @@ def _route_pitfalls(key_path: Place, index: int, listener: ListenerSettings, ear
                 f"no request with the method {method} is accepted; without the key method, a route takes all methods"
             )
             yield (*key_path, "method"), reason, closes and method in ("ANY", "ALL")
-    hosts, wanted = [host.lstrip("*") for host in route.host] or [""], [repr(each) for each in route.wanted]
+    hosts = [host.lstrip("*") for host in route.host] or [""]
+    wanted = [repr(each) for each in route.wanted]
     for number in earlier.find(" ".join([hosts[0], samples(route.where)[0], *wanted])):
         if _covers(other := listener.routes[number], route):
             reason = f"this route is never reached, since route {number + 1} takes all its traffic"

@@ -33,7 +33,8 @@ ALGORITHM_NAMES = (
 )  # fmt: skip
 """balancing/__init__.py has a class for each of these names."""
 BACKENDS_MAX = 1000
-COUNT, LIMIT = number(1, 1000), number(0, 1_000_000)
+COUNT = number(1, 1000)
+LIMIT = number(0, 1_000_000)
 REQUEST_PART = key_source("source", "path", "header:NAME", "cookie:NAME", "query:NAME")
 SESSION_MARK = key_source("cookie", "cookie:NAME", "header:NAME", "source")
 TARGET = matching(r"/[!-~]*", 'a path such as "/health"')

@@ -85,7 +85,8 @@ class _ConfigReader(Reading):
         """Run the three passes.  Raises ConfigError."""
         sections = self.section((), document, dict.fromkeys(("listeners", "pools", "server"), anything))
         self.section(("server",), sections.get("server", {}), SERVER_KEYS)
-        raw_listeners, raw_pools = self.tables(("listeners",), sections.get("listeners", [])), sections.get("pools", {})
+        raw_listeners = self.tables(("listeners",), sections.get("listeners", []))
+        raw_pools = sections.get("pools", {})
         if not isinstance(raw_pools, dict):
             self.error(("pools",), "expected tables with names, such as [pools.web]")
             raw_pools = {}

@@ -104,7 +104,8 @@ def real(low: float, high: float) -> Reader:
 
 def duration(value: Any) -> float:
     """Read "250ms", "2s", "1m30s", "1h" or a number of seconds, and return seconds."""
-    part, words = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)", str(value)
+    part = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)"
+    words = str(value)
     if re.fullmatch(r"[\d.]+ ?", words):
         words += "s"
     parts = re.findall(part, words) if re.fullmatch(f"(?:{part})+", words) else []

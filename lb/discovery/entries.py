@@ -12,7 +12,9 @@ from typing import NamedTuple
 from ..config.pools import BACKENDS_MAX, BackendSettings
 from .file import read_backend
 
-LEASE_SECONDS, LEASE_SECONDS_MIN, LEASE_SECONDS_MAX = 10, 3, 3600
+LEASE_SECONDS = 10
+LEASE_SECONDS_MIN = 3
+LEASE_SECONDS_MAX = 3600
 ENTRY = re.compile(r"counter=(\d{1,18}) lease=(\d{1,4})((?: [a-z0-9=]{1,20}){0,2})", re.ASCII)
 
 
@@ -32,7 +34,8 @@ def read_entry(address: str, text: str) -> Entry:
     """Return the entry that a registry holds under `address`.  Raises ValueError."""
     if (found := ENTRY.fullmatch(text)) is None:
         raise ValueError("expected counter=NUMBER lease=SECONDS, and perhaps weight=NUMBER and standby")
-    counter, lease_seconds = int(found[1]), int(found[2])
+    counter = int(found[1])
+    lease_seconds = int(found[2])
     if lease_seconds and not LEASE_SECONDS_MIN <= lease_seconds <= LEASE_SECONDS_MAX:
         raise ValueError(f"a lease has {LEASE_SECONDS_MIN} to {LEASE_SECONDS_MAX} seconds")
     return Entry(registered_backend(address, *found[3].split()), counter, lease_seconds)

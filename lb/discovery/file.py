@@ -56,7 +56,8 @@ class BackendsFile(WatchedFile):
 
     def __init__(self, path: str, files: Files, now_ms: Callable[[], int], found: Callable[[Backends], None]) -> None:
         super().__init__(path, now_ms, files.signature)
-        self._files, self._found = files, found
+        self._files = files
+        self._found = found
         self._unread = True  # the file may have changed since the configuration was read
 
     def reload(self) -> bool:

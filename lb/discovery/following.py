@@ -30,7 +30,10 @@ class Discovery:
     def __init__(
         self, shared: Shared, files: Files, random: Random, found: Callable[[Pool, Backends], Awaitable[None]]
     ) -> None:
-        self._shared, self._files, self._random, self._found = shared, files, random, found
+        self._shared = shared
+        self._files = files
+        self._random = random
+        self._found = found
         self._leases: dict[str, Leases] = {}  # by the names of the pools; they outlive a reload
         self._clock = RunningTime(shared.now, PAUSE_SECONDS_MAX)
         self._tasks: list[asyncio.Task[None]] = []
@@ -80,7 +83,8 @@ class Discovery:
 
     async def _poll(self, name: str, registry: Registry) -> None:
         """Read the registry once, and tell the leases of the pool what it holds, or that it is down."""
-        leases, asked_at = self._leases[name], self._clock.read()
+        leases = self._leases[name]
+        asked_at = self._clock.read()
         try:
             entries = await registry.read()
             # A registry that can be read but not written looks as if all backends had died.  So the balancer writes too.

@@ -58,7 +58,8 @@ class Leases:
     def update(self, entries: Mapping[str, Entry], asked_at: float, now: float) -> None:
         """Take the `entries` that the registry held at some moment between `asked_at` and `now`."""
         if self._is_down:
-            self._is_down, self._back_at = False, now
+            self._is_down = False
+            self._back_at = now
         for address, entry in entries.items():
             self._renew(address, entry, now)
 

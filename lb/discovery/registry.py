@@ -39,7 +39,8 @@ class Registry(ABC):
     """The entries of one pool.  After a failure, the next node of the URL is asked."""
 
     def __init__(self, url: RegistryUrl, pool: str, random: Random) -> None:
-        self.url, self.key = url, f"lb:pool:{pool}"
+        self.url = url
+        self.key = f"lb:pool:{pool}"
         self._links = deque(
             RedisLink(node, timeout_ms=TIMEOUT_MS, random=random, dial=create_connection) for node in url.nodes
         )
@@ -60,7 +61,8 @@ class Registry(ABC):
 
     def has_reconnected(self) -> bool:
         """Return whether a connection was replaced since the last call.  The registry may have restarted then."""
-        before, self._dials = self._dials, sum(link.dials for link in self._links)
+        before = self._dials
+        self._dials = sum(link.dials for link in self._links)
         return 0 < before < self._dials
 
     async def aclose(self) -> None:
@@ -81,7 +83,8 @@ class Registry(ABC):
     def _merged(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[str, Entry]:
         """Return the newest entry of each address.  An entry with a mistake is left out, and is logged once."""
         entries: dict[str, Entry] = {}
-        logged, self._mistakes = self._mistakes, {}
+        logged = self._mistakes
+        self._mistakes = {}
         for field, text in islice(pairs, ENTRIES_MAX):
             try:
                 address = field.decode()

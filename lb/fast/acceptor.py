@@ -53,10 +53,12 @@ class Acceptor:
 
     def __init__(self, listening: socket.socket, make_connection: Callable[[], Any]) -> None:
         assert new_epoll is not None
-        self.loop, self.epoll = asyncio.get_running_loop(), new_epoll()
+        self.loop = asyncio.get_running_loop()
+        self.epoll = new_epoll()
         self.ended: list[tuple[Accepted, Exception | None]] = []  # their sockets are closed at the end of the turn
         self._listening: Any = listening
-        self._make_connection, self._family = make_connection, int(listening.family)
+        self._make_connection = make_connection
+        self._family = int(listening.family)
         self._address = None if listening.getsockname()[0] in EVERYWHERE.values() else listening.getsockname()
         self._transports: dict[int, Accepted] = {}
         self._buffer = memoryview(bytearray(READ_BYTES))
@@ -104,7 +106,9 @@ class Acceptor:
 
     def _serve(self) -> None:
         """Write and read once on each socket that is ready.  An error or a hang-up counts as ready for both."""
-        transports, buffer, received = self._transports, self._buffer, []
+        transports = self._transports
+        buffer = self._buffer
+        received = []
         for fd, events in self.epoll.poll(0, SOCKETS_PER_TURN):
             if (transport := transports.get(fd)) is None:  # a child process may keep a closed socket for a moment
                 continue
@@ -128,7 +132,8 @@ class Acceptor:
 
     def close_ended(self) -> None:
         """Close the sockets of the connections that have ended, and the epoll once it is of no more use."""
-        ended, self.ended = self.ended, []
+        ended = self.ended
+        self.ended = []
         for transport, error in ended:
             try:
                 transport.protocol.connection_lost(error)
@@ -152,10 +157,13 @@ class Accepted(asyncio.Transport):
     _eof_wanted = _input_ended = _protocol_paused = False
 
     def __init__(self, acceptor: Acceptor, extra: dict[str, Any], protocol: asyncio.Protocol) -> None:
-        self._acceptor, self._extra, self.protocol = acceptor, extra, protocol
+        self._acceptor = acceptor
+        self._extra = extra
+        self.protocol = protocol
         self.sock: socket.SocketType = extra["socket"]
         self.unsent = bytearray()  # what the kernel has not taken yet
-        self.reading, self.flags = True, NO_WAIT
+        self.reading = True
+        self.flags = NO_WAIT
         self.closing = self._ended = False
 
     def get_protocol(self) -> asyncio.Protocol:
@@ -167,7 +175,8 @@ class Accepted(asyncio.Transport):
 
     def _watch(self) -> None:
         """Tell the epoll what to report.  A socket that waits for nothing leaves it, since a hang-up is always reported."""
-        epoll, events = self._acceptor.epoll, READABLE * self.reading | WRITABLE * bool(self.unsent)
+        epoll = self._acceptor.epoll
+        events = READABLE * self.reading | WRITABLE * bool(self.unsent)
         if events != self._events and not self._ended:
             if not events:
                 epoll.unregister(self.sock)
@@ -204,7 +213,8 @@ class Accepted(asyncio.Transport):
             self._keep(memoryview(data)[sent:])
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        pieces, sent = list(list_of_data), 0
+        pieces = list(list_of_data)
+        sent = 0
         if not self.unsent and not self.closing:
             with suppress(OSError):
                 sent = self.sock.sendmsg(pieces[:PIECES_MAX], (), NO_WAIT)

@@ -13,7 +13,8 @@ class FastExchange(Exchange):
     __slots__ = ("_fields",)
 
     def _identify(self, request_id: bytes) -> None:
-        head, caller = self.head, self.caller
+        head = self.head
+        caller = self.caller
         if head.block is None:
             Exchange._identify(self, request_id)
         else:  # a usual head brings no id, and does not claim who the client is
@@ -29,10 +30,12 @@ class FastExchange(Exchange):
 
     @fields.setter
     def fields(self, fields: Fields) -> None:
-        self._fields, self.block = fields, b""
+        self._fields = fields
+        self.block = b""
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
-        edits, forward = self.frontend.settings.response_headers or self.handling.response_headers, self._forward
+        edits = self.frontend.settings.response_headers or self.handling.response_headers
+        forward = self._forward
         if head.block is None or edits or (forward is not None and forward.pool.sessions is not None):
             Exchange.answer_head(self, head, body)
             return

@@ -28,11 +28,15 @@ def decode_block(decoder: Decoder, data: bytes) -> list[Field]:
     """Return what `decoder.decode` would, and change its table in the same way.  Raises HPACKError."""
     if data and 0x20 <= data[0] < 0x40:
         return list(Decoder.decode(decoder, data, raw=True))
-    table, room, at, fields = decoder.header_table, decoder.max_header_list_size, 0, []
+    table = decoder.header_table
+    room = decoder.max_header_list_size
+    at = 0
+    fields = []
     while at < len(data):
         first = data[at]
         if 0x80 <= first < 0xFF:
-            field, at = table.get_by_index(first - 0x80), at + 1
+            field = table.get_by_index(first - 0x80)
+            at = at + 1
         elif first == 0xFF:
             index, at = _integer(data, at, 7)
             field = table.get_by_index(index)
@@ -64,7 +68,9 @@ def _string(data: bytes, at: int) -> tuple[bytes, int]:
         raise HPACKDecodingError("the block ends within a string")
     if data[at] < 0x80:
         return code, start + length
-    state, may_end, text = 0, True, []
+    state = 0
+    may_end = True
+    text = []
     for byte in code:
         state, may_end, symbols = _steps(state)[byte]
         text.append(symbols)

@@ -33,7 +33,8 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
 
 def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
-    request, shared = exchange.asked, exchange.frontend.shared
+    request = exchange.asked
+    shared = exchange.frontend.shared
     if request.method != b"GET" or request.length != 0 or request.upgrade:
         return False
     url, scope, lines = key_of(exchange, cache)

@@ -28,7 +28,8 @@ class FastClientConnection(ClientConnection):
     def received(self, data: bytes) -> None:
         """Do in fewer steps what the plain method does, if `data` is exactly one small, usual request."""
         frontend = self.port.frontend
-        settings, size = frontend.settings, len(data)
+        settings = frontend.settings
+        size = len(data)
         is_busy = self._exchange is not None or self._reader.buffer or self.held or self.is_crowded or self.eof_written
         head = None if is_busy or size > settings.max_head else usual_request(data)
         if head is None or size - head.size != head.length or len(head.target) > settings.max_target:

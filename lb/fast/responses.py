@@ -18,7 +18,8 @@ class FastBackendConnection(BackendConnection):
 
     def data_received(self, data: bytes) -> None:
         """Do in fewer steps what the plain method does, if `data` is exactly one small, usual response."""
-        forward, reader = self._forward, self._reader
+        forward = self._forward
+        reader = self._reader
         if forward is not None and not reader.buffer and reader.trailers is not None and not self.giving_way:
             head = usual_response(data) if len(data) < VIEW_BYTES else None
             if head is not None and head.length == len(data) - head.size and self._head.method != b"HEAD":

@@ -36,10 +36,17 @@ class Shortcut(Forward):
     ) -> None:
         Dispatch.__init__(self, frontend, frontend.settings.pool or "")  # Forward's constructor needs an Exchange
         self.deadline = now + self.settings.timeouts.total
-        self.repeatable, self.sent = is_repeatable(head.method, len(body)), False
-        self._connection, self._kept, self._trailers = None, b"", None
-        self._face, self._caller, self._head, self._body = face, caller, head, body
-        self._arrived, self._id = now, next(frontend.shared.request_ids)
+        self.repeatable = is_repeatable(head.method, len(body))
+        self.sent = False
+        self._connection = None
+        self._kept = b""
+        self._trailers = None
+        self._face = face
+        self._caller = caller
+        self._head = head
+        self._body = body
+        self._arrived = now
+        self._id = next(frontend.shared.request_ids)
         self._is_alone = True  # there is no Exchange yet
 
     def exchange(self) -> Exchange:
@@ -54,7 +61,8 @@ class Shortcut(Forward):
     # The usual course
 
     def use(self, backend: Backend, now: float) -> None:
-        head, caller = self._head, self._caller
+        head = self._head
+        caller = self._caller
         used_since = -inf if self.repeatable else now - RECENT_SECONDS
         if not self._is_alone or self.pool.sessions is not None or self.settings.send_proxy is not None:
             self.exchange()
@@ -63,12 +71,14 @@ class Shortcut(Forward):
             self.exchange()
             self.dial(backend)
         else:
-            self._connection, self.sent = connection, True
+            self._connection = connection
+            self.sent = True
             lines = (head.block or b"", caller.block(head, self.frontend), b"X-Request-Id: ", self._id, b"\r\n")
             connection.request_head(self, head, (), self._body, now, b"".join(lines))
 
     def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
-        status, backend = head.status, self.backend
+        status = head.status
+        backend = self.backend
         if not self._is_alone or body is None or head.block is None or status in self.settings.retry.status:
             self.exchange()
             Forward.answer_head(self, head, body, now)

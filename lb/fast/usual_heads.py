@@ -105,7 +105,8 @@ def usual_request(data: bytes) -> RequestHead | None:
     head.block, head.size = before + after, match.end()
     head.length = int(length or late_length) if length or late_length else 0
     head.version, head.keep_alive = b"1.1", not close
-    head.upgrade, head.takes_trailers = b"", False
+    head.upgrade = b""
+    head.takes_trailers = False
     return head
 
 
@@ -117,17 +118,20 @@ def usual_response(data: bytes) -> ResponseHead | None:
     head = _uninitialised(_UsualResponse)
     digits, head.reason, before, length, close, chunked, after, late_length = match.groups(b"")
     head.status = status = STATUSES[digits]
+
     # The end of a body must be given in exactly one way: by the status, by chunks, or by one length.
     if chunked or status == 304 or status == 204:
         if length or late_length or (chunked and status in (204, 304)):
             return None
         head.length, head.chunked = (None, True) if chunked else (0, False)
     elif (not length) is not (not late_length):
-        head.length, head.chunked = int(length or late_length), False
+        head.length = int(length or late_length)
+        head.chunked = False
     else:
         return None
     head.block, head.size = before + after, match.end()
-    head.keep_alive, head.upgrade = not close, b""
+    head.keep_alive = not close
+    head.upgrade = b""
     return head
 
 

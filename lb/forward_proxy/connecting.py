@@ -54,7 +54,8 @@ class ProxyFrontend(Frontend):
 
     def __init__(self, config: ListenerConfig, shared: Shared) -> None:
         assert config.settings.forward_proxy is not None and shared.outside is not None
-        self.proxy, self._outside = config.settings.forward_proxy, shared.outside
+        self.proxy = config.settings.forward_proxy
+        self._outside = shared.outside
         self.timeouts = replace(Timeouts(), **self.proxy.timeouts.given())
         self._lookups: dict[str, asyncio.Future[list[str]]] = {}
         self._lookup_clients: dict[str, bytes] = {}  # the address of the client that has begun each look-up
@@ -132,7 +133,8 @@ class ProxyFrontend(Frontend):
         """Connect `leg`, and return it.  Raises OSError and NoConnection."""
         with PauseAwareTimeout(max(seconds, self.proxy.connect_timeout * DIAL_SHARE_MIN)):
             await self._outside.connect(leg, address, port)
-        peer, own = leg.transport.get_extra_info("peername"), leg.transport.get_extra_info("sockname")
+        peer = leg.transport.get_extra_info("peername")
+        own = leg.transport.get_extra_info("sockname")
         if leg.closing or not peer or not own:
             leg.close()
             raise ConnectionError("the server has closed the connection at once")

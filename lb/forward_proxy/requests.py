@@ -59,7 +59,8 @@ class ProxyExchange(Exchange):
     frontend: ProxyFrontend
 
     def admitted(self) -> None:
-        head, destination = self.head, destination_of(self.head.authority)
+        head = self.head
+        destination = destination_of(self.head.authority)
         if destination is None:
             self.answer_abort(Failure(400, "the host or the port is malformed"))
         elif not is_listed(self.frontend.proxy.destinations, destination):
@@ -103,7 +104,8 @@ class ProxyConnection(ClientConnection):
     def send_upgrade(self, head: ResponseHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
         if head is ESTABLISHED:
             self.post(self._encode(head, fields))
-            self.early, self._reader.buffer = self._reader.buffer, b""
+            self.early = self._reader.buffer
+            self._reader.buffer = b""
             self.join(upstream, timeouts)
         else:
             super().send_upgrade(head, fields, upstream, timeouts)

@@ -37,6 +37,7 @@ class Ejection:
         self.failures += 1
         if settings.failures <= 0 or self.failures < settings.failures:
             return False
+
         # A backend that fails again soon after its last ejection stays out for longer.
         if now - self.until < settings.max_time:
             self._repetitions += 1
@@ -50,4 +51,5 @@ class Ejection:
 
     def end(self, now: float) -> None:
         """End an ejection early, since the backend has shown that it works."""
-        self.until, self.confirmed = min(self.until, now), False
+        self.until = min(self.until, now)
+        self.confirmed = False

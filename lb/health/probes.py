@@ -58,6 +58,7 @@ async def probe(
         host = address.host_name
     else:
         host = backend.name
+
     # Connect.  That is all of a TCP check, and an HTTP check also sends a request.
     stream = asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(stream)

@@ -21,8 +21,10 @@ class ResponseTimes:
 
     def __init__(self) -> None:
         self.mean = PENALTY_SECONDS  # the first sample replaces it
-        self._peak, self._sampled_at = 0.0, -inf
-        self.counts, self.total = [0] * len(BOUNDS), 0.0
+        self._peak = 0.0
+        self._sampled_at = -inf
+        self.counts = [0] * len(BOUNDS)
+        self.total = 0.0
 
     @property
     def measured(self) -> bool:

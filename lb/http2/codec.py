@@ -29,7 +29,8 @@ from ..fast.header_blocks import decode_block
 from ..wire.heads import Fields
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-HEADER_BYTES, SETTING_BYTES = 9, 6
+HEADER_BYTES = 9
+SETTING_BYTES = 6
 FRAME_BYTES = 16 * 1024
 """The longest payload in both directions.  Short frames let the streams take turns."""
 STREAMS_MAX = 100
@@ -78,9 +79,11 @@ class Codec(H2Connection):
         config = copy(UNCHECKED)
         config.client_side = self.is_client
         super().__init__(config)
-        self.encoder, self.decoder = _Encoder(), _Decoder(block_bytes_max)
+        self.encoder = _Encoder()
+        self.decoder = _Decoder(block_bytes_max)
         self.decoder.fast_paths = fast_paths
-        self.buffer, self.block_bytes = bytearray(), 0
+        self.buffer = bytearray()
+        self.block_bytes = 0
         self.decoder.reads_responses = self.is_client
         self._has_preface = self.is_client  # a server sends none
         self._settings = 0
@@ -91,8 +94,10 @@ class Codec(H2Connection):
             limits[SettingCodes.ENABLE_PUSH] = 0
         self.local_settings = Settings(client=self.is_client, initial_values=limits)
         self.initiate_connection()
+
         # For one stream too many `h2` would end the connection, although the client may not know the limit yet.
         del self.local_settings[SettingCodes.MAX_CONCURRENT_STREAMS]
+
         # Stalled streams must never use up the connection's window, which `h2` refills only when half of it is free.
         self.increment_flow_control_window(2 * STREAMS_MAX * WINDOW_BYTES)
 
@@ -109,7 +114,8 @@ class Codec(H2Connection):
             self._has_preface = True
         if not self._has_preface or len(buffer) < HEADER_BYTES:
             return None
-        length, kind = int.from_bytes(buffer[:3]), buffer[3]
+        length = int.from_bytes(buffer[:3])
+        kind = buffer[3]
         if length > FRAME_BYTES:
             raise Violation(ErrorCodes.FRAME_SIZE_ERROR, f"a frame is longer than {FRAME_BYTES} bytes")
         if len(buffer) < (size := HEADER_BYTES + length):

@@ -50,7 +50,9 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast
     pseudo = dict(takewhile(lambda field: field[0] in PSEUDO_NAMES, block))
     fields = block[len(pseudo) :]  # if a pseudo-header field is repeated, one is left here, and its name is refused
     _check_lines(fields)
-    method, target, authority = pseudo.get(b":method"), pseudo.get(b":path", b""), pseudo.get(b":authority")
+    method = pseudo.get(b":method")
+    target = pseudo.get(b":path", b"")
+    authority = pseudo.get(b":authority")
     if method == b"CONNECT":
         raise BadMessage(501, "CONNECT needs HTTP/1.1")
     if not method or pseudo.get(b":scheme") not in (b"http", b"https") or target[:1] not in (b"/", b"*"):
@@ -61,7 +63,8 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast
         authority = _first_authority(authority)
 
     # Write the request as HTTP/1.1.  A Host that differs from :authority stays as a second Host, which the parser refuses.
-    lines, cookies = [] if authority is None else [(b"host", authority)], []
+    lines = [] if authority is None else [(b"host", authority)]
+    cookies = []
     for name, value in fields:
         if name == b"cookie":
             cookies.append(value)
@@ -80,6 +83,7 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast
     head = (usual_request(text) if fast_paths else None) or parse_request(text)
     if head.length and not has_body:
         raise StreamError("the body is shorter than Content-Length")
+
     # This head is not cached, so it may be changed.
     head.version, head.line = b"2", b"%b %b HTTP/2.0" % (method, target)
     return head
@@ -96,7 +100,8 @@ def _first_authority(addresses: bytes) -> bytes:
 
 def with_length(head: RequestHead, length: int) -> RequestHead:
     """Return the head of a request that has come without Content-Length, now that its `length` is known."""
-    name, value = b"content-length", b"%d" % length
+    name = b"content-length"
+    value = b"%d" % length
     return replace(head, fields=(*head.fields, (name, value)), values={**head.values, name: value}, length=length)
 
 

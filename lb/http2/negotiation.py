@@ -84,6 +84,7 @@ class EitherConnection(ClientConnection):
 
     def lost(self, why: Exception | str | None) -> None:
         super().lost(why)
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is not None:
             session.stop()

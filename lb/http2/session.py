@@ -50,7 +50,8 @@ from .stream import Stream
 if TYPE_CHECKING:
     from .negotiation import EitherConnection
 
-CREDIT_MAX, CREDIT_PER_SECOND = 1000, 100
+CREDIT_MAX = 1000
+CREDIT_PER_SECOND = 100
 RESET_COST = 4
 """A reset costs this much credit, and a complete response earns as much.  A frame that carries no request costs 1."""
 BYTES_PER_FREE_FRAME = 1024
@@ -70,7 +71,8 @@ class Session:
     """The HTTP/2 side of the client's connection `leg`."""
 
     def __init__(self, leg: EitherConnection) -> None:
-        self.leg, self.caller = leg, Caller(leg.endpoints, secure=leg.tls is not None)
+        self.leg = leg
+        self.caller = Caller(leg.endpoints, secure=leg.tls is not None)
         self._shared = leg.port.frontend.shared
         block_bytes_max = 2 * leg.port.frontend.settings.max_head  # up to here, a long head gets 431
         is_fast = self._shared.fast_paths and FITS_H2 and leg.port.frontend.has_http2_pool
@@ -79,8 +81,10 @@ class Session:
         self.streams: dict[int, Stream] = {}  # the one that has sent DATA most recently is last
         self.expiries = Expiries()
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
-        self._credit, self._credit_at = float(CREDIT_MAX), leg.now()
-        self._idle_deadline, self._head_deadline = leg.deadline, inf
+        self._credit = float(CREDIT_MAX)
+        self._credit_at = leg.now()
+        self._idle_deadline = leg.deadline
+        self._head_deadline = inf
         self.read_at = leg.now()  # when bytes last came from the socket
         self._delivery_progress = self._free_frames = 0
         self._draining = self._stopped = self._will_flush = False
@@ -103,7 +107,10 @@ class Session:
         self.flush_soon()
 
     def _read_frames(self) -> None:
-        codec, leg, frames, decoded = self.codec, self.leg, 0, self.codec.decoder.decoded
+        codec = self.codec
+        leg = self.leg
+        frames = 0
+        decoded = self.codec.decoder.decoded
         while not self._stopped and not leg.giving_way:
             if self.writing_paused and leg.unread_bytes >= UNREAD_BYTES_MAX:
                 self._pause_reading()
@@ -170,7 +177,8 @@ class Session:
 
     def admit(self, head: RequestHead) -> None:
         """Raise BadMessage if a request must not be served on this connection."""
-        leg, shared = self.leg, self._shared
+        leg = self.leg
+        shared = self._shared
         if len(self.streams) > 1 and len(shared.clients) + shared.extra_streams > shared.clients_max:
             raise BadMessage(503, "too many connections")  # a stream needs memory and a backend, as a connection does
         if leg.server_name:  # a browser uses one connection for all hosts that its certificate covers
@@ -286,7 +294,8 @@ class Session:
 
     def timed_out(self) -> None:
         """Act on the deadlines that have passed, and set the leg's one timer to the earliest of the others."""
-        leg, now = self.leg, self.leg.now()
+        leg = self.leg
+        now = self.leg.now()
         if self._stopped:
             if leg.is_delivering() and leg.undelivered:
                 self._linger()

@@ -61,7 +61,9 @@ class Stream:
     """One stream.  It is in `session.streams` until both directions have ended, or until it is reset."""
 
     def __init__(self, session: Session, stream_id: int, has_body: bool) -> None:
-        self.id, self._session, self._codec = stream_id, session, session.codec
+        self.id = stream_id
+        self._session = session
+        self._codec = session.codec
         self._frontend = session.leg.port.frontend
         self._exchange: Exchange | None = None  # until it has given us the end of the response
         self._head = UNREADABLE
@@ -89,7 +91,8 @@ class Stream:
 
     def begin(self, block: Fields) -> None:
         """Begin the exchange for the request in a header block."""
-        fault, has_body = None, self._forwarding
+        fault = None
+        has_body = self._forwarding
         try:
             self._head = request_head(block, has_body, self._frontend.settings, self._frontend.shared.fast_paths)
             self._session.admit(self._head)
@@ -130,7 +133,9 @@ class Stream:
 
     def _start_buffered_request(self) -> None:
         """Start the request that was held back.  It gets a length if its body has ended; but trailers need chunks."""
-        self._measuring, self.body_deadline, body = False, inf, None
+        self._measuring = False
+        self.body_deadline = inf
+        body = None
         if self._trailers == ():
             self._head, body = with_length(self._head, len(self._input)), bytes(self._input)
             self._refill_window()
@@ -192,7 +197,8 @@ class Stream:
             self._progress, self.body_deadline = 0, self._session.deadline_in(seconds)
 
     def pause_request(self) -> None:
-        self._paused, self.body_deadline = True, inf
+        self._paused = True
+        self.body_deadline = inf
 
     def resume_request(self) -> None:
         if self._paused and self._exchange is not None:
@@ -226,7 +232,9 @@ class Stream:
         self._schedule_send()
 
     def send_end(self, trailers: Fields) -> None:
-        self._exchange, self._ending, self.body_deadline = None, trailers, inf
+        self._exchange = None
+        self._ending = trailers
+        self.body_deadline = inf
         self._refill_window()
         if self._trailers is None:  # a client that has its response may stop reading, and would miss further refills
             with suppress(StreamClosedError):  # the frame that we are refusing may be the last one
@@ -259,7 +267,8 @@ class Stream:
 
     def send_frame(self) -> bool:
         """Send the next frame of the body if the windows allow it.  Return whether the stream wants another turn."""
-        codec, output = self._codec, self._output
+        codec = self._codec
+        output = self._output
         if output:
             size = min(codec.local_flow_control_window(self.id), FRAME_BYTES)
             if size <= 0:
@@ -294,7 +303,8 @@ class Stream:
         return bool(self._output)
 
     def is_delivering(self) -> bool:
-        before, self._told = self._told, self._delivery_progress()
+        before = self._told
+        self._told = self._delivery_progress()
         return self._told != before
 
     def _delivery_progress(self) -> int:
@@ -317,7 +327,8 @@ class Stream:
     def check_deadlines(self, now: float) -> None:
         """Act on the deadlines that have passed."""
         if now >= self.output_deadline:
-            before, self._checked = self._checked, self._delivery_progress()
+            before = self._checked
+            self._checked = self._delivery_progress()
             if self._checked != before:
                 self.output_deadline = now + self._output_timeout
             else:
@@ -342,14 +353,16 @@ class Stream:
 
     def _refuse_grpc(self, exchange: Exchange) -> None:
         """End a call with an error that a client of gRPC shows to its user.  The log gets the status 501."""
-        self._exchange, self._response_ended = None, True
+        self._exchange = None
+        self._response_ended = True
         exchange.refuse(Failure(501, NO_GRPC))
         self._send_head(200, GRPC_REFUSAL, last=True)
         self.send_end(())
 
     def closed(self, failure: Failure | None = None) -> None:
         """Give the request up, since the session has forgotten the stream.  Without a `failure`, the client has left."""
-        exchange, self._exchange = self._exchange, None
+        exchange = self._exchange
+        self._exchange = None
         self._refill_window()
         self._output.clear()
         if exchange is not None and failure is not None:

@@ -39,7 +39,8 @@ class TcpClient(ClientLeg):
 
     def lost(self, why: Exception | str | None) -> None:
         super().lost(why)
-        dispatch, self.dispatch = self.dispatch, None
+        dispatch = self.dispatch
+        self.dispatch = None
         if dispatch is not None:
             dispatch.finish(reason_of(why) if isinstance(why, Exception) else why or "")
 
@@ -51,7 +52,8 @@ class TcpDispatch(Dispatch[Leg]):
 
     def __init__(self, client: TcpClient, pool: str, timeouts: RouteTimeouts | None = None) -> None:
         super().__init__(client.port.frontend.with_timeouts(timeouts), pool)
-        self._client, self._accepted_at = client, client.now()
+        self._client = client
+        self._accepted_at = client.now()
         self._upstream: Leg | None = None
 
     def value_of(self, source: KeySource) -> bytes | None:

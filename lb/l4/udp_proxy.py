@@ -57,7 +57,8 @@ class UdpListener(asyncio.DatagramProtocol):
         _allow_large_datagrams(transport)
 
     def datagram_received(self, data: bytes, source: Any) -> None:
-        frontend, session = self.port.frontend, self.sessions.get(source)
+        frontend = self.port.frontend
+        session = self.sessions.get(source)
         if frontend.restricts and not frontend.settings.admits(source[0]):
             frontend.shared.refusals["address not allowed"] += 1
             return
@@ -99,7 +100,9 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         frontend = listener.port.frontend
         assert frontend.settings.pool is not None
         super().__init__(frontend, frontend.settings.pool)
-        self._listener, self._source, self._early = listener, source, [first]
+        self._listener = listener
+        self._source = source
+        self._early = [first]
         self._started_at = self._active_at = frontend.now()
         self._upstream: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -128,10 +131,12 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         return (await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, remote_addr=address))[0]
 
     def connected(self, connection: asyncio.DatagramTransport, now: float) -> None:
-        self._upstream, self._active_at = connection, now
+        self._upstream = connection
+        self._active_at = now
         _allow_large_datagrams(connection)
         self._check_idle()
-        early, self._early = self._early, []
+        early = self._early
+        self._early = []
         for data in early:
             self.send(data)
 
@@ -140,7 +145,8 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
 
     def send(self, data: bytes) -> None:
         """Pass a datagram of the client on, or keep it until there is a backend."""
-        self._active_at, self._awaits_reply = self.frontend.now(), True
+        self._active_at = self.frontend.now()
+        self._awaits_reply = True
         if self._upstream is not None:
             _send(self._upstream, data, None)
         elif len(self._early) < EARLY_DATAGRAMS_MAX and sum(map(len, self._early)) < EARLY_BYTES_MAX:
@@ -149,7 +155,8 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, source: Any) -> None:
         if self._listener.sessions.get(self._source) is not self:
             return
-        self._active_at, self._awaits_reply = self.frontend.now(), False
+        self._active_at = self.frontend.now()
+        self._awaits_reply = False
         self._listener.sessions.move_to_end(self._source)
         if not self._replied_bytes and self.backend is not None:
             self.answered(self._active_at)

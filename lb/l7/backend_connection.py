@@ -96,13 +96,16 @@ class BackendConnection(Leg):
 
     def __init__(self, shared: Shared, backend: Backend) -> None:
         super().__init__(shared.upstreams, shared.now)
-        self._backend, self._reader = backend, response_reader()
+        self._backend = backend
+        self._reader = response_reader()
         self._forward: Forward | None = None  # the request that it carries
         self._sending = False  # the request's body has not ended
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
-        self.reusable, self.used_at = True, 0.0
+        self.reusable = True
+        self.used_at = 0.0
         self.owner: Caller | None = None  # the only client that may use the connection, since it has logged in on it
-        self._background, self._resolve_at = shared.background, inf
+        self._background = shared.background
+        self._resolve_at = inf
 
     def follow_name(self, resolve: Callable[[str], Awaitable[list[str]]]) -> None:
         """Keep this connection only while `resolve` returns its address for the backend's name, if that has one."""
@@ -244,7 +247,8 @@ class BackendConnection(Leg):
 
     def _read_body(self, forward: Forward, now: float) -> None:
         costly = len(self._reader.buffer) > EARLY_BYTES_MAX and self._reader.reads_chunks  # the chunks may be tiny
-        piece, trailers = self._reader.next_piece(), self._reader.trailers
+        piece = self._reader.next_piece()
+        trailers = self._reader.trailers
         if piece:
             forward.asker.answer_data(piece)
         if self._forward is not forward:
@@ -310,7 +314,8 @@ class BackendConnection(Leg):
             self._fail(502, reason, Fault.UNKNOWN if self._sending or self.held else Fault.BACKEND)
 
     def timed_out(self) -> None:
-        forward, paused = self._forward, self.held and not self.giving_way
+        forward = self._forward
+        paused = self.held and not self.giving_way
         in_time = forward is not None and self.deadline < forward.deadline
         if forward is not None and in_time and (forward.client_is_reading() if paused else self.is_delivering()):
             self._progressed(forward, self.now())

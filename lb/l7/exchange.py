@@ -56,7 +56,9 @@ class Exchange:
         body: Body | None,
         request_id: bytes = b"",
     ) -> None:
-        self._downstream, self.frontend, self.caller = face, frontend, caller
+        self._downstream = face
+        self.frontend = frontend
+        self.caller = caller
         self.asked = self.head = head
         self.body = body
         self._room = frontend.settings.max_body  # how many more bytes the body may have
@@ -97,7 +99,8 @@ class Exchange:
 
     def _variables(self) -> dict[bytes, bytes]:
         """Return the values of the variables that edits may use."""
-        asked, caller = self.asked, self.caller
+        asked = self.asked
+        caller = self.caller
         return {
             b"client": self.client,
             b"scheme": b"https" if caller.secure else b"http",
@@ -283,7 +286,8 @@ class Exchange:
         self._downstream.send_interim(replace(head, fields=self._without_edited(head.fields)))
 
     def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
-        self._status, self._tunnel = head.status, upstream
+        self._status = head.status
+        self._tunnel = upstream
         self._downstream.send_upgrade(head, self._fields_of(head), upstream, timeouts)
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:

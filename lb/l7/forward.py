@@ -74,7 +74,8 @@ class Forward(Dispatch[Carrier]):
 
     def __init__(self, exchange: Exchange, asker: Downstream, pool: str, began: float) -> None:
         Dispatch.__init__(self, exchange.frontend, pool)
-        self._exchange, self.asker = exchange, asker
+        self._exchange = exchange
+        self.asker = asker
         self.deadline = began + self.settings.timeouts.total
         self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
         self.sent = False
@@ -217,7 +218,8 @@ class Forward(Dispatch[Carrier]):
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         """Decide what follows the loss of the connection: a new connection, another backend, or the failure."""
-        backend, now = self.backend, self.frontend.now()
+        backend = self.backend
+        now = self.frontend.now()
         assert backend is not None
         self._connection = None
         self.asker.pause_request()

@@ -38,10 +38,13 @@ class Caller:
     )
 
     def __init__(self, endpoints: Endpoints, secure: bool) -> None:
-        self.endpoints, self.secure, self.address = endpoints, secure, endpoints[0][0].encode()
+        self.endpoints = endpoints
+        self.secure = secure
+        self.address = endpoints[0][0].encode()
         self.logged_in = False  # whether a backend may know the user by the connection alone: see forward.py
         self._frontend: Frontend | None = None
-        self._authority, self._trusted = b"", False
+        self._authority = b""
+        self._trusted = False
         self._block = b""
         self._fields: Fields = ()  # of `_block`, once they have been needed
 

@@ -42,11 +42,14 @@ class IdempotentRequest:
         return head.method in (b"POST", b"PATCH") and (settings.required or b"idempotency-key" in head.values)
 
     def __init__(self, exchange: Exchange, settings: Idempotency, authority: bytes) -> None:
-        self._exchange, self._bytes_max = exchange, settings.max_body
+        self._exchange = exchange
+        self._bytes_max = settings.max_body
         self._handler = exchange.frontend.shared.stores.handler(settings)
-        self._who, who = settings.who, exchange.value_of(settings.who)
+        self._who = settings.who
+        who = exchange.value_of(settings.who)
         self._has_owner = bool(who) or settings.who.kind == "anyone"
-        head, owner = exchange.head, b"%b %b" % (authority.lower(), who or b"")
+        head = exchange.head
+        owner = b"%b %b" % (authority.lower(), who or b"")
         target = exchange.asked.target  # two routes may turn different paths into the same one
         self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
         self._gathered = bytearray()  # first the body of the request, then that of the response
@@ -61,7 +64,8 @@ class IdempotentRequest:
 
     def start(self) -> None:
         """Refuse the request if its head is enough for that, and otherwise gather its body."""
-        exchange, key = self._exchange, self._handler.key(self._request)
+        exchange = self._exchange
+        key = self._handler.key(self._request)
         if isinstance(key, Answer):
             self._respond(key)
         elif not self._has_owner:  # all such clients would count as one user, and get each other's responses
@@ -81,9 +85,11 @@ class IdempotentRequest:
             self._respond(self._handler.too_large())
 
     def request_end(self, trailers: Fields) -> None:
-        exchange, body = self._exchange, bytes(self._gathered)
+        exchange = self._exchange
+        body = bytes(self._gathered)
         self._gathered.clear()
-        exchange.head, exchange.body = replace(exchange.head, length=len(body), upgrade=b""), body
+        exchange.head = replace(exchange.head, length=len(body), upgrade=b"")
+        exchange.body = body
         exchange.fields = without(exchange.fields, {b"content-length", b"expect", b"trailer"})
         exchange.fields += ((b"Content-Length", b"%d" % len(body)),)
         exchange.frontend.shared.background.start(self._decide(body), "a request with an idempotency key")
@@ -148,7 +154,8 @@ class IdempotentRequest:
 
     def _pass_on(self, head: ResponseHead, forward: Forward) -> None:
         """Give the client what has been held back, and let the rest of the response follow directly."""
-        exchange, self._passing = self._exchange, self._end is None
+        exchange = self._exchange
+        self._passing = self._end is None
         forward.asker = exchange
         forward.resume_answer()
         exchange.answer_head(head, None)

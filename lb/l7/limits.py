@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
 def check(exchange: Exchange, rules: RuleSet) -> None:
     """Count a request.  Now or later it is either answered with a denial, or passed to `Exchange.admitted`."""
-    head, shared = exchange.head, exchange.frontend.shared
+    head = exchange.head
+    shared = exchange.frontend.shared
     headers = {
         name: value.decode("latin-1")
         for raw, name in rules.reads_raw.items()

@@ -58,7 +58,9 @@ def error(frontend: Frontend, failure: Failure, fallback: FixedResponse | None =
 
 def in_place_of_a_backend(exchange: Exchange) -> Response:
     """Return the response to a request that is not to be forwarded."""
-    frontend, handling, head = exchange.frontend, exchange.handling, exchange.head
+    frontend = exchange.frontend
+    handling = exchange.handling
+    head = exchange.head
     if handling.redirect is not None:
         # A browser would take a Location that begins with two slashes for another site.
         target = b"/" + head.target.lstrip(b"/\\")

@@ -26,7 +26,8 @@ class Stores:
         self.limits: MemoryStore | GuardedStore
         self._keys: Store
         if url == "memory":
-            self.limits, self._keys = MemoryStore(now_ms=now_ms), idempotency.MemoryStore(now_ms)
+            self.limits = MemoryStore(now_ms=now_ms)
+            self._keys = idempotency.MemoryStore(now_ms)
         else:
             link = RedisLink(url, timeout_ms=timeout_ms, random=random, dial=create_connection)
             self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=store_breaker(), now_ms=now_ms)
@@ -40,7 +41,8 @@ class Stores:
         It never lets a second request take a key over, since a proxy cannot know how far a backend got with the first.
         """
         if settings not in self._handlers:
-            required, size = ("/",) if settings.required else (), settings.max_body
+            required = ("/",) if settings.required else ()
+            size = settings.max_body
             policy = Policy(required=required, takeover=False, request_bytes=size, answer_bytes=size)
             self._handlers[settings] = Handler(self._keys, field.user, policy, self._random)
         return self._handlers[settings]

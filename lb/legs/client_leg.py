@@ -46,7 +46,8 @@ class ClientLeg(Leg):
 
     def __init__(self, port: Port) -> None:
         Leg.__init__(self, port.frontend.shared.clients, port.frontend.now)  # quicker than `super()`
-        self.port, self.server_name = port, ""
+        self.port = port
+        self.server_name = ""
         self.tls: Tls | None = None
         self._step: Callable[[bytes], None] | None = None  # takes the bytes of the socket, unless they are plain
         self._preface = b""
@@ -65,7 +66,8 @@ class ClientLeg(Leg):
 
     def refuse_connection(self, kind: str, detail: object = "") -> None:
         """Close the connection before it has been of use, and count and log why."""
-        shared, now = self.port.frontend.shared, self.now()
+        shared = self.port.frontend.shared
+        now = self.now()
         shared.refusals[kind] += 1
         reason = f"{kind}: {detail}" if detail else kind
         shared.log.add((self.endpoints[0][0].encode(), b"(%b)" % kind.encode(), 400, 0, now, now, (), b"", reason))
@@ -74,15 +76,18 @@ class ClientLeg(Leg):
     # The steps
 
     def made(self) -> None:
-        frontend, info = self.port.frontend, self.transport.get_extra_info
-        peer, own = info("peername"), info("sockname")
+        frontend = self.port.frontend
+        info = self.transport.get_extra_info
+        peer = info("peername")
+        own = info("sockname")
         if type(own) is str:
             peer = own = ON_A_UNIX_SOCKET
         elif not peer or not own:
             self.abort("reset before it was accepted")
             return
         self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]
-        now, settings = self.now(), frontend.settings
+        now = self.now()
+        settings = frontend.settings
         self.spare_timer(frontend.shared.newcomers, now)
         self.expire_at(now + settings.head_timeout)
         if len(self.connections) > frontend.shared.clients_max:
@@ -114,7 +119,8 @@ class ClientLeg(Leg):
             return
         if header is not None:
             self.endpoints = header[0] or self.endpoints
-            rest, self._preface = self._preface[header[1] :], b""
+            rest = self._preface[header[1] :]
+            self._preface = b""
             self._after_proxy_header(rest)
 
     def _after_proxy_header(self, data: bytes) -> None:
@@ -150,7 +156,8 @@ class ClientLeg(Leg):
     def _decrypt(self, data: bytes) -> None:
         tls = self.tls
         assert tls is not None
-        was_established, was_large = tls.established, len(data) > EARLY_BYTES_MAX
+        was_established = tls.established
+        was_large = len(data) > EARLY_BYTES_MAX
         try:
             data = tls.decrypt(data, RECORDS_PER_TURN)
         except ssl.SSLError as error:

@@ -27,7 +27,8 @@ LEFT_TO_THE_SOCKET = (
 
 async def dial(user: asyncio.Protocol, address: Address, preface: bytes, tls: BackendTls | None) -> asyncio.Transport:
     """Connect `user` to `address`, and return its transport.  `preface` is sent first, outside TLS.  Raises OSError."""
-    loop, layer = asyncio.get_running_loop(), None
+    loop = asyncio.get_running_loop()
+    layer = None
     if tls is not None:
         assert tls.context is not None
         layer = TlsLayer(user, Tls(tls.context, (tls.server_name or address.host_name).rstrip(".")))
@@ -47,7 +48,8 @@ class TlsLayer(asyncio.Protocol):
     """The client's side of TLS on one socket.  Its user hears of the connection only when the handshake is done."""
 
     def __init__(self, user: asyncio.Protocol, tls: Tls) -> None:
-        self._user, self._tls = user, tls
+        self._user = user
+        self._tls = tls
         self._handshake = asyncio.Event()  # it is set when the handshake has ended, in whichever way
         self._error: Exception | None = None
         self._eof_written = False
@@ -71,11 +73,13 @@ class TlsLayer(asyncio.Protocol):
             setattr(self, name, getattr(transport, name))
 
     def data_received(self, data: bytes) -> None:
-        tls, was_established = self._tls, self._tls.established
+        tls = self._tls
+        was_established = self._tls.established
         try:
             data = tls.decrypt(data)
         except ssl.SSLError as error:
-            data, self._error = b"", error
+            data = b""
+            self._error = error
         if tls.outgoing.pending and not self._eof_written and not self._socket.is_closing():
             self._socket.write(tls.outgoing.read())
         if tls.established and not was_established:

@@ -56,7 +56,9 @@ class Newcomers:
 
     def look(self) -> None:
         """Give each leg its own timer."""
-        legs, self.legs, self.will_look = self.legs, {}, False
+        legs = self.legs
+        self.legs = {}
+        self.will_look = False
         for leg in legs:
             if leg._timer is None and leg._timer_at < inf:  # it has never had one
                 leg._timer_at = inf
@@ -78,7 +80,9 @@ class Leg(Connection):
     def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
         Connection.__init__(self, connections)
         self.now = now
-        self.partner, self.peer_ended, self.eof_written = None, False, False
+        self.partner = None
+        self.peer_ended = False
+        self.eof_written = False
         self.early = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
         self.giving_way = False  # whether the rest of the input waits for the next turn of the loop
@@ -164,7 +168,8 @@ class Leg(Connection):
             self._check_deadline()
 
     def _check_deadline(self) -> None:
-        self._timer, self._timer_at = None, inf
+        self._timer = None
+        self._timer_at = inf
         if self.closing:
             return
         if self.partner is not None:
@@ -189,7 +194,8 @@ class Leg(Connection):
 
         # Catch up: first the bytes of both directions, and then their ends.
         for leg, partner in (self, other), (other, self):
-            early, leg.early = leg.early, b""
+            early = leg.early
+            leg.early = b""
             if early:
                 leg.plain_received(early)
             if partner.is_crowded:
@@ -231,7 +237,8 @@ class Leg(Connection):
         A half-closed tunnel gets the shorter time, unless output waits in it.  A socket at its end is no longer read, so
         nobody would see it die.
         """
-        now, seconds = self.now(), self._timeouts.tunnel
+        now = self.now()
+        seconds = self._timeouts.tunnel
         if self.peer_ended or partner.peer_ended:
             seconds = min(seconds, self._timeouts.idle)
         active_at = max(self._active_at, partner._active_at)
@@ -269,7 +276,8 @@ class Leg(Connection):
     def lost(self, why: Exception | str | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        partner, self.partner = self.partner, None
+        partner = self.partner
+        self.partner = None
         if partner is not None:
             del self._relay
             if not partner.closing:

@@ -7,9 +7,13 @@
 Sources: RFC 8446 §4.1.2 and §5.1; RFC 6066 §3.
 """
 
-HANDSHAKE_RECORD, CLIENT_HELLO, SERVER_NAME = 22, 1, b"\0\0"
-RECORD_HEADER_BYTES, MESSAGE_HEADER_BYTES = 5, 4
-BYTES_MAX, RECORDS_MAX = 32 * 1024, 64
+HANDSHAKE_RECORD = 22
+CLIENT_HELLO = 1
+SERVER_NAME = b"\0\0"
+RECORD_HEADER_BYTES = 5
+MESSAGE_HEADER_BYTES = 4
+BYTES_MAX = 32 * 1024
+RECORDS_MAX = 64
 
 
 def server_name(data: bytes) -> str | None:
@@ -18,7 +22,8 @@ def server_name(data: bytes) -> str | None:
     Returns None if the ClientHello is not complete yet.  Returns "" if the client names no server or does not speak TLS.
     """
     # Join the contents of the records until they hold one whole message.
-    message, start = b"", 0
+    message = b""
+    start = 0
     for _ in range(RECORDS_MAX):
         if len(data) > start and data[start] != HANDSHAKE_RECORD:
             break
@@ -28,7 +33,8 @@ def server_name(data: bytes) -> str | None:
             break
         if len(data) < end:
             return None
-        message, start = message + data[content:end], end
+        message = message + data[content:end]
+        start = end
         if len(message) >= MESSAGE_HEADER_BYTES + int.from_bytes(message[1:MESSAGE_HEADER_BYTES]):
             return _name_in(message) if message[0] == CLIENT_HELLO else ""
     return ""
@@ -38,7 +44,8 @@ def _name_in(hello: bytes) -> str:
     position = MESSAGE_HEADER_BYTES + 2 + 32  # skip the version and the random bytes
     for length_bytes in (1, 2, 1):  # the session, the ciphers, the methods of compression
         _, position = _vector(hello, position, length_bytes)
-    extensions, position = _vector(hello, position, 2)[0], 0
+    extensions = _vector(hello, position, 2)[0]
+    position = 0
     while position < len(extensions):
         kind = extensions[position : position + 2]
         content, position = _vector(extensions, position + 2, 2)

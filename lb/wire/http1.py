@@ -61,7 +61,9 @@ class _Section:
             self._drop_named()
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        key, value, values = name.lower(), value.rstrip(), self.apart
+        key = name.lower()
+        value = value.rstrip()
+        values = self.apart
         if key not in self._names_apart:
             self.fields.append((name, value))
             values = self.values
@@ -133,13 +135,16 @@ def parse_request(data: bytes) -> RequestHead:
         absolute = ABSOLUTE_TARGET.fullmatch(target)
         if absolute is None or not AUTHORITY.fullmatch(absolute[1]):
             raise BadMessage(400, "the target is malformed")
-        authority, target = absolute[1], b"/" + absolute[2]
+        authority = absolute[1]
+        target = b"/" + absolute[2]
 
     # Read what the hop-by-hop fields say.
-    length, keep_alive = section.length(version, 0), section.keeps_alive(version)
+    length = section.length(version, 0)
+    keep_alive = section.keeps_alive(version)
     upgrade = section.upgrade() if b"upgrade" in section.options and version == b"1.1" and length == 0 else b""
     takes_trailers = b"te" in section.apart and b"trailers" in _tokens(section.apart[b"te"])
-    fields, values = tuple(section.fields), section.values
+    fields = tuple(section.fields)
+    values = section.values
     return RequestHead(
         method, target, authority, fields, values, line[0][:-2], length, version, keep_alive, upgrade, takes_trailers
     )
@@ -150,13 +155,19 @@ def parse_response(data: bytes) -> ResponseHead:
     line = STATUS_LINE.match(data)
     if line is None:
         raise BadMessage(502, "the status line is malformed")
-    version, status, reason = line[1], int(line[2]), line[3] or b""
+    version = line[1]
+    status = int(line[2])
+    reason = line[3] or b""
     section = _section(data, httptools.HttpResponseParser, HOP_BY_HOP)
-    fields, length, keep_alive = tuple(section.fields), section.length(version, None), section.keeps_alive(version)
-    chunked, upgrade = b"transfer-encoding" in section.apart, section.upgrade() if status == 101 else b""
+    fields = tuple(section.fields)
+    length = section.length(version, None)
+    keep_alive = section.keeps_alive(version)
+    chunked = b"transfer-encoding" in section.apart
+    upgrade = section.upgrade() if status == 101 else b""
     if status < 200 or status == 204:
         keep_alive = keep_alive and not length and not chunked  # this backend may send a body although it must not
-        fields, length = without(fields, {b"content-length"}), 0
+        fields = without(fields, {b"content-length"})
+        length = 0
     elif status == 304:
         length = 0
     elif status == 426 and b"upgrade" in section.apart:  # the field is the point of this response (RFC 9110 §15.5.22)

@@ -18,8 +18,10 @@ Endpoints = tuple[Address, Address]
 
 SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
 V2_HEAD = struct.Struct("!12sBBH")
-LOCAL, PROXY = 0x20, 0x21
-TCP4, TCP6 = 0x11, 0x21
+LOCAL = 0x20
+PROXY = 0x21
+TCP4 = 0x11
+TCP6 = 0x21
 V2_ADDRESSES = {TCP4: struct.Struct("!4s4sHH"), TCP6: struct.Struct("!16s16sHH")}
 V1_LINE = re.compile(rb"PROXY (?:UNKNOWN.*|TCP([46]) ([0-9A-Fa-f:.]+) ([0-9A-Fa-f:.]+) (\d{1,5}) (\d{1,5}))")
 V1_BYTES_MAX = 107

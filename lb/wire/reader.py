@@ -33,7 +33,8 @@ VIEW_BYTES = 16 * 1024
 CACHED_BYTES_MAX = 2048
 """Clients poll, and so repeat their heads.  Heads that take no fast path are cached up to this size."""
 
-_cached_request, _cached_response = lru_cache(256)(parse_request), lru_cache(256)(parse_response)
+_cached_request = lru_cache(256)(parse_request)
+_cached_response = lru_cache(256)(parse_response)
 
 
 class Reader(Generic[Head]):
@@ -69,7 +70,9 @@ class Reader(Generic[Head]):
         buffer = self.buffer.lstrip(b"\r\n")
         end = buffer.find(EMPTY_LINE, self._searched, bytes_max) + 4
         if end > 3:
-            self.buffer, self._head_bytes, self._searched = buffer, end, 0
+            self.buffer = buffer
+            self._head_bytes = end
+            self._searched = 0
             return self._cached(buffer[:end]) if end <= CACHED_BYTES_MAX else self._parse(buffer[:end])
         if buffer and (not buffer[:1].isalpha() or buffer.find(b"\n\n", self._searched, bytes_max) >= 0):
             raise BadMessage(400, "this is not HTTP with lines that end in CR LF")
@@ -81,12 +84,15 @@ class Reader(Generic[Head]):
 
     def begin_body(self, length: int | None, chunked: bool) -> Body | None:
         """Take the body after a head if all of it is here.  Otherwise return None; `next_piece` then reads it."""
-        buffer, start = self.buffer, self._head_bytes
+        buffer = self.buffer
+        start = self._head_bytes
         if length is not None and len(buffer) >= (end := start + length):
             self.buffer = buffer[end:]
             return buffer[start:end] if length < VIEW_BYTES else memoryview(buffer)[start:end]
         self.buffer = buffer[start:]
-        self.trailers, self._missing, self._chunks = None, length, None
+        self.trailers = None
+        self._missing = length
+        self._chunks = None
         if chunked:
             self._chunks = ChunkedBody(allows_padding=self._parse is parse_response)
         return None
@@ -97,9 +103,11 @@ class Reader(Generic[Head]):
             piece, self.buffer = self._chunks.decode(self.buffer)
             self.trailers = self._chunks.trailers
         elif self._missing is None:
-            piece, self.buffer = self.buffer, b""
+            piece = self.buffer
+            self.buffer = b""
         else:
-            piece, self.buffer = self.buffer[: self._missing], self.buffer[self._missing :]
+            piece = self.buffer[: self._missing]
+            self.buffer = self.buffer[self._missing :]
             self._missing -= len(piece)
             self.trailers = None if self._missing else ()
         return piece

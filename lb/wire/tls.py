@@ -22,7 +22,8 @@ class Tls:
     __slots__ = ("_incoming", "_session", "ended", "established", "has_more", "outgoing")
 
     def __init__(self, context: ssl.SSLContext, server_name: str | None = None) -> None:
-        self._incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self.outgoing = ssl.MemoryBIO()
         self._session = context.wrap_bio(self._incoming, self.outgoing, server_name is None, server_name)
         self.established = False
         self.ended = False  # the peer has sent close_notify
@@ -40,7 +41,8 @@ class Tls:
         """
         if self.ended:
             return b""
-        incoming, self.has_more = self._incoming, False
+        incoming = self._incoming
+        self.has_more = False
         pieces: list[bytes] = []
         incoming.write(data)
         try:

@@ -21,7 +21,9 @@ from .output import Output
 from .run import Options
 
 T = TypeVar("T")
-START_S, REPLY_S, EVENTUALLY_S = 10, 10, 20
+START_S = 10
+REPLY_S = 10
+EVENTUALLY_S = 20
 QUICK_REPLY_S = 1.5  # in the first stages, where a missing reply is the usual mistake
 POLL_S = 0.03
 LARGEST_BYTES = 1_000_000  # of a value, a record or a body, in all tasks
@@ -227,7 +229,8 @@ class Cluster:
 
     async def eventually(self, attempt: Callable[[], Awaitable[T]], despite: type[Failure] = Failure) -> T:
         """Repeat an attempt while it raises `despite`.  When the time is up, its last failure fails the stage."""
-        deadline, pause_s = monotonic() + self.eventually_s, POLL_S
+        deadline = monotonic() + self.eventually_s
+        pause_s = POLL_S
         while True:
             try:
                 return await attempt()
@@ -287,7 +290,8 @@ class Load:
 
     async def progress(self, count: int = 10) -> None:
         """Wait until `count` more writes have succeeded.  Raises Failure if they stop succeeding."""
-        goal, limit_s = self._successes + count, self._cluster.eventually_s
+        goal = self._successes + count
+        limit_s = self._cluster.eventually_s
         while (before := self._successes) < goal:
             deadline = monotonic() + limit_s
             while self._successes == before:

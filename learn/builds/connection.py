@@ -106,9 +106,11 @@ class Connection:
         except (ValueError, RecursionError, asyncio.LimitOverrunError) as error:
             kind, problem = Failure, f"The reply is malformed: {error}."
         else:
-            raw, self._reader.recorded = self._reader.recorded, b""
+            raw = self._reader.recorded
+            self._reader.recorded = b""
             reply = Reply(self.node, sent, self._show(raw), raw, value)
-            entry.reply_time_s, entry.is_answered = self.cluster.log.now_s(), True
+            entry.reply_time_s = self.cluster.log.now_s()
+            entry.is_answered = True
             # The reply is logged in the next turn, because the caller first puts it into better words.
             asyncio.get_running_loop().call_soon(record, reply)
             return reply
@@ -118,7 +120,8 @@ class Connection:
         raise kind(self.node, sent=sent, expected=expected, received=received, problem=problem)
 
     async def _connect(self) -> asyncio.StreamWriter:
-        loop, protocol = asyncio.get_running_loop(), asyncio.StreamReaderProtocol(self._reader)
+        loop = asyncio.get_running_loop()
+        protocol = asyncio.StreamReaderProtocol(self._reader)
         local = None if self.source == HOST else (self.source, 0)
         port = self.cluster.ports[self.node]
         transport, _ = await loop.create_connection(lambda: protocol, HOST, port, local_addr=local)
@@ -134,4 +137,5 @@ class Connection:
         """Close the connection.  A later exchange opens a new one."""
         if self._writer:
             self._writer.transport.abort()
-            self._reader, self._writer = RecordingReader(), None
+            self._reader = RecordingReader()
+            self._writer = None

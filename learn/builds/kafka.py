@@ -150,7 +150,9 @@ class Producer:
     """An idempotent producer, which numbers its records in each partition."""
 
     def __init__(self, cluster: Cluster, reply: Response) -> None:
-        self.cluster, self.id, self.epoch = cluster, reply.value["producer_id"], reply.value["epoch"]
+        self.cluster = cluster
+        self.id = reply.value["producer_id"]
+        self.epoch = reply.value["epoch"]
         self.sequences: Counter[Partition] = Counter()
 
     def next_batch(self, partition: Partition, count: int = 2) -> Batch:
@@ -187,8 +189,11 @@ async def idempotence(cluster: Cluster) -> str:
     ids: list[int] = []
     one, other, steady = [await new_producer(broker) for broker in BROKERS]
     cluster.rule = "A batch with the next sequence number of its producer and partition is stored."
-    partitions, random, stored = await new_partitions_of_one_leader(cluster, 2), cluster.random_for("workload"), []
-    first, batches = partitions[0], [steady.next_batch(partitions[0])]
+    partitions = await new_partitions_of_one_leader(cluster, 2)
+    random = cluster.random_for("workload")
+    stored = []
+    first = partitions[0]
+    batches = [steady.next_batch(partitions[0])]
     for producer, partition in random.sample([(one, first), (other, first), (one, partitions[1])] * 5, 15):
         batch = producer.next_batch(partition, random.randint(1, 3))
         stored.append((partition, batch, await partition.produce(batch)))

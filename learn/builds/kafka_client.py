@@ -21,7 +21,8 @@ from .node import HOST
 
 T = TypeVar("T")
 BROKERS = (1, 2, 3)
-EARLIEST, LATEST = -2, -1
+EARLIEST = -2
+LATEST = -1
 BATCH_RECORDS_MAX = 1000
 
 
@@ -81,7 +82,8 @@ class Partition:
         """Return the healthy node that leads according to one broker, and the partition's part of that Metadata."""
         reply = await ask(self.cluster, broker, "Metadata", topics=[{"name": self.topic}], auto_create=1)
         expect(part(reply, "topics", name=self.topic))
-        state, listed = expect(self.within(reply)), [each["node_id"] for each in reply.value["brokers"]]
+        state = expect(self.within(reply))
+        listed = [each["node_id"] for each in reply.value["brokers"]]
         reply.received = state.received
         state.expect(state.value["leader"] in listed, f"a leader that is among the brokers {listed}", Retriable)
         node = node_at(self.cluster, part(reply, "brokers", node_id=state.value["leader"]))
@@ -208,7 +210,8 @@ async def send(batches: Mapping[Partition, Batch], node: int, timeout_ms: int = 
         partition.allowed.update(
             value for value in batch.values if not (batch.is_idempotent and partition.allowed[value])
         )
-    cluster, topics = partition.cluster, nested({each: {"records": batch.data} for each, batch in batches.items()})
+    cluster = partition.cluster
+    topics = nested({each: {"records": batch.data} for each, batch in batches.items()})
     timeout_ms = timeout_ms or int(500 * cluster.reply_s)  # half of the time that the checker waits
     values = " and ".join(batch.about for batch in batches.values())
     reply = await ask(

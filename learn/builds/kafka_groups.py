@@ -19,7 +19,9 @@ class Group:
     """A consumer group, and the offsets that it has committed."""
 
     def __init__(self, cluster: Cluster, partitions: Sequence[Partition] = ()) -> None:
-        self.cluster, self.name, self.offsets = cluster, cluster.draw("group"), dict.fromkeys(partitions, -1)
+        self.cluster = cluster
+        self.name = cluster.draw("group")
+        self.offsets = dict.fromkeys(partitions, -1)
 
     async def ask(
         self, api: str, expected: dict[str, Any], partitions: Sequence[Partition] = (), **fields: Any
@@ -57,7 +59,10 @@ class Member:
     """A member of a group.  It prefers a strategy that nobody else knows, and also knows "range"."""
 
     def __init__(self, group: Group, session_ms: int = ENDLESS_MS) -> None:
-        self.group, self.session_ms, self.id, self.generation = group, session_ms, "", -1
+        self.group = group
+        self.session_ms = session_ms
+        self.id = ""
+        self.generation = -1
         self.strategies = [group.cluster.draw("strategy"), "range"]
         # In the consumers' own format, both mean: version 0, no topics, and four bytes for the application.
         self.subscription, self.assignment = (
@@ -111,9 +116,11 @@ class Member:
 
 def leader_of(members: Sequence[Member], joins: Sequence[Response]) -> Member:
     """Expect that the responses to the members' JoinGroup agree, and return the group's leader."""
-    ids, leader_id = [member.id for member in members], joins[0].value["leader"]
+    ids = [member.id for member in members]
+    leader_id = joins[0].value["leader"]
     joins[0].expect(ids.count(leader_id) == 1, f"exactly one of {ids} as the leader")
-    leader, leaders_join = members[ids.index(leader_id)], joins[ids.index(leader_id)]
+    leader = members[ids.index(leader_id)]
+    leaders_join = joins[ids.index(leader_id)]
     leaders_join.expect(len(leaders_join.value["members"]) == len(members), f"the members {ids}")
     for member, join in zip(members, joins, strict=True):
         expect(join, generation=leader.generation, leader=leader_id, strategy=leaders_join.value["strategy"])
@@ -143,7 +150,8 @@ async def offsets(cluster: Cluster) -> None:
 
     await expect_offered(cluster, "FindCoordinator", "OffsetCommit", "OffsetFetch")
     cluster.rule = "OffsetFetch returns -1 where a group has committed nothing."
-    partitions, random = await new_partitions(cluster), cluster.random_for("workload")
+    partitions = await new_partitions(cluster)
+    random = cluster.random_for("workload")
     groups = [Group(cluster, partitions) for _ in range(2)]
     await groups[0].verify()
     cluster.rule = "OffsetFetch returns that group's last commit for each partition."

@@ -60,7 +60,8 @@ async def give_time(seconds: float, partition: Partition, broker: int, in_sync: 
 
 async def make_leader(broker: int, partitions: Sequence[Partition]) -> None:
     """Verify the logs of this broker, by making it the only live one that has all records.  Any design must then use them."""
-    cluster, (early, late) = partitions[0].cluster, others(broker)
+    cluster = partitions[0].cluster
+    (early, late) = others(broker)
     await in_sync(partitions)
     await cluster.kill(early)
     await verify(partitions)
@@ -125,7 +126,8 @@ async def high_watermark(cluster: Cluster) -> None:
     async def expect_wait(partition: Partition, leader: int, follower: int) -> None:
         """A commit without the follower is right only if it has left the ISR.  No controller can have decided that."""
         end = partition.end
-        written, read = await partition.send(Batch(cluster), leader, SHORT_MS), await partition.fetch(end, leader)
+        written = await partition.send(Batch(cluster), leader, SHORT_MS)
+        read = await partition.fetch(end, leader)
         if not written.value["error"] or read.value["records"]:
             try:
                 await cluster.eventually(partial(partition.describe, leader, in_sync=2), despite=Retriable)
@@ -298,7 +300,8 @@ async def replace_isolated_leader(partitions: Sequence[Partition]) -> None:
         cluster.rule = "The old leader returns to the ISR."
         cluster.heal()
 
-    cluster, (shorter, equal, longer) = partitions[0].cluster, partitions
+    cluster = partitions[0].cluster
+    (shorter, equal, longer) = partitions
     cluster.isolate(old := await in_sync(partitions))
     ends = {each: each.end for each in partitions}
     await together([shorter.send(Batch(cluster, 1), old), replace()])  # this write still waits when the network heals
@@ -316,7 +319,8 @@ async def lose_an_epoch(partitions: Sequence[Partition]) -> None:
     behind    0 0 1      leads in epoch 1, and dies.  Its log is shorter than the next leader's, but is no part of it.
     ahead     0 0 0 0    leads in epoch 2
     """
-    cluster, leader = partitions[0].cluster, await in_sync(partitions)
+    cluster = partitions[0].cluster
+    leader = await in_sync(partitions)
     behind, ahead = others(leader)
     for other in leader, ahead:
         cluster.cut(behind, other)

@@ -57,7 +57,8 @@ async def ask_on(
             raise ValueError(f"{len(rest)} bytes are left after {show(response)}")
         return response
 
-    layout, correlation_id = APIS[KEYS[api]], connection.cluster.random.getrandbits(31)
+    layout = APIS[KEYS[api]]
+    correlation_id = connection.cluster.random.getrandbits(31)
     version = layout.versions[0] if version < 0 else version
     body = encode(parse_schema(layout.request), fields)
     if layout.request.startswith("transactional_id"):  # that must be null, which `encode` cannot write
@@ -136,7 +137,8 @@ async def expect_offered(cluster: Cluster, *apis: str) -> None:
     cluster.rule = f"ApiVersions lists {', '.join(apis)}."
     reply = expect(await ask(cluster, 1, "ApiVersions"))
     for api in apis:
-        entry, version = part(reply, "apis", key=KEYS[api]), APIS[KEYS[api]].versions[0]
+        entry = part(reply, "apis", key=KEYS[api])
+        version = APIS[KEYS[api]].versions[0]
         entry.expect(entry.value["min"] <= version <= entry.value["max"], f"a range with version {version}")
 
 

@@ -36,7 +36,8 @@ async def write_large(cluster: Cluster, node: int, query: str = "", size: int = 
 
 async def http(cluster: Cluster) -> None:
     name = cluster.draw("k")
-    key, namesake = Key(cluster, name), Key(cluster, name)
+    key = Key(cluster, name)
+    namesake = Key(cluster, name)
     cluster.rule = "A key that was never written gets 404."
     await key.check(0)
     cluster.rule = "GET returns what PUT has stored. The names of headers may be in any case."
@@ -99,7 +100,8 @@ async def crash(cluster: Cluster) -> str:
         acknowledged[key] = {await key.write(0, "value")}
 
     acknowledged: dict[Key, set[str]] = {}
-    keys, large = Keys(cluster), Key(cluster)
+    keys = Keys(cluster)
+    large = Key(cluster)
     cluster.rule = "Before any kill, a write succeeds, and can be read."
     await keys.create(0)
     for is_second_round in False, True:
@@ -135,7 +137,8 @@ async def quorums(cluster: Cluster) -> None:
     await large.check(2)
     await write_with_old_clocks(cluster, [0, 1, 2])
     for victim, second, survivor in (0, 1, 2), (1, 2, 0), (2, 0, 1):
-        keys, spare = Keys(cluster), Key(cluster)
+        keys = Keys(cluster)
+        spare = Key(cluster)
         cluster.rule = WITHOUT_FAULTS
         await spare.create(second, "?w=3")
         await keys.create(second, "?w=3")
@@ -161,7 +164,8 @@ async def quorums(cluster: Cluster) -> None:
 
 async def partition(cluster: Cluster) -> None:
     for alone, *pair in (0, 1, 2), (1, 2, 0), (2, 0, 1):
-        keys, spare = Keys(cluster), Key(cluster)
+        keys = Keys(cluster)
+        spare = Key(cluster)
         cluster.rule = WITHOUT_FAULTS
         await spare.create(alone, "?w=3")
         await keys.create(alone, "?w=3")
@@ -209,7 +213,8 @@ async def repair(cluster: Cluster) -> None:
             await keys.check(node, "?r=1")
             await large.check(node, "?r=1")
 
-    keys, (first, *others) = Keys(cluster), cluster.random.sample(cluster.all, 3)
+    keys = Keys(cluster)
+    (first, *others) = cluster.random.sample(cluster.all, 3)
     cluster.rule = WITHOUT_FAULTS
     await keys.create(first, "?w=3")
     cluster.rule = "The nodes take writes and deletes while others are down."
@@ -294,7 +299,9 @@ async def ring(cluster: Cluster) -> None:
 
 async def chaos(cluster: Cluster) -> str:
     async def add_to_a_cart() -> None:
-        node, cart, item = cluster.random.choice(cluster.all), cluster.random.choice(list(carts)), cluster.draw("i")
+        node = cluster.random.choice(cluster.all)
+        cart = cluster.random.choice(list(carts))
+        item = cluster.draw("i")
         expect_status(read := await cart.request(node, "GET"), 200, 300, 404)
         expect_status(await cart.request(node, "PUT", "", " ".join([item, *sorted(words_of(read))]), read), 204)
         carts[cart].add(item)
@@ -312,7 +319,8 @@ async def chaos(cluster: Cluster) -> str:
             await cluster.start(*victims)
     cluster.rule = "When the faults have ended, every acknowledged item is in its cart."
     count = await cluster.eventually(partial(expect_all, victims[0], carts, "?r=3"))
-    survivors, victims = (nodes := cluster.random.sample(cluster.all, 5))[:2], nodes[2:]
+    survivors = (nodes := cluster.random.sample(cluster.all, 5))[:2]
+    victims = nodes[2:]
     keys = [Key(cluster) for _ in range(80)]  # about one in ten has no owner among the two survivors
     for kinds, restarted in (["add"], []), (["replace", "add", "delete"], survivors):
         await asyncio.sleep(2)  # the fallbacks may drop their copies meanwhile
@@ -345,11 +353,13 @@ async def write_during_handoff(cluster: Cluster) -> None:
 
     async def expect_two_copies(key: Key, value: str) -> None:
         if len(holders := await holders_of(key, value)) < 2:
-            sent, received = f"to each isolated node: GET {key.path}?r=1", f"{value} from the nodes {holders}"
+            sent = f"to each isolated node: GET {key.path}?r=1"
+            received = f"{value} from the nodes {holders}"
             raise Failure(fallback, value, sent=sent, expected=f"{value} from two nodes or more", received=received)
 
     acknowledged: dict[Key, str] = {}
-    keys, (fallback, writer, *returning) = [Key(cluster) for _ in range(30)], cluster.random.sample(cluster.all, 5)
+    keys = [Key(cluster) for _ in range(30)]
+    (fallback, writer, *returning) = cluster.random.sample(cluster.all, 5)
     cluster.rule = "Two live nodes of five take writes and deletes for any key."
     await cluster.kill(*returning)
     await few_at_once(key.change("add", writer) for key in keys)

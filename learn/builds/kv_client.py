@@ -38,7 +38,8 @@ async def read_response(streams: Streams) -> Result:
     words, fields = await wire.read_head(streams[0])
     if len(words) < 2 or not words[0].startswith("HTTP/1."):
         raise ValueError("it must begin with a status line, such as HTTP/1.1 200 OK")
-    status, headers = int(words[1]), Message()
+    status = int(words[1])
+    headers = Message()
     body = b"" if status == 204 else await wire.read_body(streams[0], fields)
     headers["Content-Type"] = fields.get("content-type", "")
     values = [value.decode(errors="replace") for value in Response(status, headers, body).values()]
@@ -93,7 +94,9 @@ class Key:
             expect_status(reply, 204)
             return reply
 
-        began, written, replaced = monotonic(), {value} if value else set(), after.value.values if after else set()
+        began = monotonic()
+        written = {value} if value else set()
+        replaced = after.value.values if after else set()
         reply = await self.cluster.eventually(attempt, despite=Retriable)
         self.values = self.values - replaced | written
         self.replaced_by |= dict.fromkeys(replaced, reply.sent.partition(": ")[2])

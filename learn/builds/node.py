@@ -30,12 +30,14 @@ class Node:
         self.folder = folder
         self.output = output
         self.process: subprocess.Popen[bytes] | None = None
-        self.is_frozen, self._output_bytes = False, 0
+        self.is_frozen = False
+        self._output_bytes = 0
         self._cleanup = ExitStack()
 
     def start(self, command: Sequence[str]) -> None:
         """Start the program, without waiting until it listens.  Raises Failure."""
-        loop, (reading, writing) = asyncio.get_running_loop(), os.pipe()
+        loop = asyncio.get_running_loop()
+        (reading, writing) = os.pipe()
         lifeline = Lifeline(signal.SIGKILL, whole_group=True)
         self._cleanup.callback(lifeline.close)
         self._cleanup.callback(os.close, reading)
@@ -85,7 +87,8 @@ class Node:
             with suppress(ProcessLookupError, PermissionError):  # macOS raises the second for a group of zombies
                 os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()
-        self.process, self.is_frozen = None, False
+        self.process = None
+        self.is_frozen = False
         self._cleanup.close()
 
     def listens(self) -> bool:

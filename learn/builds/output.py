@@ -47,7 +47,9 @@ class Output:
     """Cuts the bytes of one node into lines."""
 
     def __init__(self, log: Log, node: int) -> None:
-        self._log, self._node, self._unfinished = log, node, b""
+        self._log = log
+        self._node = node
+        self._unfinished = b""
         self.last_lines: deque[str] = deque(maxlen=20)
         self.tracebacks: list[Traceback] = []  # the likeliest cause so far, and the latest
 
@@ -56,7 +58,8 @@ class Output:
         self._unfinished = unfinished[:TEXT_MAX]
         for line, repeats in groupby(lines):
             if text := line[:TEXT_MAX].decode(errors="replace").expandtabs(4).rstrip():
-                count, is_traceback = len(list(repeats)), self._is_in_traceback(text)
+                count = len(list(repeats))
+                is_traceback = self._is_in_traceback(text)
                 self.last_lines.append(text + f"  ({count:,} times)" * (count > 1))
                 self._log.add("traceback" if is_traceback else "output", [self._node], self.last_lines[-1])
 

@@ -77,7 +77,8 @@ async def count_together(cluster: Cluster, counter: str) -> int:
     """
     clients, total, depth, deadline = [Client(cluster, 0) for _ in range(10)], 0, 5, monotonic() + 1.5
     while total < 200 or (total < 50_000 and monotonic() < deadline):
-        began, expected = monotonic(), "numbers that no other INCR has got"
+        began = monotonic()
+        expected = "numbers that no other INCR has got"
         replies = await together(each.increment(counter, depth, expected) for each in clients)
         unused = set(range(total + 1, (total := total + depth * len(clients)) + 1))
         for reply in replies:
@@ -91,7 +92,9 @@ async def count_together(cluster: Cluster, counter: str) -> int:
 
 
 async def clients(cluster: Cluster) -> str:
-    client, key, counter = Client(cluster, 0), cluster.draw("key"), cluster.draw("counter")
+    client = Client(cluster, 0)
+    key = cluster.draw("key")
+    counter = cluster.draw("counter")
     cluster.rule = "A command may arrive in pieces."
     for value in map(cluster.draw_bytes, SIZES):
         await client.call("SET", key, value, gives=OK, split=True)
@@ -114,13 +117,15 @@ async def clients(cluster: Cluster) -> str:
 
 
 async def expiry(cluster: Cluster) -> None:
-    client, model = Client(cluster, 0), Model(cluster)
+    client = Client(cluster, 0)
+    model = Model(cluster)
     cluster.rule = "TTL returns the seconds that a key has left. INCR keeps them, but SET and DEL do not."
     for _ in range(2):
         await model.change(client)
         await model.compare(client)
     cluster.rule = "A key that was set with PX 600 is still there after 200 ms."
-    sent_at, (key, value) = monotonic(), await client.write("PX", 600)
+    sent_at = monotonic()
+    (key, value) = await client.write("PX", 600)
     await asyncio.sleep(0.2)
     reply = await client.call("GET", key)
     reply.expect(reply.raw == bulk(value) or monotonic() > sent_at + 0.59, as_text(bulk(value)))
@@ -161,7 +166,9 @@ async def crash(cluster: Cluster) -> str:
         await cluster.start(0)
         client.close()
 
-    client, model, brief = Client(cluster, 0), Model(cluster), Model(cluster, (), large=False)
+    client = Client(cluster, 0)
+    model = Model(cluster)
+    brief = Model(cluster, (), large=False)
     cluster.rule = "Before any kill, over a thousand writes succeed, and can be read."
     await model.change(client)
     counter = model.watch(cluster.draw("counter"))
@@ -262,13 +269,16 @@ async def delay_a_resync(master: Client, replica: Client) -> None:
 
 
 async def replication(cluster: Cluster) -> None:
-    master, replica, model = Client(cluster, 0), Client(cluster, 1), Model(cluster)
+    master = Client(cluster, 0)
+    replica = Client(cluster, 1)
+    model = Model(cluster)
     await first_resync(cluster)
     cluster.rule = "The replica, which is node 1, refuses the writes of clients."
     key = model.watch(cluster.draw("refused"))
     for command in (("DEL", key), ("SET", key, "1"), ("INCR", key)):
         await replica.call(*command, gives=b"-READONLY")
     await replica.call("GET", key, gives=NIL)
+
     # Each kind of write takes each path: first the stream, and then a resync after each kind of restart.
     cluster.rule = "Each SET, INCR and DEL reaches the replica, and so does each expiry time."
     for _ in range(2):
@@ -313,7 +323,8 @@ async def wait(cluster: Cluster) -> None:
         cluster.heal()
 
     async def times_out(replicas: int, gives: int) -> None:
-        sent_at, reply = monotonic(), await master.call("WAIT", replicas, 300, gives=integer(gives))
+        sent_at = monotonic()
+        reply = await master.call("WAIT", replicas, 300, gives=integer(gives))
         reply.expect(monotonic() - sent_at > 0.25, "this reply only after 300 ms")
 
     async def serve_others_and_heal() -> None:
@@ -322,7 +333,8 @@ async def wait(cluster: Cluster) -> None:
         cluster.rule = "WAIT with a timeout of 0 returns as soon as the replica has caught up."
         cluster.heal()
 
-    master, model = Client(cluster, 0), Model(cluster)
+    master = Client(cluster, 0)
+    model = Model(cluster)
     await first_resync(cluster)
     cluster.rule = "WAIT returns 1 as soon as the replica has all of the client's writes."
     await model.change(master)
@@ -377,7 +389,8 @@ async def failover(cluster: Cluster) -> str:
     await first_resync(cluster)
     for index in (0, 1):
         # Each node is the master once.  It dies with some writes that it has acknowledged, but could not replicate.
-        old, new = Client(cluster, index), Client(cluster, 1 - index)
+        old = Client(cluster, index)
+        new = Client(cluster, 1 - index)
         cluster.rule = "The master takes writes, and WAIT confirms them while it has a replica."
         async with Load(cluster, partial(write, old.node)) as load:
             await load.progress(30)

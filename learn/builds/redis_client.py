@@ -16,7 +16,10 @@ from .failure import Failure, Retriable
 from .node import HOST
 
 Word = bytes | str | int
-OK, PONG, NIL, ERROR = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"-ERR"
+OK = b"+OK\r\n"
+PONG = b"+PONG\r\n"
+NIL = b"$-1\r\n"
+ERROR = b"-ERR"
 MANY_KEYS = 1100  # so many that a server may compact its log, or send a snapshot in parts
 PIPELINE_DEPTH = 20
 
@@ -36,8 +39,10 @@ class Client(Connection):
 
         `write` names the earlier request that is lost if the reply is wrong.
         """
-        words, is_error = wire.as_bytes(command), gives.startswith(b"-")
-        sent, expected = " ".join(as_text(word) or '""' for word in words), as_text(gives + b" ...\r\n" * is_error)
+        words = wire.as_bytes(command)
+        is_error = gives.startswith(b"-")
+        sent = " ".join(as_text(word) or '""' for word in words)
+        expected = as_text(gives + b" ...\r\n" * is_error)
 
         async def attempt() -> Reply[Any]:
             reply = await self.exchange(sent, wire.encode(words), read_reply, expected, split)
@@ -67,7 +72,8 @@ class Client(Connection):
 
     async def write(self, *options: Word) -> tuple[str, str]:
         """Set a new key to a new value, and return both."""
-        key, value = self.cluster.draw("key"), self.cluster.draw("value")
+        key = self.cluster.draw("key")
+        value = self.cluster.draw("value")
         await self.call("SET", key, value, *options, gives=OK)
         return key, value
 
@@ -105,7 +111,8 @@ class Client(Connection):
 
     async def expect_all(self, writes: dict[str, str]) -> None:
         if lost := await self.missing(writes):
-            reply, expected = await self.call("GET", lost[0]), as_text(bulk(writes[lost[0]]))
+            reply = await self.call("GET", lost[0])
+            expected = as_text(bulk(writes[lost[0]]))
             count = f"{len(lost)} of {len(writes)} writes"
             raise Failure(self.node, lost[0], lost=count, sent=reply.sent, expected=expected, received=reply.received)
 
@@ -133,7 +140,8 @@ class Model:
     """
 
     def __init__(self, cluster: Cluster, kinds: Sequence[str] = WRITES, large: bool = True) -> None:
-        self.cluster, self.random = cluster, cluster.random_for("model")
+        self.cluster = cluster
+        self.random = cluster.random_for("model")
         self.entries: dict[str, Entry] = {}
         self.last_writes: dict[str, str] = {}  # for the report
         self.turns = {cluster.draw("key"): pair for pair in product(kinds, repeat=2)}
@@ -160,7 +168,9 @@ class Model:
 
     async def write(self, client: Client, kind: str, key: str) -> None:
         """Send one write with drawn arguments, check its reply, and note its effect."""
-        random, old, sent_at = self.random, self.entries.get(key), monotonic()
+        random = self.random
+        old = self.entries.get(key)
+        sent_at = monotonic()
         number = b"%d" % random.randrange(10**6)
         match kind:
             case "SET text" | "SET number":
@@ -194,14 +204,16 @@ class Model:
     async def compare(self, client: Client, with_ttl: bool = True) -> None:
         """Expect a node to have each key's value and expiry time, and no deleted key."""
         for key in self.turns:
-            entry, write = self.entries.get(key), self.last_writes.get(key, "")
+            entry = self.entries.get(key)
+            write = self.last_writes.get(key, "")
             await client.call("GET", key, gives=bulk(entry.value) if entry else NIL, write=write)
             if not with_ttl:
                 continue
             if entry and entry.expires_between:
                 (earliest, latest), sent_at = entry.expires_between, monotonic()
                 reply = await client.call("TTL", key)
-                low, high = math.floor(earliest - monotonic() - 0.5), math.ceil(latest - sent_at + 0.5)
+                low = math.floor(earliest - monotonic() - 0.5)
+                high = math.ceil(latest - sent_at + 0.5)
                 reply.expect(reply.value in range(low, high + 1), f"from :{low} to :{high}", write=write)
             else:
                 await client.call("TTL", key, gives=integer(-1 if entry else -2), write=write)

@@ -14,7 +14,8 @@ def solution(subject: str) -> str:
 
 
 def starter(subject: str) -> str:
-    source, definitions = solution(subject), {}
+    source = solution(subject)
+    definitions = {}
     for node in ast.parse(source).body:
         name = ast.unparse(node.targets[0]) if isinstance(node, ast.Assign) else getattr(node, "name", "")
         first_line = min(each.lineno for each in [node, *getattr(node, "decorator_list", [])])

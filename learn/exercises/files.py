@@ -52,7 +52,8 @@ def blank_of(exercise: "Exercise") -> str:
 
 def solution_of(exercise: "Exercise") -> str:
     """Return our rule as a file that runs alone."""
-    rule, preamble = exercise.rule, exercise.preamble and f"{exercise.preamble}\n\n\n"
+    rule = exercise.rule
+    preamble = exercise.preamble and f"{exercise.preamble}\n\n\n"
     place = f"{rule.__module__.replace('.', '/')}.py, line {rule.__code__.co_firstlineno}"
     return f"# {place}\n{preamble}{inspect.getsource(rule)}"
 
@@ -86,7 +87,8 @@ def digest_of(file: Path) -> str:
 
 def state_of(name: str) -> str:
     """Return how far the learner is.  A file that has changed since its last check does not count as solved."""
-    digest, progress = digest_of(file_of(name)), _progress()
+    digest = digest_of(file_of(name))
+    progress = _progress()
     if not digest:
         return ""
     if progress.get(f"{name} real") == digest:

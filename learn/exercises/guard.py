@@ -21,7 +21,10 @@ from .exercise import Arguments, Exercise, Function
 
 STEPS_MAX = 1_000_000
 """A call that runs this many of the learner's lines counts as endless.  A time would depend on the machine."""
-ITEMS_SHOWN, VALUE_WIDTH, PRINTS_KEPT, ID_LENGTH = 12, 160, 3, 40
+ITEMS_SHOWN = 12
+VALUE_WIDTH = 160
+PRINTS_KEPT = 3
+ID_LENGTH = 40
 MODULE = "my_answer"
 
 
@@ -42,7 +45,9 @@ class Guard(io.TextIOBase):
     """
 
     def __init__(self, file: str) -> None:
-        self.file, self.printed, self.prints = file, "", ""
+        self.file = file
+        self.printed = ""
+        self.prints = ""
         self.folder = str(Path(file).resolve().parent)
         self.last_line = self.def_line = self._steps = 0
 
@@ -101,8 +106,10 @@ class Answer:
     """The learner's function for one exercise.  A call of it returns a value of the right type, or raises Mistake."""
 
     def __init__(self, exercise: Exercise, function: Function, guard: Guard | None = None) -> None:
-        self.function, self.guard = function, guard or Guard(function.__code__.co_filename)
-        self.name, self.parameters = exercise.blank.__name__, list(inspect.signature(exercise.blank).parameters)
+        self.function = function
+        self.guard = guard or Guard(function.__code__.co_filename)
+        self.name = exercise.blank.__name__
+        self.parameters = list(inspect.signature(exercise.blank).parameters)
         self._returns = get_type_hints(exercise.blank)["return"]
 
     def __call__(self, *arguments: Any) -> Any:
@@ -129,7 +136,8 @@ class Answer:
 
 def read_answer(exercise: Exercise, path: Path) -> Answer:
     """Run the learner's file as a module, and return the function in it.  Raises Mistake."""
-    guard, name = Guard(str(path)), exercise.blank.__name__
+    guard = Guard(str(path))
+    name = exercise.blank.__name__
     linecache.checkcache(guard.file)
     try:
         tree = _stoppable(ast.parse(path.read_bytes(), guard.file))
@@ -144,7 +152,8 @@ def read_answer(exercise: Exercise, path: Path) -> Answer:
     guard.run(exec, (code, names), str)
     guard.def_line = max((node.lineno for node in ast.walk(tree) if _defines(node, name)), default=1)
 
-    function, parameters = names.get(name), inspect.signature(exercise.blank).parameters
+    function = names.get(name)
+    parameters = inspect.signature(exercise.blank).parameters
     try:
         inspect.signature(function).bind(*parameters)  # type: ignore[arg-type]
     except (TypeError, ValueError):
@@ -181,7 +190,8 @@ def _stoppable(tree: ast.Module) -> ast.Module:
 
 def fits(value: Any, kind: Any) -> bool:
     """Return whether a value has the type of an annotation.  An int counts as a float, and a bool as neither."""
-    origin, inner = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    inner = get_args(kind)
     if origin in (UnionType, Union):
         return any(fits(value, each) for each in inner)
     if origin is Literal:

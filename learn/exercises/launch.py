@@ -20,7 +20,8 @@ COUNT_BYTES = 8
 
 def main(name: str, file: str, calls_folder: str, module: str, *words: str) -> None:
     """Replace the rule, and run `module` as `python -m` does.  A Mistake ends the process at once."""
-    exercise, own = load(name), Path(calls_folder, str(os.getpid()))
+    exercise = load(name)
+    own = Path(calls_folder, str(os.getpid()))
 
     def end(mistake: Mistake) -> NoReturn:
         own.with_suffix(".mistake").write_text(str(mistake), encoding="utf-8")

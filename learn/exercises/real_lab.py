@@ -16,8 +16,11 @@ class RealLab:
     """What the fault of an exercise can do to the running lab.  The lab's traffic flows all the time."""
 
     def __init__(self, supervisor: Supervisor, server: str, say: Callable[[str], None]) -> None:
-        self.supervisor, self.server, self.say = supervisor, server, say
-        self._logs, self._events = Logs(supervisor.data / "logs"), list[Event]()
+        self.supervisor = supervisor
+        self.server = server
+        self.say = say
+        self._logs = Logs(supervisor.data / "logs")
+        self._events = list[Event]()
 
     async def do(self, action: str, names: str = "", **details: Any) -> None:
         """Do what a command such as `mini kill kafka-1` does.  Raises Violated if the lab refuses."""

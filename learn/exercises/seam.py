@@ -26,7 +26,8 @@ def copy_of(rule: Function) -> Function:
 @contextmanager
 def replaced(exercise: Exercise, other: Function) -> Iterator[None]:
     """Let all callers of the exercise's rule call `other` during a block.  It gets all arguments by position."""
-    rule, signature = exercise.rule, inspect.signature(exercise.rule)
+    rule = exercise.rule
+    signature = inspect.signature(exercise.rule)
 
     def target(arguments: tuple[Any, ...], named: dict[str, Any]) -> Any:
         if len(arguments) == len(signature.parameters):
@@ -36,7 +37,8 @@ def replaced(exercise: Exercise, other: Function) -> Iterator[None]:
         return other(*bound.arguments.values())
 
     constants = tuple(target if each == "the target" else each for each in _pass_on.__code__.co_consts)
-    ours, rule.__code__ = rule.__code__, _pass_on.__code__.replace(co_consts=constants)
+    ours = rule.__code__
+    rule.__code__ = _pass_on.__code__.replace(co_consts=constants)
     try:
         with exercise.plain_path():
             yield

@@ -50,8 +50,12 @@ class Witness:
     """
 
     def __init__(self, exercise: Exercise, answer: Answer, story: Story, corrected: str = "") -> None:
-        self._answer, self._story, self._ours = answer, story, copy_of(exercise.rule)
-        self._judge, self._corrected, self.calls = judge_of(exercise, answer), corrected, 0
+        self._answer = answer
+        self._story = story
+        self._ours = copy_of(exercise.rule)
+        self._judge = judge_of(exercise, answer)
+        self._corrected = corrected
+        self.calls = 0
         self._noted: dict[tuple[str | None, int], list[str]] = {}  # a call for each complaint and turning point
         self.mistake: Mistake | None = None
 
@@ -155,7 +159,8 @@ def _cause(exercise: Exercise, answer: Answer, scene: Scene, witness: Witness) -
 
 def told(seen: str, story: Story, cause: list[str]) -> str:
     """Return a failure in at most LINES_MAX lines: what a client saw, how it came about, and the call that caused it."""
-    head, tail = wrap(printable(seen), WIDTH, max_lines=3), ["", *cause] if cause else []
+    head = wrap(printable(seen), WIDTH, max_lines=3)
+    tail = ["", *cause] if cause else []
     room = LINES_MAX - len(head) - len(tail) - 1
     steps = [line for sentence in story.lines for line in _wrapped(printable(sentence), 2, "  ")]
     if len(steps) > room:
@@ -188,7 +193,9 @@ def cases_stage(exercise: Exercise, answer: Answer) -> str:
 
 def _failed_case(exercise: Exercise, answer: Answer) -> str | None:
     """Return the message for the first wrong case.  If none is wrong, return that for the first Variant, or None."""
-    random, judge, variant = Random(1), judge_of(exercise, answer), None
+    random = Random(1)
+    judge = judge_of(exercise, answer)
+    variant = None
     drawn = sorted((exercise.draw(random) for _ in range(RANDOM_CASES)), key=lambda each: len(repr(each)))
     for title, arguments in [*exercise.cases.items(), *(("random input", each) for each in drawn)]:
         result = answer(*arguments)
@@ -203,7 +210,8 @@ def _failed_case(exercise: Exercise, answer: Answer) -> str | None:
 def _score(exercise: Exercise, answer: Answer) -> str:
     if (score := exercise.score) is None:
         return ""
-    witness, figures = Witness(exercise, answer, Story()), []
+    witness = Witness(exercise, answer, Story())
+    figures = []
     for rule in (witness, copy_of(exercise.rule)):
         with replaced(exercise, rule), without_logs():
             figures.append(score.shown.format(score.measure()))

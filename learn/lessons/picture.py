@@ -8,7 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-WIDTH, RING_COLUMNS = 80, 56
+WIDTH = 80
+RING_COLUMNS = 56
 LEVELS = " ▁▂▃▄▅▆▇█"
 POINTS_AS_NUMBERS = 8  # the terminal shows a curve with more points as a row of small bars
 
@@ -219,7 +220,8 @@ def aligned(rows: Sequence[Sequence[str]], right: set[int] | None = None) -> lis
 
 def fork(parent: int, children: str) -> str:
     """Return the line that joins the column `parent` to a row of children, which must reach that column."""
-    first, last = len(children) - len(children.lstrip()), len(children) - 1
+    first = len(children) - len(children.lstrip())
+    last = len(children) - 1
     line = " " * first + "┌" + "─" * (last - first - 1) + "┐"
     joint = "│" if first == last else {first: "├", last: "┤"}.get(parent, "┴")
     return (line[:parent] + joint + line[parent + 1 :])[: last + 1]

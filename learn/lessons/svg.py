@@ -11,8 +11,13 @@ COLOURS: dict[Tone, str] = {
     "sky": "#a5d8f0", "red": "#ee7b6e", "grey": "#d0d7de", "none": "#f6f8fa",
 }  # fmt: skip
 LETTER = 7.4  # the mean width of a letter in pixels, in a wide font
-MARGIN, TOP, ROW = 16, 44, 26
-BAR_LENGTH, STRIP_LENGTH, PLOT_WIDTH, PLOT_HEIGHT = 380, 660, 520, 200
+MARGIN = 16
+TOP = 44
+ROW = 26
+BAR_LENGTH = 380
+STRIP_LENGTH = 660
+PLOT_WIDTH = 520
+PLOT_HEIGHT = 200
 RADIUS = 125
 
 
@@ -20,7 +25,9 @@ class Canvas:
     """Gathers shapes, and grows so that all of them fit."""
 
     def __init__(self, title: str) -> None:
-        self.title, self.width, self.height = title, 0.0, 0.0
+        self.title = title
+        self.width = 0.0
+        self.height = 0.0
         self.shapes: list[str] = []
         self.text(MARGIN, 22, title, is_bold=True)
 
@@ -83,7 +90,8 @@ def as_svg(picture: Picture) -> str:
 def _bars(canvas: Canvas, bars: Bars) -> None:
     left = MARGIN + LETTER * max(map(len, bars.values)) + 10
     for index, (label, value) in enumerate(bars.values.items()):
-        y, length = TOP + 8 + index * ROW, max(1, bars.share(label) * BAR_LENGTH)
+        y = TOP + 8 + index * ROW
+        length = max(1, bars.share(label) * BAR_LENGTH)
         canvas.text(left - 10, y, label, "end")
         canvas.box(left, y, length, ROW - 7, bars.tones.get(label, "blue"))
         canvas.text(left + length + 6, y, bars.number.format(value))
@@ -92,12 +100,14 @@ def _bars(canvas: Canvas, bars: Bars) -> None:
 def _strips(canvas: Canvas, strips: Strips) -> None:
     left = MARGIN + LETTER * max(map(len, strips.rows)) + 10
     places = max(map(len, strips.rows.values()))
-    step, y = min(ROW, STRIP_LENGTH / places), TOP + 8
+    step = min(ROW, STRIP_LENGTH / places)
+    y = TOP + 8
     above = ""
     for label, letters in strips.rows.items():
         if strips.parent and above:
             top = (left + (above.index(strips.parent) + 0.5) * step, y - ROW / 2 - 2)
-            first, y = len(letters) - len(letters.lstrip()), y + ROW
+            first = len(letters) - len(letters.lstrip())
+            y = y + ROW
             canvas.line([(left + first * step, y - 12), top, (left + len(letters) * step, y - 12)], "red", 1.5)
         above = letters
         canvas.text(left - 10, y, label, "end")
@@ -117,7 +127,8 @@ def _strips(canvas: Canvas, strips: Strips) -> None:
     for letter, (tone, meaning) in strips.legend.items():
         if meaning:
             if x > left and x + LETTER * len(meaning) > left + STRIP_LENGTH:
-                x, y = left, y + ROW
+                x = left
+                y = y + ROW
             canvas.box(x, y + 6, 18, 18, tone)
             canvas.text(x + 9, y + 6, letter, "middle")
             canvas.text(x + 24, y + 6, meaning)
@@ -125,7 +136,9 @@ def _strips(canvas: Canvas, strips: Strips) -> None:
 
 
 def _table(canvas: Canvas, table: Table) -> None:
-    x, rows, numeric = float(MARGIN), table.cells(), table.numeric_columns()
+    x = float(MARGIN)
+    rows = table.cells()
+    numeric = table.numeric_columns()
     for index, name in enumerate(table.header):
         width = 20 + LETTER * max(1.1 * len(name), *(len(str(row[index])) for row in rows))
         at, anchor = (x + width - 10, "end") if index in numeric else (x + 8, "start")
@@ -141,7 +154,8 @@ def _curves(canvas: Canvas, curves: Curves) -> None:
     power = 10.0 ** floor(log10(curves.highest() / 5))
     step = next(factor * power for factor in (1, 2, 5, 10) if factor * power * 5 >= curves.highest())
     steps = ceil(round(curves.highest() / step, 6))
-    left, bottom = MARGIN + 10 + LETTER * len(curves.number.format(step * steps)), TOP + 8 + PLOT_HEIGHT
+    left = MARGIN + 10 + LETTER * len(curves.number.format(step * steps))
+    bottom = TOP + 8 + PLOT_HEIGHT
     for index in range(steps + 1):
         y = bottom - PLOT_HEIGHT * index / steps
         canvas.line([(left, y), (left + PLOT_WIDTH, y)], "grey", 1)
@@ -150,7 +164,8 @@ def _curves(canvas: Canvas, curves: Curves) -> None:
     canvas.text(left + PLOT_WIDTH / 2, bottom + 36, curves.axis_name, "middle")
 
     for index, ((label, values), tone) in enumerate(zip(curves.curves.items(), COLOURS, strict=False)):
-        across, up = PLOT_WIDTH / (len(values) - 1), PLOT_HEIGHT / (step * steps)
+        across = PLOT_WIDTH / (len(values) - 1)
+        up = PLOT_HEIGHT / (step * steps)
         canvas.line([(left + at * across, bottom - value * up) for at, value in enumerate(values)], tone, 3)
         canvas.box(left + PLOT_WIDTH + 20, TOP + 12 + index * ROW, 18, 5, tone)
         canvas.text(left + PLOT_WIDTH + 44, TOP + 12 + index * ROW, label)
@@ -158,7 +173,8 @@ def _curves(canvas: Canvas, curves: Curves) -> None:
 
 def _rings(canvas: Canvas, rings: Rings) -> None:
     def spot(ring: int, place: float, radius: float) -> tuple[float, float]:
-        x, y = MARGIN + 100 + RADIUS + ring * (2 * RADIUS + 170), TOP + 44 + RADIUS
+        x = MARGIN + 100 + RADIUS + ring * (2 * RADIUS + 170)
+        y = TOP + 44 + RADIUS
         return x + radius * sin(place * tau), y - radius * cos(place * tau)
 
     for ring, (label, points) in enumerate(rings.points.items()):

@@ -147,7 +147,8 @@ def clock_of(versions: list[Version]) -> VectorClock:
 
 class Store:
     def __init__(self, name: str, folder: Path) -> None:
-        self.name, self.journal = name, Journal(folder / "data.jsonl")
+        self.name = name
+        self.journal = Journal(folder / "data.jsonl")
         latest = dict(self.journal.recover())  # the last record of a key counts
         self.data: dict[str, list[Version]] = {key: versions for key, versions in latest.items() if versions}
         self.actors: dict[str, str] = {}  # by key; see `new_version`
@@ -248,7 +249,8 @@ def merkle_tree(data: dict[str, list[Version]]) -> dict[str, str]:
 
 class Node:
     def __init__(self, name: str, folder: Path, ports: dict[str, int]) -> None:
-        self.name, self.ports = name, ports
+        self.name = name
+        self.ports = ports
         self.others = [node for node in ports if node != name]
         self.ring = Ring(list(ports))
         self.store = Store(name, folder)
@@ -397,8 +399,10 @@ async def handle(node: Node, method: str, target: str, headers: dict[str, str], 
     if not re.fullmatch(r"/buckets/[^/]+/keys/[^/]+", path):
         return Response(HTTPStatus.NOT_FOUND, "the paths are /buckets/BUCKET/keys/KEY and /local\n")
 
-    key, options = unquote(path, errors="strict"), dict(parse_qsl(query))
-    r, w = int(options.pop("r", R)), int(options.pop("w", W))
+    key = unquote(path, errors="strict")
+    options = dict(parse_qsl(query))
+    r = int(options.pop("r", R))
+    w = int(options.pop("w", W))
     if options or not (1 <= r <= N and 1 <= w <= N):
         raise ValueError(f"the options are r and w, from 1 to {N}")
     if len(body) > MAX_VALUE_LENGTH:

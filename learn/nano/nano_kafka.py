@@ -74,7 +74,9 @@ MIN_ISR = 2
 TICK = 0.2  # seconds between two heartbeats, and between two retries
 BROKER_TIMEOUT = 3.0  # the controller takes a broker for dead after this silence
 MAX_LAG = 4.0  # a follower leaves the ISR if it has not caught up for this long
-MAX_FETCH_BYTES, MAX_BATCH_BYTES, MAX_FRAME_BYTES = 1 << 20, 2 << 20, 64 << 20
+MAX_FETCH_BYTES = 1 << 20
+MAX_BATCH_BYTES = 2 << 20
+MAX_FRAME_BYTES = 64 << 20
 OFFSETS_TOPIC = "__consumer_offsets"
 
 Message = dict[str, Any]  # a request or a response; APIS in part 7 lists the fields
@@ -109,7 +111,8 @@ class KafkaError(Exception):
 
     def __init__(self, code: Code, reason: str = "") -> None:
         super().__init__(code)
-        self.code, self.reason = code, reason
+        self.code = code
+        self.reason = reason
 
 
 def require(condition: object, otherwise: Code, reason: str = "") -> None:
@@ -143,7 +146,8 @@ class Clock:
 
     def now(self) -> float:
         """Return the time.  A running node reads it often, so a long gap was our own pause, and counts as one second."""
-        gap, self.read_at = monotonic() - self.read_at, monotonic()
+        gap = monotonic() - self.read_at
+        self.read_at = monotonic()
         self.seconds += min(gap, 1.0)
         return self.seconds
 
@@ -191,7 +195,8 @@ class Log:
 
     def read(self, start: int, end: int, max_bytes: int) -> list[Batch]:
         """Return whole batches, from the one that has the offset `start`.  The last one may exceed `max_bytes`."""
-        found, size = [], 0
+        found = []
+        size = 0
         for batch in self.batches[bisect_right(self.batches, start, key=lambda each: each.end) :]:
             if batch.end > end or size > max_bytes:
                 break
@@ -264,7 +269,9 @@ class Leader:
     """
 
     def __init__(self, name: str, log: Log, state: PartitionState) -> None:
-        self.name, self.log, self.state = name, log, state
+        self.name = name
+        self.log = log
+        self.state = state
         self.followers = {broker: Progress() for broker in state.isr if broker != state.leader}
         self.high_watermark = 0  # the followers' first fetches will raise it
         self.inherited_end = log.end  # an earlier leader may have committed everything up to here
@@ -334,7 +341,8 @@ class Leader:
 
     def update(self, state: PartitionState) -> None:
         """Take a newer state of the same epoch.  Our proposal was either accepted, or is now too old to be accepted."""
-        self.state, self.proposed_isr = state, []
+        self.state = state
+        self.proposed_isr = []
         self.followers = {broker: each for broker, each in self.followers.items() if broker in state.isr}
         self.advance_high_watermark()
 
@@ -343,7 +351,9 @@ class Replica:
     """One broker's copy of one partition.  It follows, except while it has a `leader` role."""
 
     def __init__(self, broker: int, path: Path) -> None:
-        self.broker, self.name, self.log = broker, path.stem, Log(path)
+        self.broker = broker
+        self.name = path.stem
+        self.log = Log(path)
         self.state = PartitionState(leader=-1, isr=[], epoch=-1, version=-1)
         self.leader: Leader | None = None
 
@@ -391,7 +401,8 @@ class Replica:
 
 class Controller:
     def __init__(self, folder: Path, brokers: list[int]) -> None:
-        self.path, self.brokers = folder / "controller.json", brokers
+        self.path = folder / "controller.json"
+        self.brokers = brokers
         self.saved = json.loads(self.path.read_text()) if self.path.exists() else {"partitions": {}, "processes": []}
         self.partitions = {name: PartitionState(**state) for name, state in self.saved["partitions"].items()}
         self.processes: dict[int, Message] = {process["node_id"]: process for process in self.saved["processes"]}
@@ -502,7 +513,8 @@ class Broker:
             require(len(fields["records"]) <= MAX_BATCH_BYTES, Code.MESSAGE_TOO_LARGE, "a batch has at most 2 MiB")
             batches = decode_batches(fields["records"])
             require(len(batches) == 1, Code.CORRUPT_MESSAGE, "send one whole batch for each partition")
-            acks_all, timeout = request["acks"] == -1, request["timeout_ms"] / 1000
+            acks_all = request["acks"] == -1
+            timeout = request["timeout_ms"] / 1000
             return {"offset": await self.leader_of(partition).produce(batches[0], acks_all, timeout), "timestamp": -1}
 
         return await for_each_partition(request, append)
@@ -515,7 +527,8 @@ class Broker:
             return leader is not None and leader.high_watermark > fields["offset"]
 
         async def read(partition: str, fields: Message) -> Message:
-            leader, now = self.leader_of(partition), monotonic()
+            leader = self.leader_of(partition)
+            now = monotonic()
             end = leader.readable_end()
             if not 0 <= fields["offset"] <= leader.log.end:
                 # The consumer may have read from our successor, and "out of range" makes it jump.  So ask who leads first.
@@ -531,7 +544,8 @@ class Broker:
 
     async def list_offsets(self, request: Message) -> Message:
         """Tell a new consumer where a log begins or ends.  It asks for those with two special timestamps."""
-        earliest, latest = -2, -1
+        earliest = -2
+        latest = -1
 
         async def look_up(partition: str, fields: Message) -> Message:
             offsets = {earliest: 0, latest: self.leader_of(partition).readable_end()}
@@ -678,7 +692,9 @@ class Group:
 
     def start_generation(self, group_leader: str) -> None:
         self.members = {member_id: member for member_id, member in self.members.items() if member.is_joining}
-        self.generation, self.is_rebalancing, self.assignments = self.generation + 1, False, {}
+        self.generation = self.generation + 1
+        self.is_rebalancing = False
+        self.assignments = {}
         strategy = self.common_strategies(self.members[group_leader])[0]
         members = []
         for member_id, member in self.members.items():
@@ -900,7 +916,8 @@ LENGTH_ENDS_AT = 12
 
 def decode_batches(data: bytes) -> list[Batch]:
     """Return the whole batches at the start of `data`."""
-    batches, start = [], 0
+    batches = []
+    start = 0
     while start + BATCH_HEADER.size <= len(data):
         offset, length, epoch, producer_id, producer_epoch, sequence, count = BATCH_HEADER.unpack_from(data, start)
         end = start + LENGTH_ENDS_AT + length

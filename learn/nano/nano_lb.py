@@ -92,7 +92,8 @@ class CircuitBreaker:
             return  # this request began before the breaker opened
         if success and self.is_half_open:
             say(f"the breaker of {self.port} closes")
-        self.failures, self.is_half_open = 0 if success else self.failures + 1, False
+        self.failures = 0 if success else self.failures + 1
+        self.is_half_open = False
         if not self.is_closed:
             say(f"the breaker of {self.port} is open after {self.failures} failures")
             self.next_trial_at = monotonic() + COOL_DOWN
@@ -100,7 +101,8 @@ class CircuitBreaker:
 
 class Backend:
     def __init__(self, port: int, weight: int) -> None:
-        self.port, self.weight = port, weight
+        self.port = port
+        self.weight = weight
         self.healthy = True  # the verdict of the health checks
         self.breaker = CircuitBreaker(port)
         self.connections = 0
@@ -191,7 +193,8 @@ ALGORITHMS: dict[str, Algorithm] = {
 
 class Pool:
     def __init__(self, backends: list[Backend], algorithm: Algorithm) -> None:
-        self.backends, self.algorithm = backends, algorithm
+        self.backends = backends
+        self.algorithm = algorithm
         self.picks = 0
 
     def attempts(self, client_ip: str) -> Iterator[Backend]:
@@ -213,7 +216,8 @@ async def check_forever(backend: Backend, layer: int) -> None:
         passed = await passes_check(backend, layer)
         disagreeing = 0 if passed == backend.healthy else disagreeing + 1
         if disagreeing == CHECKS_TO_CHANGE:
-            backend.healthy, disagreeing = passed, 0
+            backend.healthy = passed
+            disagreeing = 0
             say(f"health check: {backend.port} is {'up' if passed else 'down'}")
 
 
@@ -405,7 +409,8 @@ async def run_node(port: int, peers: list[int], options: argparse.Namespace) -> 
         server = await asyncio.start_server(lambda reader, writer: serve(pool, reader, writer), sock=listener)
         checks = [check_forever(backend, options.layer) for backend in pool.backends]
     else:
-        server, checks = await asyncio.start_server(serve_example, sock=listener), []
+        server = await asyncio.start_server(serve_example, sock=listener)
+        checks = []
     say("ready")
     await asyncio.gather(server.serve_forever(), *checks)
 

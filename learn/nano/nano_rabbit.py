@@ -81,7 +81,8 @@ class Code(IntEnum):
 
 class AmqpError(Exception):
     def __init__(self, code: Code, text: str) -> None:
-        self.code, self.text = code, f"{code.name} - {text}"[:250]
+        self.code = code
+        self.text = f"{code.name} - {text}"[:250]
 
 
 def require(condition: object, otherwise: Code, text: str) -> None:
@@ -265,7 +266,9 @@ class Delivery:
 
 class Channel:
     def __init__(self, connection: Connection, number: int) -> None:
-        self.connection, self.broker, self.number = connection, connection.broker, number
+        self.connection = connection
+        self.broker = connection.broker
+        self.number = number
         self.consumers: dict[str, Consumer] = {}
         self.prefetch = 0
         self.unacked: dict[int, Delivery] = {}  # by delivery tag, which is the number of a delivery on this channel
@@ -311,7 +314,8 @@ class Channel:
         self.reply(request)
 
     def on_basic_consume(self, request: Fields) -> None:
-        queue, tag = self.find_queue(request.queue), request.consumer_tag or f"amq.ctag-{secrets.token_hex(8)}"
+        queue = self.find_queue(request.queue)
+        tag = request.consumer_tag or f"amq.ctag-{secrets.token_hex(8)}"
         require(not request.exclusive and not request.arguments, Code.NOT_IMPLEMENTED, "options of consumers")
         require(tag not in self.consumers, Code.NOT_ALLOWED, f"consumer tag {tag!r} is in use")
         self.consumers[tag] = Consumer(tag, self, queue, request.auto_ack, self.prefetch)
@@ -406,7 +410,8 @@ class Channel:
         self.reply(request)
 
     def on_queue_declare(self, request: Fields) -> None:
-        name, arguments = request.queue or f"amq.gen-{secrets.token_hex(8)}", decode_arguments(request.arguments)
+        name = request.queue or f"amq.gen-{secrets.token_hex(8)}"
+        arguments = decode_arguments(request.arguments)
         durable = request.durable and not request.exclusive
         if arguments.get("x-queue-type") == "quorum":
             is_lasting = durable and not request.auto_delete
@@ -424,7 +429,8 @@ class Channel:
         self.reply(request, queue=name, message_count=len(queue.ready), consumer_count=len(queue.consumers))
 
     def on_queue_bind(self, request: Fields) -> None:
-        queue, exchange = self.find_queue(request.queue), self.find_exchange(request.exchange)
+        queue = self.find_queue(request.queue)
+        exchange = self.find_exchange(request.exchange)
         event = ["bind", queue.name, request.exchange, request.binding_key]
         self.broker.commit(event, durable=queue.durable and exchange.durable)
         self.reply(request)
@@ -453,7 +459,9 @@ class Channel:
 
 class Connection:
     def __init__(self, broker: Broker, reader: StreamReader, writer: StreamWriter) -> None:
-        self.broker, self.reader, self.writer = broker, reader, writer
+        self.broker = broker
+        self.reader = reader
+        self.writer = writer
         self.channels: dict[int, Channel] = {}
         self.heartbeat = HEARTBEAT
 
@@ -490,7 +498,8 @@ class Connection:
             if kind == METHOD_FRAME:
                 self.on_method(number, channel, decode_method(payload))
             elif channel and channel.incoming and channel.incoming.add_frame(kind, payload):
-                incoming, channel.incoming = channel.incoming, None
+                incoming = channel.incoming
+                channel.incoming = None
                 channel.publish(incoming.message, incoming.mandatory)
         except AmqpError as error:
             say(error.text)
@@ -541,8 +550,12 @@ class Connection:
 # A frame is:  kind (1 byte), channel (2), size (4), payload, 0xCE.  AMQP calls its requests and replies "methods".
 # A message is a method frame, a header frame with the size and the properties, and any number of body frames.
 
-PROTOCOL_HEADER, FRAME_END = b"AMQP\x00\x00\x09\x01", b"\xce"
-METHOD_FRAME, HEADER_FRAME, BODY_FRAME, HEARTBEAT_FRAME = 1, 2, 3, 8
+PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
+FRAME_END = b"\xce"
+METHOD_FRAME = 1
+HEADER_FRAME = 2
+BODY_FRAME = 3
+HEARTBEAT_FRAME = 8
 INTEGERS = {"u8": ">B", "u16": ">H", "u32": ">I", "u64": ">Q"}
 
 # Each method has a class id, a method id and fields.  A `str` has a length of one byte before it, and `bytes` one of four.
@@ -635,9 +648,11 @@ def encode_method(channel: int, method: str, fields: dict[str, Any]) -> bytes:
 
 def decode_arguments(table: bytes) -> dict[str, str]:
     """Decode the arguments of a queue.  An entry of a table is a name, a letter for the type, and a value."""
-    source, arguments = BytesIO(table), {}
+    source = BytesIO(table)
+    arguments = {}
     while source.tell() < len(table):
-        name, is_string = decode("str", source), source.read(1) == b"S"
+        name = decode("str", source)
+        is_string = source.read(1) == b"S"
         is_known = name in ("x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type")
         require(is_known and is_string, Code.NOT_IMPLEMENTED, f"queue argument {name!r}")
         arguments[name] = decode("bytes", source).decode("latin-1")

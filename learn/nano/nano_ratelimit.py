@@ -73,7 +73,8 @@ class FixedWindow:
     def decide(self, now: float) -> Decision:
         window, elapsed = divmod(now, WINDOW)
         if window != self.window:
-            self.window, self.count = window, 0
+            self.window = window
+            self.count = 0
         if self.count >= LIMIT:
             return Decision(False, WINDOW - elapsed)
         self.count += 1
@@ -111,7 +112,8 @@ class SlidingWindowCounter:
         window, elapsed = divmod(now, WINDOW)
         if window != self.window:
             self.previous = self.current if window == self.window + 1 else 0
-            self.window, self.current = window, 0
+            self.window = window
+            self.current = 0
         overlap = 1 - elapsed / WINDOW  # the share of the previous window that is within the last WINDOW seconds
         excess = self.previous * overlap + self.current + 1 - LIMIT  # the 1 is this request
         if excess <= 0:
@@ -131,7 +133,8 @@ class TokenBucket:
 
     def decide(self, now: float) -> Decision:
         earned = (now - self.refilled_at) / INTERVAL  # computed on demand, so no timer is needed
-        self.tokens, self.refilled_at = min(LIMIT, self.tokens + earned), now
+        self.tokens = min(LIMIT, self.tokens + earned)
+        self.refilled_at = now
         if self.tokens < 1:
             return Decision(False, (1 - self.tokens) * INTERVAL)
         self.tokens -= 1
@@ -145,7 +148,8 @@ class LeakyBucket:
     next_turn: float = 0
 
     def decide(self, now: float) -> Decision:
-        delay, max_delay = max(0, self.next_turn - now), (LIMIT - 1) * INTERVAL
+        delay = max(0, self.next_turn - now)
+        max_delay = (LIMIT - 1) * INTERVAL
         if delay > max_delay:
             return Decision(False, delay - max_delay)
         self.next_turn = now + delay + INTERVAL
@@ -224,6 +228,7 @@ class Shop:
 
         self.in_progress.add(scoped_key)
         await asyncio.sleep(WORK_TIME)
+
         # The order and its key are one record, so a crash keeps both or neither.  That does not cover an effect outside
         # this journal, such as a payment.  The payment service would need the key too.
         order = {"number": len(self.orders) + 1, "item": item, "caller": caller, "key": key}

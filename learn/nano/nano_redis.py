@@ -98,7 +98,8 @@ class Keyspace:
                 if not self.values[key]:  # Redis has no empty lists
                     self.apply(["del", key])
             case ["snapshot", values, expires_at]:
-                self.values, self.expires_at = OrderedDict(values), expires_at
+                self.values = OrderedDict(values)
+                self.expires_at = expires_at
 
     def snapshot(self) -> Change:
         """Return one change that has the effect of all changes so far."""
@@ -172,7 +173,8 @@ def exit_on_disk_error() -> Iterator[None]:
 
 class Node:
     def __init__(self, folder: Path, initial_master: int | None) -> None:
-        self.keyspace, self.log = Keyspace(), Log(folder / "log.jsonl")
+        self.keyspace = Keyspace()
+        self.log = Log(folder / "log.jsonl")
         for change in self.log.read():
             self.keyspace.apply(change)
         self.save()  # this also removes a torn last line
@@ -276,7 +278,9 @@ WRITES = {"set", "incr", "incrby", "del", "expire", "lpush", "rpush", "lpop", "r
 
 class Client:
     def __init__(self, node: Node, reader: StreamReader, writer: StreamWriter) -> None:
-        self.node, self.reader, self.writer = node, reader, writer
+        self.node = node
+        self.reader = reader
+        self.writer = writer
         self.channels: set[str] = set()
         self.protocol = 2  # the version of RESP, which HELLO can raise
         self.after_multi = False
@@ -350,7 +354,8 @@ class Client:
 
     def do_keys(self, pattern: str) -> object:
         """Return the keys that match a pattern of the shell, such as cart:*."""
-        keyspace, pattern = self.node.keyspace, pattern.replace("[^", "[!")
+        keyspace = self.node.keyspace
+        pattern = pattern.replace("[^", "[!")
         return [key for key in keyspace.values if fnmatchcase(key, pattern) and not keyspace.is_expired(key)]
 
     def do_expire(self, key: str, seconds: str) -> object:
@@ -429,7 +434,8 @@ class Client:
 
     async def do_wait(self, wanted: str, timeout_ms: str) -> object:
         """Return how many replicas have all changes so far, as soon as `wanted` have them or the time is up."""
-        offset, deadline = self.node.offset, now_ms() + (integer(timeout_ms) or math.inf)
+        offset = self.node.offset
+        deadline = now_ms() + (integer(timeout_ms) or math.inf)
         while True:
             count = sum(acknowledged >= offset for acknowledged in self.node.replicas.values())
             if count >= integer(wanted) or now_ms() >= deadline or self.reader.at_eof():

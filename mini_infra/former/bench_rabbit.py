@@ -29,6 +29,7 @@ def rate_line(results: Results, row: Row) -> str:
 
 
 def other_line(results: Results, row: Row, text: str, figure: str, unit: str, most: float | None) -> str:
-    found, aims = printer.of_row(results.figures, NAMES, row.key), [] if most is None else [printer.Aim(figure, most)]
+    found = printer.of_row(results.figures, NAMES, row.key)
+    aims = [] if most is None else [printer.Aim(figure, most)]
     line = printer.medians(found, figure) | printer.judged(found, *aims)
     return "".join(printer.table("", {f"{text}, in {unit}": line})[-1:])

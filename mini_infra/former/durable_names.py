@@ -20,7 +20,8 @@ def whole_length(disk: Disk, path: str, scan: Callable[[bytes], int], *, record_
     """
     file = disk.open(path)
     try:
-        whole, held = start, b""
+        whole = start
+        held = b""
         while data := file.pread(max(CHUNK, len(held)), whole + len(held)):
             held += data
             known = scan(held)

@@ -29,7 +29,9 @@ AHEAD_MS, QUESTION = 0, 1
 """The two numbers in the file.  Each has 64 bits, which a processor writes in one step."""
 FILE_BYTES = 16
 AHEAD_MAX = timedelta(days=36525)
-DEADLINE_S, POLL_S, SIGNAL_AGAIN_S = 60.0, 0.0005, 0.05
+DEADLINE_S = 60.0
+POLL_S = 0.0005
+SIGNAL_AGAIN_S = 0.05
 ROUNDS_MAX = 20
 """A step asks the nodes of a cluster at most this often, because their clients may never let them rest."""
 MILLISECOND = timedelta(milliseconds=1)

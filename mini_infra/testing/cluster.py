@@ -41,7 +41,9 @@ class Cluster(ABC, Generic[Node]):
     def __init__(
         self, size: int | None = None, settings: Settings | None = None, *, link: bool = False, real: bool = False
     ) -> None:
-        self.size, self.settings, self.has_link = size, dict(settings or {}), link
+        self.size = size
+        self.settings = dict(settings or {})
+        self.has_link = link
         self.nodes: list[Node] = []
         self._waiting: list[Node] = []  # they were started without a majority
         self._owner = self.kind(real=real)  # it never runs, and lends its launcher and its network to the nodes
@@ -91,7 +93,8 @@ class Cluster(ABC, Generic[Node]):
             node._release_ports()
 
         # Place all nodes, because each must be told where it dials the others.
-        self.nodes, self._waiting = self._new_nodes(size), []
+        self.nodes = self._new_nodes(size)
+        self._waiting = []
         if len({node.port for node in self.nodes}) < len(self.nodes):
             raise ValueError(f"the settings of a {self.name} cluster cannot name a port, because all nodes get them")
         self._owner._ask_network("clear", not self.real)
@@ -204,7 +207,8 @@ class Cluster(ABC, Generic[Node]):
 
     def _wait_for(self, started: Sequence[Node]) -> None:
         """Wait until the nodes that can accept clients do so.  Raises ServerError if one ends or takes too long."""
-        sides, awake = self._owner._ask_network("sides"), [node for node in self.nodes if node._ask("is_awake")]
+        sides = self._owner._ask_network("sides")
+        awake = [node for node in self.nodes if node._ask("is_awake")]
         for node in [*started, *(each for each in self._waiting if each in awake and each not in started)]:
             reached = sum(sides.get(other.name) == sides.get(node.name) for other in awake)
             self._waiting = [each for each in self._waiting if each is not node]

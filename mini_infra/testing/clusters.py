@@ -16,7 +16,9 @@ from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit
 class KafkaCluster(Cluster[Kafka]):
     """Brokers that are also controllers.  A partition has three replicas, and acks=all needs two of them."""
 
-    kind, name, usual_size = Kafka, "kafka", 3
+    kind = Kafka
+    name = "kafka"
+    usual_size = 3
     _needs_majority = True
 
     @property
@@ -59,7 +61,8 @@ class KafkaCluster(Cluster[Kafka]):
         return {"port": node._own_port(), "port+1": node._port("controller")}
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
-        lab, size = our_module("lab.processes.kafka_nodes"), len(self.nodes)
+        lab = our_module("lab.processes.kafka_nodes")
+        size = len(self.nodes)
         settings = lab.properties_of(0, number, size, self.nodes[number - 1].folder) | lab.dialling(number, size, dial)
         del settings["listeners"]  # the lab's are on neighbouring ports
         dialled = [f"{name}={settings.pop(name)}" for name in list(settings) if name.startswith("mini.dial.")]
@@ -77,7 +80,9 @@ class KafkaCluster(Cluster[Kafka]):
 class KeyValueCluster(Cluster[KeyValueStore]):
     """Nodes of kvstore on one ring.  Each key is on three of them, and any node takes any request."""
 
-    kind, name, usual_size = KeyValueStore, "kv", 5
+    kind = KeyValueStore
+    name = "kv"
+    usual_size = 5
 
     def owners_of(self, bucket: str, key: str) -> list[KeyValueStore]:
         """Return the nodes that own a key, dead or alive, in the order of the ring.  Raises ServerError."""
@@ -88,7 +93,8 @@ class KeyValueCluster(Cluster[KeyValueStore]):
         return self._find([node["name"] for node in self._locate(bucket, key)["nodes"] if node["answers"]])[0]
 
     def _locate(self, bucket: str, key: str) -> Any:
-        locate, addresses = our_module("lab.status.kv").locate, [node.address for node in self.nodes]
+        locate = our_module("lab.status.kv").locate
+        addresses = [node.address for node in self.nodes]
         return self._until(lambda: locate(addresses, bucket, key), "no node answers")
 
     def _ports_of(self, node: KeyValueStore) -> dict[str, int]:
@@ -113,7 +119,8 @@ class RabbitNode(Rabbit):
 
     def _wait_ready(self) -> None:
         super()._wait_ready()
-        answers, deadline = our_module("lab.processes.rabbit").rabbit_answers, time.monotonic() + DEADLINE_S
+        answers = our_module("lab.processes.rabbit").rabbit_answers
+        deadline = time.monotonic() + DEADLINE_S
         while not answers(self._own_port()):
             if not self.pid or time.monotonic() > deadline:
                 raise ServerError("\n".join([f"{self.name} has joined no majority", *self.log.splitlines()[-10:]]))
@@ -123,7 +130,9 @@ class RabbitNode(Rabbit):
 class RabbitCluster(ClusterWithClock[RabbitNode]):
     """Three or five nodes of minirabbit.  Each has its own `url` and `management_url`, and serves all queues."""
 
-    kind, name, usual_size = RabbitNode, "rabbit", 3
+    kind = RabbitNode
+    name = "rabbit"
+    usual_size = 3
     _needs_majority = True
 
     def reset(self) -> None:

@@ -56,7 +56,8 @@ def _redis(process: Any) -> Any:
     from miniredis.server import Server
     from serving.clock import SystemClock
 
-    disk, settings = RealDisk(), process.settings
+    disk = RealDisk()
+    settings = process.settings
     settings.appendonly = False  # nothing restarts this server
     snapshotter = StepSnapshotter(disk, asyncio.get_running_loop().call_later)
     return Server(

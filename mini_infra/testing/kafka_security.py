@@ -18,7 +18,8 @@ from mini_infra.testing.server import ServerError, Settings
 PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 SCRAM = "scram.ScramLoginModule"
 MODULES = {"PLAIN": "plain.PlainLoginModule", "SCRAM-SHA-256": SCRAM, "SCRAM-SHA-512": SCRAM}
-USER, PASSWORD = "mini", "mini-secret"
+USER = "mini"
+PASSWORD = "mini-secret"
 _SECRET = os.urandom(32).hex()
 
 
@@ -116,11 +117,9 @@ def certificates() -> tuple[str, str]:
         from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
     except ImportError:
         raise ServerError("making certificates needs a library: pip install cryptography") from None
-    signer, key, now = (
-        ec.generate_private_key(ec.SECP256R1()),
-        ec.generate_private_key(ec.SECP256R1()),
-        datetime.now(UTC),
-    )
+    signer = ec.generate_private_key(ec.SECP256R1())
+    key = ec.generate_private_key(ec.SECP256R1())
+    now = datetime.now(UTC)
 
     def signed(name: str, public: ec.EllipticCurvePublicKey, *extensions: x509.ExtensionType) -> bytes:
         issuer, subject = (x509.Name.from_rfc4514_string(f"CN={each}") for each in ("mini test authority", name))
@@ -134,7 +133,8 @@ def certificates() -> tuple[str, str]:
 
     only_signs_certificates = x509.KeyUsage(False, False, False, False, False, True, False, False, False)
     hosts = [x509.DNSName("localhost"), x509.IPAddress(ip_address("127.0.0.1")), x509.IPAddress(ip_address("::1"))]
-    authority, own = Path(_folder().name, "authority.pem"), Path(_folder().name, "localhost.pem")
+    authority = Path(_folder().name, "authority.pem")
+    own = Path(_folder().name, "localhost.pem")
     authority.write_bytes(
         signed("mini test authority", signer.public_key(), x509.BasicConstraints(True, 0), only_signs_certificates)
     )

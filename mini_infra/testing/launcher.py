@@ -48,7 +48,8 @@ class Launcher:
     deadline_s = DEADLINE_S
 
     def __init__(self, main: Callable[[list[str]], int], root: Path) -> None:
-        self._main, self._root = main, root
+        self._main = main
+        self._root = root
         self._pid: int | None = None
         self._lifeline: Lifeline | None = None
         self._paused = False
@@ -77,13 +78,15 @@ class Launcher:
         ready.unlink(missing_ok=True)
         (self._root / "started").unlink(missing_ok=True)
         self._lifeline = Lifeline(signal.SIGKILL)
-        self._pid, self._paused = fork(self._root / "log", self._lifeline), False
+        self._pid = fork(self._root / "log", self._lifeline)
+        self._paused = False
         if not self._pid:
             self._be_the_server([*arguments, "--ready-file", str(ready)])
 
     def wait_ready(self) -> None:
         """Wait until the server accepts clients, or lacks nothing but its peers.  Raises OSError."""
-        ready, started = self._root / "ready", self._root / "started"
+        ready = self._root / "ready"
+        started = self._root / "started"
         self._wait_for(lambda: ready.exists() or started.exists())
         if not (started.exists() and self.survives_a_moment()) and not ready.exists():
             too_late = f" within {self.deadline_s:g} s" if self.pid() else ""
@@ -92,7 +95,8 @@ class Launcher:
 
     def survives_a_moment(self) -> bool:
         """Wait until the server is ready, but PEERS_PATIENCE_S at most, and return whether it still runs."""
-        ready, deadline = self._root / "ready", time.monotonic() + PEERS_PATIENCE_S
+        ready = self._root / "ready"
+        deadline = time.monotonic() + PEERS_PATIENCE_S
         self._wait_for(lambda: ready.exists() or time.monotonic() > deadline)
         return bool(self.pid())
 

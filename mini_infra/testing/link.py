@@ -19,7 +19,8 @@ class Link:
     """The faults of one server's link to its clients.  A delay or a cut lasts until `heal`, also across restarts."""
 
     def __init__(self, node: str, ask: Callable[..., object]) -> None:
-        self._node, self._ask = node, ask
+        self._node = node
+        self._ask = ask
 
     def slow(self, delay_ms: float) -> None:
         """Delay all bytes in each direction, so that a response comes twice that much later.  Raises ValueError."""

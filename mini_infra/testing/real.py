@@ -51,7 +51,8 @@ def become_kafka(settings: Pairs) -> NoReturn:
     given = dict(settings)
     if "log.dirs" not in given:
         sys.exit(f"log.dirs cannot name {given['log.dir']}, which has a comma; choose another TMPDIR")
-    data, node_id = Path(given["log.dirs"].partition(",")[0]), int(given.get("node.id", 1))
+    data = Path(given["log.dirs"].partition(",")[0])
+    node_id = int(given.get("node.id", 1))
     controller = given["listeners"].partition("CONTROLLER://")[2].partition(",")[0]
     properties = kafka.server_properties(node_id, 0, 0, f"{node_id}@{controller}", data, size=1) | kafka.SMALL
     del properties["advertised.listeners"]
@@ -66,7 +67,8 @@ def become_kafka(settings: Pairs) -> NoReturn:
 
 def become_rabbit(settings: Pairs) -> NoReturn:
     given = dict(settings)
-    data, address = given.pop("dir"), given.pop("listeners.tcp.default")
+    data = given.pop("dir")
+    address = given.pop("listeners.tcp.default")
     given["listeners.tcp.1"] = f"127.0.0.1:{given.pop('port')}" if "port" in given else address
     given.setdefault("management.tcp.port", given.pop("management-port"))
     given.pop("default_delivery_limit", None)  # RabbitMQ has no such setting: version 4 has the limit 20 by itself
@@ -108,9 +110,11 @@ def run(engine: Engine, arguments: list[str]) -> NoReturn:
     """Turn this process into `engine`.  `arguments` are its `host:port`, and then pairs of `--name` and value."""
     address, *words, _, ready_file = arguments
     host, _, port = address.replace("[", "").replace("]", "").rpartition(":")
+
     # If the settings name a port that is taken, this raises OSError.  The watcher would take that server for ours.
     socket.create_server((host, int(port)), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
     settings = [(name[2:], value) for name, value in zip(words[::2], words[1::2], strict=True)]
+
     # The watcher is a grandchild, because an engine would be surprised by a child that it has not started.
     if child := os.fork():
         os.waitpid(child, 0)

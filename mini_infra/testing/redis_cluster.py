@@ -13,7 +13,9 @@ class RedisCluster(ReplicatedRedis[Redis]):
     By default, a master has one replica if there are at least six nodes, and otherwise none.
     """
 
-    kind, name, usual_size = Redis, "redis-cluster", 6
+    kind = Redis
+    name = "redis-cluster"
+    usual_size = 6
 
     def __init__(
         self, size: int | None = None, settings: Settings | None = None, *, replicas: int | None = None, **options: bool
@@ -47,7 +49,8 @@ class RedisCluster(ReplicatedRedis[Redis]):
         slot = our_module("miniredis.keyspace.slots").key_slot(key.encode() if isinstance(key, str) else key)
 
         def master() -> Redis | None:
-            sides, rows = self._owner._ask_network("sides"), self._rows()
+            sides = self._owner._ask_network("sides")
+            rows = self._rows()
             for node, row in rows.items():
                 its_side = [rows[other] for other in rows if sides.get(other.name) == sides.get(node.name)]
                 masters = {each["id"] for each in row["view"].values() if each["slots"]}
@@ -71,7 +74,8 @@ class RedisCluster(ReplicatedRedis[Redis]):
         return {"port": node._own_port(), "bus": node._port("bus")}
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
-        node, dials = self.nodes[number - 1], []
+        node = self.nodes[number - 1]
+        dials = []
         for other_number, other in enumerate(self.nodes, 1):
             if other is not node and not self.real:
                 ports = {"port": other.port, "bus": other._port("bus")}

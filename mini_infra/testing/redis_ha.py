@@ -27,7 +27,8 @@ class Node(Redis):
 class Sentinel(Node):
     """A sentinel.  It listens and logs in as a Redis does, and stores no data."""
 
-    package, file_name = "miniredis.sentinel", "sentinel.conf"
+    package = "miniredis.sentinel"
+    file_name = "sentinel.conf"
 
     def _defaults(self) -> Settings:
         return {"bind": self.host, "port": self._port("clients"), "dir": self.folder}
@@ -53,7 +54,8 @@ class ReplicatedRedis(ClusterWithClock[AnyRedis]):
     def _move_clock(self, jump_ms: int) -> None:
         """Only a master removes expired keys.  So wait until the replicas that it reaches have its removals."""
         super()._move_clock(jump_ms)
-        sides, read = self._owner._ask_network("sides"), our_module("lab.status.redis_ha").read
+        sides = self._owner._ask_network("sides")
+        read = our_module("lab.status.redis_ha").read
         side_of = {node.address: sides.get(node.name) for node in self._timed_nodes() if node._ask("is_awake")}
 
         def rows() -> list[dict[str, Any]]:
@@ -76,7 +78,9 @@ class RedisWithSentinels(ReplicatedRedis[Node]):
     The servers get all `settings`.  The sentinels get only `requirepass`.
     """
 
-    kind, name, usual_size = Node, "redis-ha", 3
+    kind = Node
+    name = "redis-ha"
+    usual_size = 3
     master_name = "mymaster"
 
     def __init__(self, size: int | None = None, settings: Settings | None = None, **options: bool) -> None:
@@ -95,7 +99,8 @@ class RedisWithSentinels(ReplicatedRedis[Node]):
         """
 
         def master() -> Node | None:
-            sides, rows = self._owner._ask_network("sides"), self._rows()
+            sides = self._owner._ask_network("sides")
+            rows = self._rows()
             for node, row in rows.items():
                 its_side = [rows[other] for other in rows if sides.get(other.name) == sides.get(node.name)]
                 votes = sum(each["role"] == "sentinel" and each["master"] == node.address for each in its_side)
@@ -123,7 +128,8 @@ class RedisWithSentinels(ReplicatedRedis[Node]):
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         """Also write the node's file.  What a failover changes must be there, because an argument would win over it."""
-        node, lab = self.nodes[number - 1], our_module("lab.processes.redis_ha")
+        node = self.nodes[number - 1]
+        lab = our_module("lab.processes.redis_ha")
         ports = [each.port for each in self.nodes if not isinstance(each, Sentinel)]
         password = json.dumps(self._password, ensure_ascii=False)
         if isinstance(node, Sentinel):

@@ -28,9 +28,11 @@ class Remote:
     """The test's end of the pipes.  `program` is a file in this folder; it gets the test's pid and `arguments`."""
 
     def __init__(self, program: str, *arguments: str) -> None:
-        self._program, self._arguments = Path(__file__).parent / program, arguments
+        self._program = Path(__file__).parent / program
+        self._arguments = arguments
         self._process: subprocess.Popen[bytes] | None = None
-        self._numbers, self._lock = itertools.count(), threading.Lock()
+        self._numbers = itertools.count()
+        self._lock = threading.Lock()
 
     @property
     def is_open(self) -> bool:

@@ -46,13 +46,15 @@ class Server(ABC):
     _how_to_link = "pass link=True"  # the fixtures have other advice
 
     def __init__(self, settings: Settings | None = None, *, link: bool = False, real: bool = False) -> None:
-        self.settings, self.has_link = dict(settings or {}), link
+        self.settings = dict(settings or {})
+        self.has_link = link
         self.real = real and bool(self.engine)
         self.name = self.engine if self.real else self.package
         self._reserved: dict[str, int] = {}
         self._holding: list[socket.socket] = []
         program = ("real.py", self.package) if self.real else ("launcher.py", self.package, *self.preloaded)
-        self._launcher, self._network = Remote(*program), Remote("network.py")
+        self._launcher = Remote(*program)
+        self._network = Remote("network.py")
         self._supervisor: Remote | None = None  # during a chaos test, it holds the relay for clients
         self._is_in_cluster = False
         self._wait_after_restart: Callable[[], None] = self._wait_ready  # a cluster replaces this

@@ -220,7 +220,8 @@ class RateLimiter(ServerWithClock):
         return {"port": self._port("clients")}
 
     def _arguments(self) -> list[str]:
-        path, example = self.folder / "rules.toml", PARTS / "ratelimit" / "example.toml"
+        path = self.folder / "rules.toml"
+        example = PARTS / "ratelimit" / "example.toml"
         path.write_bytes(example.read_bytes() if self.rules is None else self.rules.encode())
         return [str(path), *super()._arguments()]
 

@@ -256,6 +256,7 @@ async def describe_group(cluster: Cluster, group: str) -> Group:
             _raise_for_group(cluster, group, found.error_code)
         if found.group_state != "Dead":
             return found
+
         # It is no classic group, so it may be one of the consumer protocol.
         try:
             [newer] = (await cluster.ask_coordinator(group, ConsumerGroupDescribeRequest(group_ids=[group]))).groups
@@ -319,8 +320,10 @@ async def committed_offsets(
 ) -> dict[TopicPartition, Committed]:
     """Return a group's committed offsets, by default all.  Partitions without one are left out.  Raises KafkaError."""
     wanted = None if places is None else by_topic(places)
+
     # Versions before 8 ask about one group, and later ones about a list.  Fill in both forms.
-    Old, New = OffsetFetchRequest.Topic, OffsetFetchRequest.Group
+    Old = OffsetFetchRequest.Topic
+    New = OffsetFetchRequest.Group
     topics = None if wanted is None else [Old(name=name, partition_indexes=parts) for name, parts in wanted.items()]
     asked = (
         None if wanted is None else [New.Topic(name=name, partition_indexes=parts) for name, parts in wanted.items()]

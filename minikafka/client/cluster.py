@@ -36,7 +36,8 @@ from minikafka.wire.messages.metadata import MetadataRequest, MetadataResponse
 T = TypeVar("T")
 Address = tuple[str, int]
 
-PAUSE_S, PAUSE_MAX_S = 0.1, 1.0
+PAUSE_S = 0.1
+PAUSE_MAX_S = 1.0
 GROUP = 0
 
 DATA, COORDINATION = "data", "coordination"
@@ -129,7 +130,8 @@ class Cluster:
 
     def close(self) -> None:
         """Close all connections."""
-        connections, self._connections = self._connections, {}
+        connections = self._connections
+        self._connections = {}
         for connection in connections.values():
             connection.close()
 
@@ -318,10 +320,12 @@ class Pauses:
     """Pauses between attempts.  They double up to a second, and vary by 20% so that clients do not retry together."""
 
     def __init__(self, random: Random) -> None:
-        self._random, self._pause_s = random, PAUSE_S
+        self._random = random
+        self._pause_s = PAUSE_S
 
     def next_s(self) -> float:
-        pause_s, self._pause_s = self._pause_s, min(2 * self._pause_s, PAUSE_MAX_S)
+        pause_s = self._pause_s
+        self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
         return pause_s * self._random.uniform(0.8, 1.2)
 
 

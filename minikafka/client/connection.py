@@ -48,7 +48,8 @@ class ClientConnection(PeerLink):
         """Return the newest version that both sides know.  Raises KafkaError(UNSUPPORTED_VERSION)."""
         ours = api.request.__versions__ if api.offered == NEVER else api.offered
         first, last = self.versions.get(api.key, (1, 0))
-        lowest, highest = max(first, api.request.__versions__.first), min(last, NEWEST.get(api.name, ours.last or 0))
+        lowest = max(first, api.request.__versions__.first)
+        highest = min(last, NEWEST.get(api.name, ours.last or 0))
         if lowest > highest:
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, f"the broker supports none of our versions of {api.name}")
         return highest

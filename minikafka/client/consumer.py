@@ -149,7 +149,8 @@ class Consumer:
         while True:
             self._arrived.clear()
             if self._failure is not None:
-                failure, self._failure = self._failure, None
+                failure = self._failure
+                self._failure = None
                 raise failure
             self._unpack(max_records)
             next_try = self._fetch_more()
@@ -249,7 +250,8 @@ class Consumer:
         )
 
     def _buffer_fetched(self, fetched: Fetched) -> None:
-        partition, data = fetched.place, fetched.data
+        partition = fetched.place
+        data = fetched.data
         self._pauses.pop(partition, None)
         if self.positions.get(partition) != fetched.offset:
             return
@@ -262,7 +264,8 @@ class Consumer:
     async def _recover(
         self, failed: Mapping[TopicPartition, KafkaError], offsets: Mapping[TopicPartition, int]
     ) -> None:
-        stale, gone = [], []
+        stale = []
+        gone = []
         for partition, error in failed.items():
             if self.positions.get(partition) != offsets[partition]:
                 continue
@@ -327,7 +330,8 @@ def place_of(record: Consumed) -> TopicPartition:
 
 def records_of(fetched: Fetched, read_committed: bool) -> Iterator[Consumed]:
     """Yield the records at and after the requested offset.  Raises BadBatch."""
-    data, (topic, partition) = fetched.data.records, fetched.place
+    data = fetched.data.records
+    (topic, partition) = fetched.place
     assert data is not None
     begun = deque(sorted(fetched.data.aborted_transactions or [], key=lambda each: each.first_offset))
     aborted: set[int] = set()  # the producers whose current transaction is aborted

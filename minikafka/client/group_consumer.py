@@ -117,6 +117,7 @@ class GroupConsumer(Consumer):
         assignment = await member.join()
         known = await admin.committed_offsets(self.cluster, member.group, assignment) if assignment else {}
         committed = {partition: known[partition].offset for partition in assignment if partition in known}
+
         # A partition without a committed offset begins where the setting `reset` says.
         reset = self.settings.reset
         if reset is None and (lost := [partition for partition in assignment if partition not in committed]):

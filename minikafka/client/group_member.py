@@ -72,7 +72,9 @@ class GroupMember:
     def __init__(
         self, cluster: Cluster, group: str, topics: Sequence[str], settings: MemberSettings | None = None
     ) -> None:
-        self.cluster, self.group, self.topics = cluster, group, sorted(topics)
+        self.cluster = cluster
+        self.group = group
+        self.topics = sorted(topics)
         self.settings = settings or MemberSettings()
         self.member_id = ""
         self.generation = -1
@@ -205,7 +207,9 @@ class GroupMember:
         raise_for(code)
 
     def _forget(self) -> None:
-        self.member_id, self.generation, self.must_join = "", -1, True
+        self.member_id = ""
+        self.generation = -1
+        self.must_join = True
 
 
 def encode_share(share: Sequence[TopicPartition]) -> bytes:

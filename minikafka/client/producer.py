@@ -117,7 +117,8 @@ class Producer:
     """A producer.  Use it as `async with Producer(cluster, clock, settings) as producer`; a normal exit flushes."""
 
     def __init__(self, cluster: Cluster, clock: Clock, settings: ProducerSettings | None = None) -> None:
-        self.cluster, self.clock = cluster, clock
+        self.cluster = cluster
+        self.clock = clock
         self.settings = settings or ProducerSettings()
         self._partitioner = Partitioner(cluster.random)
         self._queues: dict[TopicPartition, Queue] = {}
@@ -180,6 +181,7 @@ class Producer:
     def _append(self, partition: TopicPartition, record: Record, size: int) -> Promise:
         queue = self._queues.setdefault(partition, Queue())
         batch = queue.batches[-1] if queue.batches else None
+
         # Begin a new batch if there is none, if the last one was sent already, or if the record does not fit in it.
         if batch is None or batch.bytes or (batch.records and batch.size + size > self.settings.batch_bytes):
             if batch is not None and not batch.bytes:
@@ -273,7 +275,8 @@ class Producer:
             self._build(queue, batch)
             if request and size + len(batch.bytes) > self.settings.request_bytes:
                 yield request
-                request, size = [], 0
+                request = []
+                size = 0
             request.append((partition, batch))
             size += len(batch.bytes)
         if request:
@@ -285,8 +288,10 @@ class Producer:
         producer_id, epoch = self._identity or (-1, -1)
         if self._identity is not None:
             if queue.producer_id != producer_id:
-                queue.producer_id, queue.sequence = producer_id, 0
-            batch.sequence, batch.producer_id = queue.sequence, producer_id
+                queue.producer_id = producer_id
+                queue.sequence = 0
+            batch.sequence = queue.sequence
+            batch.producer_id = producer_id
             queue.sequence = (queue.sequence + len(batch.records)) & SEQUENCE_MASK
         batch.bytes = build_batch(
             batch.records,

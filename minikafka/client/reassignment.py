@@ -26,7 +26,8 @@ from minikafka.wire.messages.topics import (
 )
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
-SENDERS, RECEIVERS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+SENDERS = "leader.replication.throttled.replicas"
+RECEIVERS = "follower.replication.throttled.replicas"
 ALL_BROKERS = ""
 SIZES_PATIENCE_S = 2.0
 

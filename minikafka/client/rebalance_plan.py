@@ -73,7 +73,8 @@ def first_choice(place: TopicPartition, old: Sequence[int], count: int, racks: R
         raise CannotPlan(
             f"{place[0]}-{place[1]} needs {count} replicas, but there are only {len(racks)} brokers for them"
         )
-    others, chosen = sorted(racks, key=order_of(old)), set[int]()
+    others = sorted(racks, key=order_of(old))
+    chosen = set[int]()
     while len(chosen) < count:
         used = {racks[each] for each in chosen}
         broker = next((each for each in others if racks[each] not in used), others[0])
@@ -171,7 +172,8 @@ class Spread:
     def _steps(self, group: Sequence[TopicPartition]) -> Iterator[Chain]:
         """Yield each way in which one broker can give a partition of the group to another."""
         for number, place in enumerate(group):
-            held, old = self.now[place], self.before[place]
+            held = self.now[place]
+            old = self.before[place]
             worth = dict.fromkeys(old, COPY) | {old[0]: COPY + 1}
             for source, target in product(sorted(held), self.brokers):
                 if target not in held and self.allows(place, source, target):

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka")
 
-FOLLOWERS_S, CONTROLLED_SHUTDOWN_S, LEADERS_S = 4.0, 10.0, 2.0
+FOLLOWERS_S = 4.0
+CONTROLLED_SHUTDOWN_S = 10.0
+LEADERS_S = 2.0
 LOOK_S = 0.02
 
 
@@ -41,7 +43,8 @@ async def hand_over(broker: Broker) -> None:
 
 async def move_leaderships(broker: Broker) -> None:
     """Ask for a controlled shutdown, and wait for it as long as a controller answers."""
-    lifecycle, channel = broker.lifecycle, broker.lifecycle.channel
+    lifecycle = broker.lifecycle
+    channel = broker.lifecycle.channel
     lifecycle.wants_shut_down = True
     channel.on_no_majority = lifecycle.standing.changed.set  # the controllers may be stopping, too
     silence_s = broker.settings.broker_session_timeout_ms / 1000

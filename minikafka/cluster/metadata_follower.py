@@ -23,7 +23,8 @@ from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.metadata_log import MetadataFetchRequest, MetadataFetchResponse
 
-WAIT_MS, WAIT_MARGIN_S = 500, 1.0
+WAIT_MS = 500
+WAIT_MARGIN_S = 1.0
 CATCH_UP_WAIT_MS = 100
 ANSWER_S = 30  # the timeout of a request to the controller
 MAX_BYTES = 8 * 1024 * 1024

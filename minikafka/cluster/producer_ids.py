@@ -40,7 +40,8 @@ class ProducerIds:
         if self._next >= self._end:
             self.prefetch()
             return None
-        taken, self._next = self._next, self._next + 1
+        taken = self._next
+        self._next = self._next + 1
         if self._next >= self._ask_at and self._ahead is None:
             self.prefetch()
         return taken

@@ -63,7 +63,9 @@ def keyed_records(batch: Batch, payload: bytes) -> list[Keyed]:
     A cleaning spends most of its time here.  So varints of the usual sizes are decoded in place, without a call: the
     lowest bit of the first byte is the sign, and the highest bit of a byte says that another follows.
     """
-    found, start, base_offset = [], 0, batch.base_offset
+    found = []
+    start = 0
+    base_offset = batch.base_offset
     try:
         for _ in range(batch.record_count):
             low, high = payload[start], payload[start + 1]
@@ -103,7 +105,9 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | No
     The horizon takes the place of the base timestamp, so the timestamp delta of each record is written again.
     """
     base_ms = batch.base_timestamp if horizon_ms is None else horizon_ms
-    records, newest_ms, view = bytearray(), -1, memoryview(payload)
+    records = bytearray()
+    newest_ms = -1
+    view = memoryview(payload)
     for start, end in kept:
         body = start + 1
         while payload[body - 1] > 0x7F:  # skip the length
@@ -111,7 +115,8 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | No
         if (first := payload[body + 1]) & 0x81:
             delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
         else:  # the usual delta has one byte
-            delta_ms, rest = first >> 1, body + 2
+            delta_ms = first >> 1
+            rest = body + 2
         timestamp_ms = batch.base_timestamp + delta_ms
         if timestamp_ms > newest_ms:
             newest_ms = timestamp_ms

@@ -28,7 +28,8 @@ SYNC_EVERY_S = 0.05
 
 async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
     """Do `job` in a new process, and return its result.  Raises OSError, BadBatch, CompressionError."""
-    pipe, environment = asyncio.subprocess.PIPE, os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    pipe = asyncio.subprocess.PIPE
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     child = await asyncio.create_subprocess_exec(
         sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, env=environment
     )

@@ -54,7 +54,9 @@ CleanApart = Callable[[Job, float], Awaitable[Cleaned]]
 
 async def clean_in_slices(disk: Disk, job: Job, bytes_per_second: float, slice_bytes: int | None = None) -> Cleaned:
     """Do a job on the running loop, with a pause after each slice.  Raises OSError, BadBatch, CompressionError."""
-    cleaning, handled, turns = Cleaning(disk, job), 0, Turns()
+    cleaning = Cleaning(disk, job)
+    handled = 0
+    turns = Turns()
     with closing(cleaning.steps()) as steps:
         for size in steps:
             handled += size
@@ -80,7 +82,8 @@ class Cleaner:
             await asyncio.sleep(max(broker.effective().broker_value("log.cleaner.backoff.ms"), PAUSE_MS_MIN) / 1000)
             if not has_transactions(broker.image):
                 continue
-            turns, setting = Turns(), broker.effective().broker_value
+            turns = Turns()
+            setting = broker.effective().broker_value
             limits = setting("log.cleaner.dedupe.buffer.size"), setting("log.cleaner.io.max.bytes.per.second")
             for partition in list(broker.partitions.values()):
                 if self._may_clean(partition.log):
@@ -94,7 +97,8 @@ class Cleaner:
 
     async def _clean_if_due(self, partition: Partition, map_bytes_max: int, bytes_per_second: float) -> None:
         """Clean a log if that is due.  A failure before the swap, such as a full disk, leaves the log as it was."""
-        log, now_ms = partition.log, self.broker.wall_ms()
+        log = partition.log
+        now_ms = self.broker.wall_ms()
         try:
             log.remove_doomed(now_ms)
             log.roll_if_due(now_ms)
@@ -125,7 +129,8 @@ class Cleaner:
 
     async def _clean(self, partition: Partition, job: Job, bytes_per_second: float) -> None:
         log = partition.log
-        truncations, oldest = log.mark().truncations, log.segments[0].base_offset
+        truncations = log.mark().truncations
+        oldest = log.segments[0].base_offset
 
         def is_unchanged() -> bool:
             same_ends = log.mark().truncations == truncations and log.segments[0].base_offset == oldest

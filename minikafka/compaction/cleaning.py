@@ -53,7 +53,8 @@ class Cleaning:
     """Does `job` on `disk`.  When `steps` is exhausted, `result` says what was done."""
 
     def __init__(self, disk: Disk, job: Job) -> None:
-        self.disk, self.job = disk, job
+        self.disk = disk
+        self.job = job
         self.result = Cleaned(job.first_dirty_offset)
         self._newest: dict[bytes, int] = {}  # key -> offset
         self._newest_offsets: list[int] = []  # the same offsets, sorted
@@ -90,7 +91,8 @@ class Cleaning:
 
     def _map_keys(self) -> Iterator[int]:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
-        job, map_bytes = self.job, 0
+        job = self.job
+        map_bytes = 0
         for batch, data in self._batches([each for each in job.sources if each.end_offset > job.first_dirty_offset]):
             if map_bytes > job.map_bytes_max:
                 self.result.end_offset = batch.base_offset
@@ -104,7 +106,8 @@ class Cleaning:
         """Enter the records of a dirty batch into the map, and return by how many bytes the map has grown."""
         if not records:
             return 0
-        newest, known = self._newest, len(self._newest)
+        newest = self._newest
+        known = len(self._newest)
         keys, offsets, tombstones, starts, ends = zip(*records, strict=True)
         newest.update(zip(keys, offsets, strict=True))
         if not any(tombstones):
@@ -156,7 +159,8 @@ class Cleaning:
         if batch.is_transactional:
             self._need_marker.add(batch.producer_id)
         kept: list[Span] = []
-        payload, has_tombstone = b"", False
+        payload = b""
+        has_tombstone = False
         if batch.base_offset in self._positions:  # the fast path
             kept = self._newest_spans(batch)
             payload = payload_of(batch, data) if kept else b""
@@ -175,8 +179,10 @@ class Cleaning:
 
         Returns the spans of these records in `payload`, and whether the batch needs a delete horizon for a tombstone.
         """
-        newest, expired = self._newest, self._has_expired(batch)
-        kept, has_tombstone = [], False
+        newest = self._newest
+        expired = self._has_expired(batch)
+        kept = []
+        has_tombstone = False
         for key, offset, is_tombstone, start, end in keyed_records(batch, payload):
             if offset >= newest.get(key, -1) and not (is_tombstone and expired):
                 kept.append((start, end))
@@ -223,7 +229,9 @@ class Cleaning:
 
     def _newest_spans(self, batch: Batch) -> list[Span]:
         """Return the spans of the records of a plain batch that are the newest of their keys."""
-        newest, base, positions = self._newest_offsets, batch.base_offset, self._positions[batch.base_offset]
+        newest = self._newest_offsets
+        base = batch.base_offset
+        positions = self._positions[batch.base_offset]
         offsets = newest[bisect_left(newest, base) : bisect_right(newest, batch.last_offset)]
         # An offset can occur twice if a faulty producer has numbered a record beyond its own batch.
         return [(positions[offset - base], positions[offset - base + 1]) for offset in dict.fromkeys(offsets)]

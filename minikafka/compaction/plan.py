@@ -76,7 +76,9 @@ def plan(log: PartitionLog, now_ms: int, map_bytes_max: int, may_expire: bool = 
 
 def cleanable(log: PartitionLog, now_ms: int) -> list[Source]:
     """Return the oldest segments, up to the first one that may not be cleaned yet."""
-    sources, stable_offset, lag_ms = [], log.last_stable_offset, log.settings.min_compaction_lag_ms
+    sources = []
+    stable_offset = log.last_stable_offset
+    lag_ms = log.settings.min_compaction_lag_ms
     for segment, following in pairwise(log.segments):
         if following.base_offset > stable_offset or (lag_ms and segment.newest_ms > now_ms - lag_ms):
             break

@@ -36,7 +36,8 @@ async def make_durable(log: PartitionLog) -> None:
 
 def swap(log: PartitionLog, group: list[Source], now_ms: int) -> None:
     """Do steps 2 to 4 for the segment that was made from `group`.  Raises OSError."""
-    disk, base_offset = log.disk, group[0].base_offset
+    disk = log.disk
+    base_offset = group[0].base_offset
     paths = [join(log.folder, file_name(base_offset, kind)) for kind in (LOG, INDEX, TIME_INDEX, TRANSACTIONS)]
     if not disk.exists(paths[-1] + CLEANED):
         paths.pop()  # no aborted transaction is left

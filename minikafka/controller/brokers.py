@@ -84,6 +84,7 @@ def check_registration(
 ) -> None:
     """Raise KafkaError if this broker may not register."""
     image = state.image
+
     # The broker must belong to this cluster, and no other live process may hold its id.
     if request.cluster_id != image.cluster_id:
         raise KafkaError(
@@ -102,6 +103,7 @@ def check_registration(
             "Another broker is registered with that broker id. If the broker was recently restarted this should "
             "self-resolve once the heartbeat manager expires the broker's session.",
         )
+
     # It needs at least one log directory, and each directory id must be unique in the cluster.
     if not request.log_dirs:
         raise KafkaError(ErrorCode.INVALID_REGISTRATION, "No directories specified in request")
@@ -113,6 +115,7 @@ def check_registration(
                 raise KafkaError(
                     ErrorCode.INVALID_REGISTRATION, f"Broker {other.id} is already registered with this directory"
                 )
+
     # It must support all finalized features.  Every version of the broker names its features, but a program that drives
     # the controller itself need not name any.
     supported = {each.name: (each.min_supported_version, each.max_supported_version) for each in request.features}

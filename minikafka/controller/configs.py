@@ -59,7 +59,8 @@ def incremental_alter_configs(state: ControllerState, request: IncrementalAlterC
     responses = []
     times = Counter((resource.resource_type, resource.resource_name) for resource in request.resources)
     for resource in request.resources:
-        code, message = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        message = None
         try:
             check_once(times[resource.resource_type, resource.resource_name])
             changes = [Change(config.name, config.config_operation, config.value) for config in resource.configs]
@@ -86,7 +87,8 @@ def alter_configs(state: ControllerState, request: AlterConfigsRequest, now_ms: 
     responses = []
     times = Counter((resource.resource_type, resource.resource_name) for resource in request.resources)
     for resource in request.resources:
-        code, message = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        message = None
         try:
             check_once(times[resource.resource_type, resource.resource_name])
             changes = [Change(config.name, Operation.SET, config.value) for config in resource.configs]

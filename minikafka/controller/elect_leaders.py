@@ -40,7 +40,8 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
         outcomes: list[PartitionResult] = []
         seen: set[int] = set()
         for index in indexes:
-            code, message = ErrorCode.NONE, None
+            code = ErrorCode.NONE
+            message = None
             try:
                 if index in seen:  # elected a moment ago
                     raise KafkaError(ErrorCode.ELECTION_NOT_NEEDED)
@@ -56,7 +57,8 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
 
 def unknown_election(request: ElectLeadersRequest) -> Decision:
     """Refuse a request with an unknown election type, both as a whole and for each partition."""
-    invalid, message = ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}"
+    invalid = ErrorCode.INVALID_REQUEST
+    message = f"Unknown election type {request.election_type}"
     results = [
         TopicResult(
             topic=topic.topic,

@@ -70,6 +70,7 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
     for replica in candidates:
         if replica != NO_LEADER and is_safe(replica):
             return Elected(replica, from_elr=not partition.isr)
+
     # Any other choice may lose committed records.
     if not partition.isr and not partition.elr and len(partition.last_known_elr) == 1:
         (last_leader,) = partition.last_known_elr

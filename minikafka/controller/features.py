@@ -106,7 +106,8 @@ def update_features(state: ControllerState, request: UpdateFeaturesRequest, now_
 
 def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureUpdate) -> int:
     """Return the level asked for, if every registered broker supports it.  Raises INVALID_UPDATE_VERSION."""
-    name, level = update.feature, update.max_version_level
+    name = update.feature
+    level = update.max_version_level
 
     def refused(reason: str) -> KafkaError:
         return KafkaError(
@@ -125,6 +126,7 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
         raise refused(
             f"Local controller {state.settings.node_id} only supports versions {known.minimum}-{known.maximum}"
         )
+
     # Every broker must support it too, even a fenced one, which may come back.
     for broker in state.image.brokers.values():
         if not broker.features:  # see `check_registration`
@@ -135,6 +137,7 @@ def checked_level(state: ControllerState, update: UpdateFeaturesRequest.FeatureU
             raise refused(f"Broker {broker.id} does not support this feature.")
         if not minimum <= level <= maximum:
             raise refused(f"Broker {broker.id} only supports versions {minimum}-{maximum}")
+
     # The direction must match the upgrade type, and a feature cannot be switched off again.
     current = state.image.features.get(name, 0)
     if level < current and update.upgrade_type == UPGRADE:

@@ -119,12 +119,14 @@ def check_proposal(
         raise KafkaError(ErrorCode.INVALID_REQUEST)
     if proposal.partition_epoch < partition.partition_epoch:
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION)
+
     # The new ISR must consist of distinct replicas and include the leader.
     named = len(proposal.new_isr or proposal.new_isr_with_epochs)
     if named != len(members) or not members.keys() <= set(partition.replicas) or broker_id not in members:
         raise KafkaError(ErrorCode.INVALID_REQUEST)
     if proposal.leader_recovery_state not in (RECOVERED, RECOVERING):
         raise KafkaError(ErrorCode.INVALID_REQUEST)
+
     # A recovering leader must be alone in its ISR, and a recovered one cannot go back to recovering.
     if proposal.leader_recovery_state == RECOVERING and (
         len(members) > 1 or partition.leader_recovery_state == RECOVERED

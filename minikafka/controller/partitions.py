@@ -87,11 +87,13 @@ def change_partition(
     """
     partition = topic.partitions[index]
     is_requested = election is Election.UNCLEAN
+
     # Take the defaults from the topic's settings.
     if rules is None:
         rules = rules_of(state, topic)
     if election is None:
         election = Election.UNCLEAN if rules.unclean_allowed else Election.ONLINE
+
     # If only a replica without a log is left, it gets a log directory in which its broker creates an empty one.
     if election is Election.UNCLEAN and partition.leader == NO_LEADER:
         before = reassigned or partition
@@ -99,6 +101,7 @@ def change_partition(
         if empty is not None:
             reassigned = before.with_directory(empty.id, default_directory(empty))
             unclean_stopped = (*unclean_stopped, empty.id)
+
     # The image does not show this decision yet, so correct it for `coming` and `leaving`.
     in_image = can_lead(state.image, reassigned or partition, coming)
 

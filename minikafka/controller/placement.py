@@ -47,7 +47,8 @@ def place(
     if not usable:
         raise CannotPlace("All brokers are currently fenced.")
     reserve = in_turns_of_racks(broker for broker in registered if broker not in usable)
-    start, shift = random.randrange(len(usable)), random.randrange(len(usable))
+    start = random.randrange(len(usable))
+    shift = random.randrange(len(usable))
     placed = []
     for turn in range(start + first, start + first + count):
         leader, *others = _rotated(usable, turn)
@@ -78,7 +79,8 @@ def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> li
     """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate."""
     if all(broker.rack is None for broker in candidates):
         return [*replicas, *candidates[: max(0, wanted - len(replicas))]]
-    chosen, left = list(replicas), list(candidates)
+    chosen = list(replicas)
+    left = list(candidates)
     used = Counter(broker.rack for broker in chosen)
     while left and len(chosen) < wanted:
         best = min(left, key=lambda broker: 0 if broker.rack is None else used[broker.rack])

@@ -121,6 +121,7 @@ class Quorum:
         self.loop = asyncio.get_running_loop()
         self.failed = False  # whether the disk of the log has failed
         self._on_failed = on_failed
+
         # What this node knows from Raft.
         self.image = MetadataImage()
         self.active: Controller | None = None
@@ -132,6 +133,7 @@ class Quorum:
         self.begins_after = -1
         """The offset before the first entry in `recent`.  A broker that is behind it gets a snapshot."""
         self._snapshot_bytes = self._bytes_since_snapshot = 0
+
         # What this node needs as the active controller.
         self._overheard: dict[int, Overheard] = {}
         """Each broker's last heartbeat.  Every controller gets heartbeats, because any may become the active one."""
@@ -142,6 +144,7 @@ class Quorum:
         self._fetching: dict[MetadataFetch, None] = {}
         self.elections = 0
         self._resigned = asyncio.Event()
+
         # The Raft log on disk, and the connections to the other voters.
         self.host = Host(
             me,
@@ -201,7 +204,8 @@ class Quorum:
 
     def _successor(self) -> int | None:
         """Return the connected voter with the most entries, or None.  Among equals, one that answers comes first."""
-        progress, peers = self.driver.node.progress, self.host.transport.peers
+        progress = self.driver.node.progress
+        peers = self.host.transport.peers
         others = [voter for voter in sorted(progress) if voter in peers and peers[voter].connected]
         return max(others, key=lambda each: (progress[each].match_index, progress[each].recently_active), default=None)
 
@@ -277,11 +281,13 @@ class Quorum:
         self.recent.clear()
         self.recent_bytes = 0
         self.begins_after = offset
-        self._snapshot_bytes, self._bytes_since_snapshot = len(snapshot), 0
+        self._snapshot_bytes = len(snapshot)
+        self._bytes_since_snapshot = 0
 
     def leadership(self, term: int, leader: int | None) -> None:
         """Handle a new term or leader.  If this node leads, all entries of earlier terms have been applied."""
-        self.term, self.leader = term, leader
+        self.term = term
+        self.leader = leader
         self._resign()
         if leader != self.me:
             return
@@ -303,7 +309,8 @@ class Quorum:
         if self._ticking is not None:
             self._ticking.stop()
         self._resigned.set()
-        responses, self._responses = self._responses, {}
+        responses = self._responses
+        self._responses = {}
         for waiting in responses.values():
             for _, respond in waiting:
                 respond(None)
@@ -381,7 +388,8 @@ class Quorum:
 
 async def encoded(image: MetadataImage) -> bytes:
     """Encode a snapshot in slices.  The image must not change until this returns."""
-    turns, entries = Turns(), []
+    turns = Turns()
+    entries = []
     for record in image.records():
         entries.append(encode_entry(record))
         await turns.give()

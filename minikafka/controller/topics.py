@@ -233,7 +233,8 @@ def create_partitions(state: ControllerState, request: CreatePartitionsRequest, 
     for topic in request.topics:
         if asked[topic.name] > 1:
             continue
-        code, message = ErrorCode.NONE, None
+        code = ErrorCode.NONE
+        message = None
         try:
             records += grow_topic(state, topic)
         except KafkaError as error:

@@ -367,7 +367,8 @@ class GroupCoordinator:
 
         A classic group with more members than the settings now allow has to rebalance.
         """
-        membership, self.membership.now = self.membership, now
+        membership = self.membership
+        self.membership.now = now
         for group in self.loading.finish(now.wall_ms):
             if group is None:
                 yield

@@ -52,7 +52,8 @@ class State(StrEnum):
 
 
 EMPTY, DEAD, STABLE = State.EMPTY, State.DEAD, State.STABLE
-PREPARING, COMPLETING = State.PREPARING_REBALANCE, State.COMPLETING_REBALANCE
+PREPARING = State.PREPARING_REBALANCE
+COMPLETING = State.COMPLETING_REBALANCE
 
 COMES_FROM = {
     EMPTY: {PREPARING},
@@ -129,7 +130,8 @@ class Member:
     def answer_sync(self, response: SyncGroupResponse) -> None:
         """Answer the SyncGroup that waits, if one does."""
         if self.sync_reply is not None:
-            reply, self.sync_reply = self.sync_reply, None
+            reply = self.sync_reply
+            self.sync_reply = None
             reply(response)
 
 
@@ -176,7 +178,8 @@ class Group:
     def become(self, state: State, wall_ms: int) -> None:
         """Change the state.  COMES_FROM lists the legal changes."""
         assert self.state in COMES_FROM[state], f"{self.group_id}: {self.state} -> {state}"
-        self.previous_state, self.state = self.state, state
+        self.previous_state = self.state
+        self.state = state
         self.state_since_ms = wall_ms
         self.storing = False
 
@@ -251,7 +254,8 @@ class Group:
     def answer_join(self, member: Member, response: JoinGroupResponse) -> None:
         """Answer the JoinGroup that waits, if one does."""
         if member.join_reply is not None:
-            reply, member.join_reply = member.join_reply, None
+            reply = member.join_reply
+            member.join_reply = None
             self.awaiting_join -= 1
             reply(response)
 

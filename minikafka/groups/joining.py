@@ -60,7 +60,8 @@ class Joining(NamedTuple):
 
 def join(membership: Membership, joining: Joining) -> None:
     """Answer a JoinGroup now, or when the rebalance is complete.  Raises KafkaError."""
-    request, settings = joining.request, membership.settings
+    request = joining.request
+    settings = membership.settings
     if not request.group_id:
         raise KafkaError(ErrorCode.INVALID_GROUP_ID)
     if not settings.session_timeout_ms_min <= request.session_timeout_ms <= settings.session_timeout_ms_max:
@@ -142,7 +143,8 @@ def has_room(group: Group, member_id: str, size_max: int) -> bool:
 
 def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
     """Handle a JoinGroup without a member id."""
-    request, caller = joining.request, joining.caller
+    request = joining.request
+    caller = joining.caller
     instance_id = request.group_instance_id
     member_id = membership.fresh_member_id(caller.client_id if instance_id is None else instance_id)
     if instance_id is not None:
@@ -159,7 +161,8 @@ def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
 
 
 def add_member(membership: Membership, group: Group, joining: Joining, member_id: str) -> None:
-    request, caller = joining.request, joining.caller
+    request = joining.request
+    caller = joining.caller
     member = Member(
         member_id,
         request.group_instance_id,
@@ -223,6 +226,7 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
     membership.timers.cancel(("member", group.group_id, old_id))
     membership.keep_alive(group, member)
     update_member(group, member, joining)
+
     # Rebalance, unless the group is stable and keeps its protocol.
     if group.state is COMPLETING:
         membership.prepare(group)  # the leader may already have assigned partitions to the old id

@@ -31,7 +31,9 @@ from minikafka.wire.types import WireError
 
 SLICE = 500
 """The number of records in one slice, which takes some milliseconds."""
-LEGACY_OFFSET, OFFSET, GROUP = 0, 1, 2
+LEGACY_OFFSET = 0
+OFFSET = 1
+GROUP = 2
 TYPE_AND_LENGTH = Struct(">hh")
 LENGTH = Struct(">h")
 PARTITION = Struct(">i")
@@ -95,6 +97,7 @@ class Loading:
             )
             return
         self.unknown.pop(key, None)
+
         # Store the value, or apply the tombstone.
         if kind == GROUP:
             if value is None:

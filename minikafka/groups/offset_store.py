@@ -167,7 +167,8 @@ class OffsetStore:
             yield from self._expire_group(group)
 
     def _expire_group(self, group: Group | ConsumerGroup) -> Iterator[None]:
-        group_id, wall_ms = group.group_id, self.membership.now.wall_ms
+        group_id = group.group_id
+        wall_ms = self.membership.now.wall_ms
         expired: list[tuple[TopicPartition, bytes]] = []
         kept = self.by_group.get(group_id, {})
         for count, (partition, value) in enumerate(list(kept.items()), 1):
@@ -200,8 +201,10 @@ class OffsetStore:
         If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
         """
         classic = make_classic(self.membership, group) if isinstance(group, ConsumerGroup) else group
-        group_id, partitions = group.group_id, self._partitions(group.group_id)
-        generation, pending_ids = classic.generation, set(classic.pending_members)
+        group_id = group.group_id
+        partitions = self._partitions(group.group_id)
+        generation = classic.generation
+        pending_ids = set(classic.pending_members)
 
         def ended(committed: bool) -> None:
             if not committed:

@@ -65,6 +65,7 @@ class Offsets(OffsetStore):
                     known.append((topic.name, partition))
                 else:
                     responses.add(topic.name, partition.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
         # Check the sender, and build a record for each accepted offset.
         written: list[OffsetCommitResponse.Topic.Partition] = []
         records: list[Record] = []
@@ -84,6 +85,7 @@ class Offsets(OffsetStore):
         if not records:
             reply(response)
             return
+
         # Protect the new offsets from a topic deletion that is in progress, and from expiry.
         group_id = request.group_id
         for deletion in self.deletions:
@@ -152,7 +154,8 @@ class Offsets(OffsetStore):
         return text is not None and len(text) * 2 > most and len(text.encode("utf-16-be")) // 2 > most
 
     def _value(self, request: OffsetCommitRequest, partition: OffsetCommitRequest.Topic.Partition) -> OffsetCommitValue:
-        wall_ms, retention_ms = self.membership.now.wall_ms, request.retention_time_ms
+        wall_ms = self.membership.now.wall_ms
+        retention_ms = request.retention_time_ms
         return OffsetCommitValue(
             offset=partition.committed_offset,
             leader_epoch=partition.committed_leader_epoch,
@@ -219,12 +222,14 @@ class Offsets(OffsetStore):
         except KafkaError as error:
             reply(OffsetDeleteResponse(error_code=error.code))
             return
+
         # Decide for each partition.  A commit in flight may still add an offset, so that needs a tombstone too.
         kept = self.by_group.get(group_id, {})
         gone: list[TopicPartition] = []
         topics = []
         for topic in request.topics:
-            unknown, known = [], []
+            unknown = []
+            known = []
             for each in topic.partitions:
                 response = OffsetDeleteResponse.Topic.Partition(partition_index=each.partition_index)
                 if not exists(topic.name, each.partition_index):
@@ -237,6 +242,7 @@ class Offsets(OffsetStore):
                 elif (topic.name, each.partition_index) in kept or self._in_use(group_id):
                     gone.append((topic.name, each.partition_index))
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
+
         # Write the tombstones.
         self._forget(
             group_id,

@@ -60,7 +60,8 @@ class Timers:
         """Call `due()` at `at_ms`.  This replaces any timer with the same name."""
         timer = self._timers.get(name)
         if timer is not None and timer.queued_ms <= at_ms:
-            timer.at_ms, timer.due = at_ms, due
+            timer.at_ms = at_ms
+            timer.due = due
             return
         if timer is not None:
             timer.at_ms = None

@@ -72,7 +72,8 @@ class Write:
         self.answer(error)
 
     def answer(self, error: ErrorCode) -> None:
-        settled, self.settled = self.settled, None
+        settled = self.settled
+        self.settled = None
         if settled is not None:
             settled(error)
 
@@ -150,7 +151,8 @@ class Writes:
 
     def appended(self, end_offset: int) -> None:
         """Note that the records returned by `take` are in the log, which now ends at `end_offset`."""
-        taken, self._taken = self._taken, []
+        taken = self._taken
+        self._taken = []
         for write in taken:
             write.end_offset = end_offset
             write.records = ()
@@ -158,7 +160,8 @@ class Writes:
 
     def refused(self, error: ErrorCode) -> None:
         """Fail the changes returned by `take`, because the log refused their records."""
-        taken, self._taken = self._taken, []
+        taken = self._taken
+        self._taken = []
         for write in reversed(taken):  # a change that is undone may build on an earlier one
             write.end(error)
 

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 TYPES_SINCE = 1
 """Earlier versions could only list clients' metrics."""
-BROKER_LOGGER, CLIENT_METRICS = 8, 16
+BROKER_LOGGER = 8
+CLIENT_METRICS = 16
 LISTED = (ResourceType.TOPIC, ResourceType.BROKER, ResourceType.GROUP)
 
 

@@ -193,7 +193,8 @@ def incremental_alter_configs(
 
 def change(broker: Broker, request: Any, response: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
     """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller."""
-    refused, others = [], []
+    refused = []
+    others = []
     for resource in request.resources:
         try:
             if resource.resource_type == ResourceType.BROKER:

@@ -34,7 +34,9 @@ if TYPE_CHECKING:
 Reply = Callable[[FetchResponse], None]
 READ_COMMITTED = 1
 ISOLATION_LEVELS = (0, READ_COMMITTED)
-FROM_ANY_REPLICA, WITH_TOPIC_IDS, TOLD_WHO_LEADS = 11, 13, 16
+FROM_ANY_REPLICA = 11
+WITH_TOPIC_IDS = 13
+TOLD_WHO_LEADS = 16
 UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 """Kafka refuses these before the log is asked, with an empty list of aborted transactions; all later errors have null."""
 ANOTHER_LEADS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
@@ -95,7 +97,8 @@ class Consume:
 
     def begin(self) -> None:
         """Answer now if there are enough records, an error or a divergence.  Otherwise wait."""
-        request, broker = self.request, self.broker
+        request = self.request
+        broker = self.broker
         if request.isolation_level not in ISOLATION_LEVELS and any(map(self._is_known, self.wanted)):
             self.reply(self._refused(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
@@ -114,7 +117,11 @@ class Consume:
         """
         if not last and self.min_bytes > 1 and self._below_min_bytes():
             return False
-        responses, total, unknown, urgent = [], 0, 0, False
+        responses = []
+        total = 0
+        unknown = 0
+        urgent = False
+
         # Copy the items: a replica's offset may raise the high watermark, which wakes another fetch of this session.
         for key, asked in list(self.wanted.items()):
             room = max(0, self.max_bytes - total) if total else self.max_bytes
@@ -133,7 +140,8 @@ class Consume:
         return True
 
     def _response(self, responses: list[tuple[SessionKey, Answer]], urgent: bool) -> FetchResponse:
-        session, session_id = self.session, NO_SESSION
+        session = self.session
+        session_id = NO_SESSION
         if session is not None:
             responses = session.news(responses)
             session_id = session.session_id or self.broker.sessions.open_for_consumer(session, self.broker.now_ms())
@@ -229,7 +237,8 @@ class Consume:
         )
         if copies and not response.error_code and response.diverging_epoch is None:
             try:
-                id, epoch = self.replica.replica_id, self.replica.replica_epoch
+                id = self.replica.replica_id
+                epoch = self.replica.replica_epoch
                 partition.follower_fetched(id, epoch, asked.fetch_offset, asked.log_start_offset, self.broker.now_ms())
             except KafkaError as error:
                 return failed(asked.partition, error.code)

@@ -45,7 +45,8 @@ if TYPE_CHECKING:
     from minikafka.groups.service import Coordinating
     from minikafka.network.client_connection import RequestContext
 
-GROUP, TRANSACTION = 0, 1
+GROUP = 0
+TRANSACTION = 1
 TOPIC_OF = {GROUP: GROUP_OFFSETS, TRANSACTION: TRANSACTIONS}
 SEVERAL_KEYS_SINCE = 4  # of FindCoordinator
 NULL_PROTOCOL_SINCE = 7  # of JoinGroup

@@ -29,9 +29,14 @@ if TYPE_CHECKING:
     from minikafka.network.client_connection import RequestContext
 
 Answer = ListOffsetsResponse.Topic.Partition
-LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED = -1, -2, -3, -4, -5
+LATEST = -1
+EARLIEST = -2
+MAX_TIMESTAMP = -3
+EARLIEST_LOCAL = -4
+LATEST_TIERED = -5
 LOWEST_OF_VERSION = {7: MAX_TIMESTAMP, 8: EARLIEST_LOCAL, 9: LATEST_TIERED, 10: LATEST_TIERED}
-CONSUMER, DEBUGGER = -1, -2
+CONSUMER = -1
+DEBUGGER = -2
 READ_COMMITTED = 1
 OFFSET_NOT_AVAILABLE_SINCE = 5
 
@@ -105,11 +110,9 @@ def check_end_known(partition: Partition, request: ListOffsetsRequest, version: 
 
 def visible_end(partition: Partition, request: ListOffsetsRequest) -> int:
     """Return the offset up to which the sender of `request` may read."""
-    log, follower, committed_only = (
-        partition.log,
-        request.replica_id != CONSUMER,
-        request.isolation_level == READ_COMMITTED,
-    )
+    log = partition.log
+    follower = request.replica_id != CONSUMER
+    committed_only = request.isolation_level == READ_COMMITTED
     return readable_end(
         log.log_end_offset, log.high_watermark, log.last_stable_offset, follower=follower, committed_only=committed_only
     )

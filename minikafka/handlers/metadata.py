@@ -42,6 +42,7 @@ def metadata(
 ) -> None:
     """Answer with the brokers and the requested topics."""
     image = broker.image
+
     # List the brokers that the client can reach through its listener.
     brokers = []
     for node in image.brokers.values():
@@ -60,11 +61,13 @@ def metadata(
     )
     operations = TOPIC_OPERATIONS if request.include_topic_authorized_operations else NOT_ASKED
     asked = request.topics
+
     # Null asks for all topics.  In version 0, an empty list does.
     if asked is None or (context.api_version == 0 and not asked):
         response.topics = [describe(image, topic, context, operations) for topic in image.topics.values()]
         reply(response)
         return
+
     # The refusal of a whole request lists no brokers, as in Kafka.
     refused = ill_asked(asked, context.api_version)
     if refused is not None:
@@ -79,6 +82,7 @@ def metadata(
             )
         )
         return
+
     # Describe each topic, and start to create the missing ones if that is allowed.
     missing: list[str] = []
     for each in asked_once(asked):

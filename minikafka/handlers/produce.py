@@ -80,9 +80,13 @@ class PendingProduce:
     def __init__(
         self, broker: Broker, context: RequestContext, reply: Reply, acks: int, verdicts: Errors | None
     ) -> None:
-        self.broker, self.context, self.reply = broker, context, reply
-        self.acks, self.verdicts = acks, verdicts
-        self.now_ms, self.wall_ms = broker.now_ms(), broker.wall_ms()
+        self.broker = broker
+        self.context = context
+        self.reply = reply
+        self.acks = acks
+        self.verdicts = verdicts
+        self.now_ms = broker.now_ms()
+        self.wall_ms = broker.wall_ms()
         self.response = ProduceResponse(responses=[])
         self.waiting: WaitingProduce | None = None
         self.unflushed: list[tuple[Partition, Answer]] = []

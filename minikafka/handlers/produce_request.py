@@ -6,7 +6,9 @@ from minikafka.controller.image import MetadataImage
 from minikafka.wire.messages.produce import ProduceRequest
 
 Asked = ProduceRequest.Topic
-ACKS_ALL, ACKS_LEADER, ACKS_NONE = -1, 1, 0
+ACKS_ALL = -1
+ACKS_LEADER = 1
+ACKS_NONE = 0
 ACKS = (ACKS_ALL, ACKS_LEADER, ACKS_NONE)
 WITH_TOPIC_IDS = 13
 """The first version of Produce that names topics by id."""

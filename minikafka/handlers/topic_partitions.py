@@ -37,7 +37,9 @@ def describe_topic_partitions(
     reply: Callable[[DescribeTopicPartitionsResponse], None],
 ) -> None:
     """Answer with the page that begins at the request's cursor."""
-    image, cursor = broker.image, request.cursor
+    image = broker.image
+    cursor = request.cursor
+
     # Find the topics from the cursor on.  Refuse a cursor that points outside of the request.
     asked = {topic.name for topic in request.topics}
     begins = cursor.topic_name if cursor is not None else ""
@@ -48,6 +50,7 @@ def describe_topic_partitions(
         ]
         reply(DescribeTopicPartitionsResponse(topics=refused))
         return
+
     # Fill the page.  If it gets full, its cursor names the first partition that was left out.
     room = max(1, min(broker.settings.max_request_partition_size_limit, request.response_partition_limit))
     page = DescribeTopicPartitionsResponse(topics=[], next_cursor=None)

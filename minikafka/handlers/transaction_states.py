@@ -83,7 +83,9 @@ def list_transactions(
     except KafkaError as error:
         reply(ListTransactionsResponse(error_code=error.code))
         return
-    states, producer_ids, wall_ms = set(request.state_filters), set(request.producer_id_filters), broker.wall_ms()
+    states = set(request.state_filters)
+    producer_ids = set(request.producer_id_filters)
+    wall_ms = broker.wall_ms()
     listed = [
         Listed(transactional_id=name, producer_id=each.producer.producer_id, transaction_state=each.state.label)
         for name, each in known.items()
@@ -111,7 +113,8 @@ def matching(pattern: str | None, names: list[str]) -> set[str]:
             pattern = re.compile(translated(pattern)).pattern
     if re.search(r"\)[*+{]|\(\?[a-zA-Z]*x", pattern):
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
-    repeats, choices = sum(map(pattern.count, "*+,")), sum(map(pattern.count, "?|"))
+    repeats = sum(map(pattern.count, "*+,"))
+    choices = sum(map(pattern.count, "?|"))
     if max(map(len, names), default=0) ** repeats * 2**choices > MATCH_STEPS_MAX:
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
     try:

@@ -59,7 +59,8 @@ def transactional_batches(broker: Broker, request: ProduceRequest, version: int)
     for topic, parts in named_once(request.topic_data):
         topic_id = topic.topic_id if version >= WITH_TOPIC_IDS else broker.image.topic_ids.get(topic.name, b"")
         for asked in parts:
-            partition, records = broker.find(topic_id, asked.index), asked.records or b""
+            partition = broker.find(topic_id, asked.index)
+            records = asked.records or b""
             if partition is not None and partition.leading and is_transactional(records):
                 with suppress(BadBatch):  # `check_verified` refuses it
                     found[partition] = read_header(records)

@@ -81,7 +81,8 @@ def init_transactions(
     elif not 0 < request.transaction_timeout_ms <= broker.settings.transaction_max_timeout_ms:
         error = ErrorCode.INVALID_TRANSACTION_TIMEOUT
     else:
-        producer, timeout_ms = Identity(request.producer_id, request.producer_epoch), request.transaction_timeout_ms
+        producer = Identity(request.producer_id, request.producer_epoch)
+        timeout_ms = request.transaction_timeout_ms
         rule = partial(rules.initialize, asking=producer, timeout_ms=timeout_ms, new_id=broker.transactions.new_id)
         initialize = partial(broker.transactions.request, request.transactional_id, rule)
         initialize(partial(_initialized, initialize, context, reply))
@@ -187,7 +188,8 @@ def txn_offset_commit(
     reply: Callable[[TxnOffsetCommitResponse], None],
 ) -> None:
     """Verify the transaction, then have the group coordinator write the offsets as a part of it."""
-    commit, producer = as_offset_commit(request), Identity(request.producer_id, request.producer_epoch)
+    commit = as_offset_commit(request)
+    producer = Identity(request.producer_id, request.producer_epoch)
     try:
         held = coordinator_of(broker, request.group_id)
     except KafkaError as error:

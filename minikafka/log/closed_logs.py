@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka.log")
 
-CLOSED_LOGS, DAMAGED_LOGS = "closed-logs", "damaged-logs"
+CLOSED_LOGS = "closed-logs"
+DAMAGED_LOGS = "damaged-logs"
 UNKNOWN = -1
 
 TopicPartition = tuple[str, int]

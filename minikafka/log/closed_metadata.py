@@ -39,7 +39,8 @@ def check_end(disk: Disk, metadata_folder: str, founded: bool) -> None:
 
     founded  False if a new cluster begins, to which the file of an earlier one does not apply
     """
-    path, folder = metadata_folder + END, join(metadata_folder, "journal")
+    path = metadata_folder + END
+    folder = join(metadata_folder, "journal")
     if not disk.exists(path):
         return
     if not founded:
@@ -48,7 +49,9 @@ def check_end(disk: Disk, metadata_folder: str, founded: bool) -> None:
     if not (noted := CONTENT.fullmatch(disk.read(path))):
         logger.warning("%s is damaged: going on without it", path)
         return
-    name, size, crc = noted[1].decode(), int(noted[2]), int(noted[3])
+    name = noted[1].decode()
+    size = int(noted[2])
+    crc = int(noted[3])
     names = [each for each in disk.listdir(folder) if each.endswith(SUFFIX)] if disk.exists(folder) else []
     if name in names and crc32(disk.read(join(folder, name))[:size]) == crc:
         return

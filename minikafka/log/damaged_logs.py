@@ -37,7 +37,9 @@ class Damages:
     """The damaged logs of a broker.  `damaged` has them by topic and partition, until they are forgotten."""
 
     def __init__(self, logs: OpenLogs) -> None:
-        self.logs, self.folder_set, self.disk = logs, logs.folder_set, logs.folder_set.disk
+        self.logs = logs
+        self.folder_set = logs.folder_set
+        self.disk = logs.folder_set.disk
         self.damaged: dict[TopicPartition, Damage] = {}
 
     def note(self, log_dir: DataFolder, partition: TopicPartition, closed: ClosedLog, reason: str) -> None:

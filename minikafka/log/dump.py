@@ -63,7 +63,9 @@ def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
     base_offset = int(splitext(basename(path))[0])
     write(f"Log starting offset: {base_offset}")
     data = disk.view(path, 0, disk.size(path))
-    faults, position, last_offset = 0, 0, base_offset - 1
+    faults = 0
+    position = 0
+    last_offset = base_offset - 1
     holes = []
     for position, batch in _batches(data, 0):
         sound = checksum_holds(data, position, batch)
@@ -230,7 +232,9 @@ def _dump_time_index(disk: Disk, path: str, write: Write, options: DumpOptions) 
     content = disk.read(path)
     if not content:
         write(f"{path} is empty.")
-    wrong, missing, disordered = [], [], []
+    wrong = []
+    missing = []
+    disordered = []
     previous = -1
     for number, (timestamp, relative) in enumerate(TIME_ENTRY.iter_unpack(_whole_entries(content, TIME_ENTRY.size))):
         if not timestamp and not relative:

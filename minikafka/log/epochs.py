@@ -133,7 +133,8 @@ class LeaderEpochs:
     async def flush(self) -> None:
         """Make the file's content durable.  The caller must sync the directory to make its name durable too."""
         self._flushes += 1
-        entries, aside = self.entries, f"{self.path}.{self._flushes}.new"
+        entries = self.entries
+        aside = f"{self.path}.{self._flushes}.new"
         file = self._disk.open(aside, "w")
         try:
             _write_whole(file, entries)

@@ -40,7 +40,8 @@ def _timestamp_deltas(data: bytes, count: int, needs_keys: bool) -> set[int] | N
     at = 0
     for _ in range(count):
         # The length of the record.  The walk only goes forward, so no field can lie outside if it arrives at `end`.
-        low, high = data[at], data[at + 1]
+        low = data[at]
+        high = data[at + 1]
         if low & 0x81 == 0x80 and high < 0x80:
             at += 2
             end = at + (low >> 1) - 0x40 + (high << 6)
@@ -69,7 +70,8 @@ def _timestamp_deltas(data: bytes, count: int, needs_keys: bool) -> set[int] | N
             at += 1
         else:
             at = _after_bytes(data, at, may_be_null=False)
-        low, high = data[at], data[at + 1]
+        low = data[at]
+        high = data[at + 1]
         if low & 0x81 == 0x80 and high < 0x80:
             at += (low >> 1) - (0x40 - 2) + (high << 6)  # the value, and the two bytes of its length
         elif not low & 0x81:

@@ -14,7 +14,8 @@ Source: Kafka `UnifiedLog.parseTopicPartitionName`, `logDeleteDirName`, `logStra
 import re
 from posixpath import join, split
 
-DELETED, STRAY = "-delete", "-stray"
+DELETED = "-delete"
+STRAY = "-stray"
 NAME_BYTES_MAX = 255
 KAFKAS_METADATA_TOPIC = "__cluster_metadata"
 

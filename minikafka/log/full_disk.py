@@ -80,7 +80,8 @@ def look_for_room(logs: OpenLogs) -> None:
 
 def has_room(log_dir: DataFolder) -> bool:
     """Return whether a trial write fits beside the reserve.  It has a quarter of the reserve's size."""
-    disk, size = log_dir.disk, 1
+    disk = log_dir.disk
+    size = 1
     if isinstance(disk, ReservingDisk):
         size = disk.reserve_bytes // 4
         disk = disk.wrapped

@@ -64,7 +64,8 @@ class SparseIndex:
 
     def start_afresh(self) -> None:
         """Forget all entries, so that they can be rebuilt from the log."""
-        self._growing, self._written = bytearray(), -1
+        self._growing = bytearray()
+        self._written = -1
 
     def resume(self) -> None:
         """Load the entries into memory, because the segment becomes active again."""
@@ -110,8 +111,11 @@ class SparseIndex:
 
     def _entries_below(self, column: int, limit: int) -> tuple[int, tuple[int, int] | None]:
         """Return how many entries have at most `limit` in the ascending `column`, and the last such entry."""
-        entries, size, unpack = self.entries(), self.ENTRY.size, self.ENTRY.unpack_from
-        low, high = 0, len(entries) // size
+        entries = self.entries()
+        size = self.ENTRY.size
+        unpack = self.ENTRY.unpack_from
+        low = 0
+        high = len(entries) // size
         while low < high:
             middle = (low + high) // 2
             if unpack(entries, middle * size)[column] <= limit:
@@ -121,7 +125,8 @@ class SparseIndex:
         return low, unpack(entries, (low - 1) * size) if low else None
 
     def _check(self, rises: Callable[[tuple[int, int], tuple[int, int]], bool]) -> None:
-        entries, size = self.entries(), self.ENTRY.size
+        entries = self.entries()
+        size = self.ENTRY.size
         last_two = [
             self.ENTRY.unpack_from(entries, at) for at in range(max(0, len(entries) - 2 * size), len(entries), size)
         ]

@@ -24,7 +24,8 @@ from minikafka.records.batch import HEADER_SIZE, read_header
 
 logger = logging.getLogger("minikafka")
 
-CLEANED, SWAP = ".cleaned", ".swap"
+CLEANED = ".cleaned"
+SWAP = ".swap"
 HALF_MADE = (DELETED, ".cut", ".new")
 NONE_CLEANED = 1 << 63
 
@@ -91,7 +92,8 @@ def end_offset(disk: Disk, path: str, base_offset: int) -> int:
     """Return the offset after the last batch in a segment's file.  Raises OSError, BadBatch."""
     file = disk.open(path)
     try:
-        position, end = 0, base_offset
+        position = 0
+        end = base_offset
         while len(header := file.pread(HEADER_SIZE, position)) == HEADER_SIZE:
             batch = read_header(header)
             position, end = position + batch.size, batch.last_offset + 1

@@ -44,8 +44,11 @@ class Loader:
     """
 
     def __init__(self, logs: OpenLogs, damages: Damages, remover: Remover) -> None:
-        self.logs, self.folder_set, self.disk = logs, logs.folder_set, logs.folder_set.disk
-        self.damages, self.remover = damages, remover
+        self.logs = logs
+        self.folder_set = logs.folder_set
+        self.disk = logs.folder_set.disk
+        self.damages = damages
+        self.remover = remover
         self.unreadable: dict[TopicPartition, str] = {}
         self.is_done = False
 
@@ -53,6 +56,7 @@ class Loader:
         """Open every log that is there, a few milliseconds at a time.  Raises FolderError if no disk can be read."""
         found, expected = self._find_logs()
         await self._load_all(found, expected)
+
         # Write down what was found, before the marker goes and anything is appended.
         for log_dir in self.folder_set.online():
             self._warn_of_short_logs(log_dir)
@@ -84,7 +88,8 @@ class Loader:
 
     async def _load_all(self, found: list[Place], expected: dict[Place, ClosedLog]) -> None:
         """Open the logs.  A log that is not in its log directory may have been moved to another one by hand."""
-        there, turns = set(found), Turns()
+        there = set(found)
+        turns = Turns()
         gone = {
             partition: (log_dir, closed)
             for (log_dir, partition), closed in expected.items()

@@ -32,7 +32,8 @@ class OpenLogs:
     """
 
     def __init__(self, folder_set: FolderSet, clock: Clock) -> None:
-        self.folder_set, self.clock = folder_set, clock
+        self.folder_set = folder_set
+        self.clock = clock
         self.files = OpenFiles(folder_set.disk)
         self.log_dir_of: dict[PartitionLog, DataFolder] = {}
         self.topic_ids: dict[PartitionLog, bytes | None] = {}
@@ -70,6 +71,7 @@ class OpenLogs:
             self.folder_set.take_offline(log_dir, error)
             return None
         log.high_watermark = max(log.log_start_offset, min(log_dir.watermarks.get(partition, 0), log.log_end_offset))
+
         # The cleaner's checkpoint is ignored if it is beyond the closed segments: it was written for an earlier log.
         if 0 < (cleaned := log_dir.cleaned.get(partition, 0)) <= log.active.base_offset:
             log.first_dirty_offset = cleaned

@@ -138,6 +138,7 @@ class PartitionLog(SegmentedLog):
         if client:
             records, batch = validation.check_contents(records, batch, self.name, self.settings, now_ms)
         records, batch = as_stored(records, batch, self.name, self.settings, client, now_ms)
+
         # Check the producer's epoch and sequence.  A retry gets the offsets of the original batch.
         if client and batch.producer_id >= 0:
             earlier = self.producers.check(batch, self.log_end_offset)
@@ -494,7 +495,8 @@ class PartitionLog(SegmentedLog):
             self.remove_doomed(now_ms, count_max)
             if needs_room and self.active.size and self.log_start_offset == self.log_end_offset:
                 self.roll(now_ms)
-            oldest, later_bytes = self.facts(count_max), sum(segment.size for segment in self.segments[count_max:])
+            oldest = self.facts(count_max)
+            later_bytes = sum(segment.size for segment in self.segments[count_max:])
             count = deletable(oldest, self.settings, self.log_start_offset, self.high_watermark, now_ms, later_bytes)
             if count == len(self.segments):
                 self.roll(now_ms)

@@ -162,6 +162,7 @@ class ProducerState:
         if epoch != producer.epoch:
             self._check_other_epoch(batch, producer, offset)
             return None
+
         # In the same epoch, the batch must continue the sequence or repeat one of the last five batches.
         if is_next(producer.batches, first):
             return None  # the next batch: append it
@@ -176,7 +177,8 @@ class ProducerState:
 
     def _check_other_epoch(self, batch: Batch, producer: Producer, offset: int) -> None:
         """Raise KafkaError for a batch of an older epoch, or of a newer one that does not begin at sequence 0."""
-        first, epoch = batch.base_sequence, batch.producer_epoch
+        first = batch.base_sequence
+        epoch = batch.producer_epoch
         if epoch < producer.epoch:
             raise KafkaError(
                 ErrorCode.INVALID_PRODUCER_EPOCH,
@@ -243,7 +245,8 @@ class ProducerState:
         producer.coordinator_epoch = marker.coordinator_epoch
         for guard in self.guards:
             guard.broken |= guard.producer_id == producer_id
-        first_offset, producer.open_since = producer.open_since, -1
+        first_offset = producer.open_since
+        producer.open_since = -1
         if first_offset < 0:
             return None
         del self.open[producer_id]

@@ -191,7 +191,8 @@ def _load_segments(
         segment = log.new_segment(base_offset, now_ms)
         last = index == len(bases) - 1
         next_base = durable if last else bases[index + 1]
-        whole, end_offset = True, None
+        whole = True
+        end_offset = None
         # Check a segment that may not be durable, and trust the others.  A segment that ends exactly at the recovery
         # point may have been rolled after the flush, so its indexes may not be durable.
         if check_all or (durable != EVERYTHING and next_base >= durable):
@@ -268,7 +269,8 @@ def load_producers(log: PartitionLog) -> None:
     The replay must begin exactly at the snapshot, or it would miss markers and sequence numbers.  So it also reads the
     batches below the log start offset, and a snapshot from before the first segment is removed.
     """
-    end_offset, start_offset = log.log_end_offset, log.segments[0].base_offset
+    end_offset = log.log_end_offset
+    start_offset = log.segments[0].base_offset
     newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
     offsets = []
     for name in log.disk.listdir(log.folder):
@@ -277,6 +279,7 @@ def load_producers(log: PartitionLog) -> None:
                 offsets.append(offset)
             else:
                 log.disk.unlink(join(log.folder, name))
+
     # Load the newest snapshot that is valid.
     log.producers.clear(start_offset)
     log.snapshot_offset = start_offset
@@ -293,6 +296,7 @@ def load_producers(log: PartitionLog) -> None:
             if log.producers.producers:
                 log.producers.recall(_batches_before(log, offset))
             break
+
     # Replay the batches after it.
     replay_from = log.producers.end_offset
     if replay_from < end_offset:

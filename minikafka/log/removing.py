@@ -34,7 +34,9 @@ class Remover:
     """Deletes logs and old segments, and sets logs aside."""
 
     def __init__(self, logs: OpenLogs) -> None:
-        self.logs, self.folder_set, self.disk = logs, logs.folder_set, logs.folder_set.disk
+        self.logs = logs
+        self.folder_set = logs.folder_set
+        self.disk = logs.folder_set.disk
         self._to_remove: list[tuple[int, str, int]] = []  # (when, path, bytes) of deleted logs
         self._freed: dict[str, None] = {}  # the newest paths from which a log was renamed, perhaps not durably
         self._to_check: dict[PartitionLog, None] = {}  # the logs that wait for `check_timestamps`, in their order

@@ -47,8 +47,13 @@ from minikafka.records.batch import (
     read_header,
 )
 
-LOG, INDEX, TIME_INDEX, TRANSACTIONS, SNAPSHOT = ".log", ".index", ".timeindex", ".txnindex", ".snapshot"
-DELETED, UNFLUSHED = ".deleted", ".unflushed"
+LOG = ".log"
+INDEX = ".index"
+TIME_INDEX = ".timeindex"
+TRANSACTIONS = ".txnindex"
+SNAPSHOT = ".snapshot"
+DELETED = ".deleted"
+UNFLUSHED = ".unflushed"
 VIEW_BYTES = 32 * 1024  # from this size on, mapping a file costs less than copying from it
 SCAN = 64 * 1024  # bytes read at once when batches are walked
 COPY = 1 << 20
@@ -93,7 +98,9 @@ class Segment:
         suffix                added to the name of each file while the cleaner writes them
         """
         disk = files.disk
-        self.files, self.folder, self.base_offset = files, folder, base_offset
+        self.files = files
+        self.folder = folder
+        self.base_offset = base_offset
         self.path = join(folder, file_name(base_offset, LOG + suffix))
         self.index = OffsetIndex(disk, join(folder, file_name(base_offset, INDEX + suffix)), base_offset)
         self.time_index = TimeIndex(disk, join(folder, file_name(base_offset, TIME_INDEX + suffix)), base_offset)
@@ -180,9 +187,11 @@ class Segment:
         self.index.resume()
         self.time_index.resume()
         last = self.index.last()
-        end, end_offset = last[1] if last else 0, self.base_offset
+        end = last[1] if last else 0
+        end_offset = self.base_offset
         for position, batch in self.batches(end):
-            end, end_offset = position + batch.size, batch.last_offset + 1
+            end = position + batch.size
+            end_offset = batch.last_offset + 1
             if batch.max_timestamp > self.max_timestamp:
                 self.max_timestamp, self.max_timestamp_offset = batch.max_timestamp, batch.last_offset
         if end < self.size:
@@ -292,10 +301,12 @@ class Segment:
 
     def batches(self, position: int = 0) -> Iterator[tuple[int, Batch]]:
         """Yield (position, header) for each batch, starting with the batch at `position`.  Raises BadBatch."""
-        data, start = b"", position
+        data = b""
+        start = position
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
-                data, start = self._read(min(SCAN, self.size - position), position), position
+                data = self._read(min(SCAN, self.size - position), position)
+                start = position
             batch = read_header(data, position - start)
             if position + batch.size > self.size:
                 return
@@ -411,11 +422,13 @@ class Segment:
         self.time_index.start_afresh()
         self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
         self.active = True
-        good, next_offset = 0, self.base_offset
+        good = 0
+        next_offset = self.base_offset
         for batch, data in self.good_batches():
             self.note(good, batch.size, batch.last_offset, batch.max_timestamp)
             on_batch(batch, data)
-            good, next_offset = good + batch.size, batch.last_offset + 1
+            good = good + batch.size
+            next_offset = batch.last_offset + 1
         cut = self.size - good
         if cut:
             self._check_format(good)
@@ -442,7 +455,8 @@ class Segment:
         data, start, position = memoryview(b""), 0, 0  # `data` begins at `start` of the file
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
-                data, start = memoryview(self._read(SCAN, position)), position
+                data = memoryview(self._read(SCAN, position))
+                start = position
             try:
                 batch = read_header(data, position - start)
             except BadBatch:
@@ -450,11 +464,13 @@ class Segment:
             if position + batch.size > self.size:
                 return
             if position + batch.size > start + len(data):
-                data, start = memoryview(self._read(max(SCAN, batch.size), position)), position
+                data = memoryview(self._read(max(SCAN, batch.size), position))
+                start = position
             if not self._may_follow(batch, next_offset) or not checksum_holds(data, position - start, batch):
                 return
             yield batch, data[position - start : position - start + batch.size]
-            position, next_offset = position + batch.size, batch.last_offset + 1
+            position = position + batch.size
+            next_offset = batch.last_offset + 1
 
     # Former names
 

@@ -62,7 +62,9 @@ class SegmentedLog:
     """
 
     def __init__(self, files: OpenFiles, folder: str, settings: LogSettings, random: Random | None) -> None:
-        self.files, self.folder, self.settings = files, folder, settings
+        self.files = files
+        self.folder = folder
+        self.settings = settings
         self.name = basename(folder)  # "topic-0"
         self.segments: list[Segment] = []
         self.active: Segment
@@ -223,7 +225,8 @@ class SegmentedLog:
 
     def bytes_between(self, offset: int, up_to: int) -> int:
         """Return the number of bytes from `offset` to `up_to`.  A fetch compares it with its `min_bytes`."""
-        end, total = min(up_to, self.log_end_offset), 0
+        end = min(up_to, self.log_end_offset)
+        total = 0
         if offset < end:
             for segment, segment_end in self.segments_from(offset):
                 stop = segment.size if end >= segment_end else self._position(segment, end)
@@ -323,7 +326,8 @@ class SegmentedLog:
 
     def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
         """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
-        count, latest_ms = 0, now_ms + self.settings.file_delete_delay_ms
+        count = 0
+        latest_ms = now_ms + self.settings.file_delete_delay_ms
         if self._to_remove and self._to_remove[0][0] > latest_ms:  # the clock was set back
             self._to_remove = [(min(when_ms, latest_ms), paths, size) for when_ms, paths, size in self._to_remove]
         while count < count_max and self._to_remove and self._to_remove[0][0] <= now_ms:
@@ -390,7 +394,8 @@ class SegmentedLog:
 
     async def _fsync_folder_soon(self) -> None:
         """Do what `fsync_folder` does, but let other tasks run.  Names that they change meanwhile stay in doubt."""
-        changes, truncations = self.name_changes, self._truncations
+        changes = self.name_changes
+        truncations = self._truncations
         try:
             await _fsync_dir(self.disk, self.folder)
         except FileNotFoundError:

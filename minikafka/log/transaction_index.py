@@ -66,7 +66,8 @@ class TransactionIndex:
 
     def overlapping(self, first_offset: int, end_offset: int) -> tuple[list[AbortedTransaction], bool]:
         """Return the entries that overlap [first_offset, end_offset), and whether later segments can be skipped."""
-        found, entries = [], self.read()
+        found = []
+        entries = self.read()
         for index in range(bisect_left(entries, first_offset, key=lambda each: each.last_offset), len(entries)):
             aborted = entries[index]
             if aborted.first_offset < end_offset:

@@ -194,6 +194,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             ErrorCode.INVALID_RECORD,
             "Produce requests are only allowed to contain exactly one record batch per partition",
         )
+
     # Check the base offset, the size and the checksum.
     try:
         batch = read_header(records)
@@ -210,6 +211,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
         raise too_large(batch.size, partition, settings)
     if crc32c(memoryview(records)[CRC_START : batch.size]) != batch.crc:
         raise corrupt(batch, partition)
+
     # The offset range and the record count must agree.
     if batch.last_offset_delta < 0:
         raise refuse(
@@ -227,6 +229,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             f"Inconsistent batch offset range [{batch.base_offset}, {batch.last_offset}] and count of records "
             f"{batch.record_count} in topic partition {partition}",
         )
+
     # Refuse what only a coordinator may write, and unknown codecs.
     if client and batch.attributes & CONTROL:
         raise refuse(
@@ -326,7 +329,9 @@ def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
 
 def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
     """Return the largest timestamp by stepping from record to record, without reading keys and values."""
-    position, newest, end = HEADER_SIZE, NO_TIMESTAMP - batch.base_timestamp, batch.size
+    position = HEADER_SIZE
+    newest = NO_TIMESTAMP - batch.base_timestamp
+    end = batch.size
     try:
         for _ in range(batch.record_count):
             length = records[position]
@@ -373,14 +378,18 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
 
     Raises RecordsRefused, KafkaError.
     """
-    oldest, newest = now_ms - settings.timestamp_before_max_ms, now_ms + settings.timestamp_after_max_ms
+    oldest = now_ms - settings.timestamp_before_max_ms
+    newest = now_ms + settings.timestamp_after_max_ms
+
     # The fast path accepts a batch whose records are all valid.
     if settings.fast_paths and (times := fast.timestamp_range(records, batch, settings.compact)):
         smallest, largest = times
         if settings.log_append_time or oldest <= smallest <= largest <= newest:
             return max(largest, NO_TIMESTAMP)
+
     # Decode each record, and collect those that break a rule.
-    no_key, bad_time = [], []
+    no_key = []
+    bad_time = []
     largest = NO_TIMESTAMP
     try:
         for index, record in enumerate(read_records(records)):

@@ -100,7 +100,8 @@ class Client(PacedConnection):
         """Decode a request and handle it, unless it must wait for an earlier one or a fast path answers it."""
         try:
             header = request_header(frame)
-            served, version = self.served.get(header.api_key), header.api_version
+            served = self.served.get(header.api_key)
+            version = header.api_version
             if served is None or version not in served.decoders:
                 self._not_served(header)
                 return
@@ -122,7 +123,8 @@ class Client(PacedConnection):
     def _handle(self, served: Served, header: RequestHeader, request: Any) -> None:
         """Reserve the next slot for a response, and call the request's handler, which fills it now or later."""
         slot = self.replies.reserve()
-        version, correlation_id = header.api_version, header.correlation_id
+        version = header.api_version
+        correlation_id = header.correlation_id
         unfinished = False
 
         def reply(response: Any) -> None:
@@ -147,6 +149,7 @@ class Client(PacedConnection):
             logger.exception("A request failed: %r", served.api.name if served.api.name in WITH_SECRETS else request)
             self.abort("a request failed")
             return
+
         # Later requests may have to wait for this one.  Stop reading if too many responses are waiting.
         if slot.data is None and served.changes_something:
             unfinished = True
@@ -157,7 +160,8 @@ class Client(PacedConnection):
 
     def _defer(self, frame: Frame, waits_for: frozenset[int]) -> None:
         """Keep a request, and begin no other, until all earlier requests of the APIs `waits_for` are answered."""
-        self.kept, self.kept_for = frame, waits_for
+        self.kept = frame
+        self.kept_for = waits_for
         self.hold(EARLIER_FIRST)
 
     def _finished(self, key: int) -> None:
@@ -171,7 +175,8 @@ class Client(PacedConnection):
     def resumed(self) -> None:
         """Begin the request that was kept, then the requests behind it."""
         if self.kept is not None:
-            frame, self.kept = self.kept, None
+            frame = self.kept
+            self.kept = None
             self.frame_received(frame)
             self.large_received()
         if not self.held:
@@ -206,6 +211,7 @@ class Client(PacedConnection):
         if header.api_key == API_VERSIONS:  # a newer client: it asks again in one of these versions
             self.replies.reserve().fill(unsupported_version(header))
             return
+
         # The client sees only a closed connection, and tries again.  So the first time is a warning.
         remedy = remedy_for(header.api_version, self.served.get(header.api_key))
         refusal = (header.api_key, remedy)

@@ -21,7 +21,8 @@ class Places:
     """
 
     def __init__(self, maximum: int, waiting_max: int) -> None:
-        self.maximum, self.waiting_max = maximum, waiting_max
+        self.maximum = maximum
+        self.waiting_max = waiting_max
         self._taken: dict[Client, None] = {}
         self._waiting: dict[Client, None] = {}
 

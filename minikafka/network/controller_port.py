@@ -23,7 +23,8 @@ class ProtocolDetector(asyncio.Protocol):
     """Reads the first bytes of a connection, then hands it to the protocol of Kafka or of Raft."""
 
     def __init__(self, kafka: Callable[[], asyncio.BufferedProtocol], raft: Callable[[], asyncio.Protocol]) -> None:
-        self.kafka, self.raft = kafka, raft
+        self.kafka = kafka
+        self.raft = raft
         self._data = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -82,7 +82,8 @@ class PeerLink(FrameConnection):
 
     def lost(self, why: Exception | str | None) -> None:
         self.is_open = False
-        asked, self._asked = self._asked, deque()
+        asked = self._asked
+        self._asked = deque()
         for *_, answered in asked:
             answered(None)
         self.on_lost(self)

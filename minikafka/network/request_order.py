@@ -48,7 +48,8 @@ class State(Flag):
 
 
 CLUSTER, RECORDS, MEMBERS, OFFSETS, TRANSACTIONS = State
-NOTHING, EVERYTHING = State(0), ~State(0)
+NOTHING = State(0)
+EVERYTHING = ~State(0)
 
 
 class Rule(NamedTuple):

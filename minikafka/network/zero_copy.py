@@ -28,9 +28,11 @@ def send_directly(transport: asyncio.Transport, pieces: list[Piece], zero_copy: 
         return pieces  # nothing may overtake the output that waits in the transport
     if (socket_fd := plain_fd(transport)) < 0:
         return pieces
-    start, zero_copy = 0, zero_copy and LINUX
+    start = 0
+    zero_copy = zero_copy and LINUX
     while start < len(pieces):
-        end, end_max = start + 1, min(start + PIECES_MAX, len(pieces))
+        end = start + 1
+        end_max = min(start + PIECES_MAX, len(pieces))
         sent = 0
         if zero_copy and (file := _file_of(pieces[start])):
             with suppress(OSError):

@@ -183,7 +183,9 @@ def build_batch(
     """
     # Encode the records, with offsets and timestamps relative to the first one.
     payload = bytearray()
-    count, base_timestamp, max_timestamp = 0, timestamp_ms, -1
+    count = 0
+    base_timestamp = timestamp_ms
+    max_timestamp = -1
     for count, record in enumerate(records, 1):
         stamp = timestamp_ms if record.timestamp_ms < 0 else record.timestamp_ms
         if count == 1:
@@ -191,6 +193,7 @@ def build_batch(
         if stamp > max_timestamp:
             max_timestamp = stamp
         append_record(payload, record, count - 1, stamp - base_timestamp)
+
     # Compress them, put the header in front, and compute the checksum last.
     packed = payload if codec == 0 else pack(codec, payload)
     attributes = codec | (TRANSACTIONAL if transactional else 0) | (CONTROL if control else 0)

@@ -110,7 +110,8 @@ def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer
 
 
 def _pack_xerial(data: Buffer) -> bytes:
-    out, plain = bytearray(XERIAL_HEADER), memoryview(data)
+    out = bytearray(XERIAL_HEADER)
+    plain = memoryview(data)
     for start in range(0, len(plain), XERIAL_BLOCK):
         block = cramjam.snappy.compress_raw(plain[start : start + XERIAL_BLOCK])
         out += LENGTH.pack(len(block))
@@ -133,7 +134,8 @@ def _unpack_snappy(data: Buffer, unpacked_max: int) -> bytearray:
         return out
     if len(packed) < len(XERIAL_HEADER):
         raise CompressionError("snappy: the header is cut off")
-    out, position = bytearray(), len(XERIAL_HEADER)
+    out = bytearray()
+    position = len(XERIAL_HEADER)
     while position < len(packed):
         if position + LENGTH.size > len(packed):
             raise CompressionError("snappy: the length of a block is cut off")

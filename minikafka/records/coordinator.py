@@ -101,7 +101,8 @@ def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> Struct
 
     A version newer than ours is read as ours, because new versions only append fields.
     """
-    version, newest = _int16(data), cls.__versions__.last or 0
+    version = _int16(data)
+    newest = cls.__versions__.last or 0
     return decode(cls, min(version, newest), data, 2)[0]
 
 

@@ -13,7 +13,8 @@ from typing import NamedTuple
 from minikafka.records.batch import Buffer, build_batch, read_records
 from minikafka.records.record import Record
 
-ABORT, COMMIT = 0, 1
+ABORT = 0
+COMMIT = 1
 KEY = Struct(">hh")
 VALUE = Struct(">hi")
 

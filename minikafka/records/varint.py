@@ -34,7 +34,9 @@ def read_varint(data: bytes | bytearray | memoryview, position: int, bytes_max: 
     position += 1
     if byte < 0x80:
         return (byte >> 1) ^ -(byte & 1), position
-    zigzag, shift, end = byte & 0x7F, 7, position + bytes_max - 1
+    zigzag = byte & 0x7F
+    shift = 7
+    end = position + bytes_max - 1
     while position < end:
         byte = data[position]
         position += 1

@@ -101,7 +101,8 @@ class Fetcher:
         truncated: Callable[[Partition], None],
         throttle: Throttle | None = None,
     ) -> None:
-        self.me, self.leader = me, leader
+        self.me = me
+        self.leader = leader
         self.broker_epoch = broker_epoch
         self.settings = settings
         self.failed = failed
@@ -163,6 +164,7 @@ class Fetcher:
         max_wait_ms = settings.max_wait_ms
         if self.throttle.rate is not None or self._throttled:
             max_wait_ms = min(max_wait_ms, self._pause_throttled(now_ms) or max_wait_ms)
+
         # The leader remembers the session, so only changed and removed partitions are named.
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
         for key in self._changed:

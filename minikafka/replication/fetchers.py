@@ -150,7 +150,8 @@ class LeaderLink:
             self._received_bytes = 0
             self._overdue = self._loop.call_later(left, self._check_overdue)
         elif self._asked and self.link is not None:
-            before, self._received_bytes = self._received_bytes, self.link.partly_received
+            before = self._received_bytes
+            self._received_bytes = self.link.partly_received
             if self._received_bytes > before:
                 self._overdue = self._loop.call_later(ANSWER_MARGIN_S, self._check_overdue)
             else:

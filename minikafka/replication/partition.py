@@ -69,9 +69,17 @@ class Partition:
         settings: PartitionSettings,
         flush_counts: bool = False,
     ) -> None:
-        self.topic, self.topic_id, self.index = topic, topic_id, index
-        self.me, self.log, self.brokers, self.isr_wanted = me, log, brokers, isr_wanted
-        self.settings, self.lag_time_ms, self.flush_counts = settings, lag_time_ms, flush_counts
+        self.topic = topic
+        self.topic_id = topic_id
+        self.index = index
+        self.me = me
+        self.log = log
+        self.brokers = brokers
+        self.isr_wanted = isr_wanted
+        self.settings = settings
+        self.lag_time_ms = lag_time_ms
+        self.flush_counts = flush_counts
+
         # What the controller has decided.
         self.leader = NO_LEADER
         self.leader_epoch = self.partition_epoch = NOT_KNOWN
@@ -79,12 +87,14 @@ class Partition:
         self.adding: tuple[int, ...] = ()  # the replicas that a reassignment is adding
         self.isr: tuple[int, ...] = ()
         self.full: tuple[int, ...] = ()
+
         # What a leader knows besides.
         self.leading = self.under_min_isr = self.is_stopping = False
         self.followers: dict[int, Follower] = {}
         self.proposal: Proposal | None = None
         self.leader_epoch_start = 0  # the start offset of this leader epoch
         self.acknowledged_end = 0
+
         # Who waits for the high watermark.
         self.waiting_produces: deque[tuple[int, Callable[[ErrorCode], None]]] = deque()
         """(the high watermark that is needed, the callback), in the order of their offsets."""
@@ -92,6 +102,7 @@ class Partition:
         """The fetches and sessions that watch this partition, in the order of their arrival."""
         self.on_commit: Callable[[Partition], None] | None = None
         """The callback of the coordinator that owns this log.  Its responses wait for the high watermark."""
+
         # For `flush.ms`, and for the metrics.
         self.flushed_ms = 0  # when an fsync was last begun
         self.isr_shrinks = self.isr_expands = 0
@@ -149,6 +160,7 @@ class Partition:
         """
         follower = self.followers.get(broker)
         registered = self.brokers.epoch_of(broker)
+
         # A restart raises a broker's epoch, so a fetch with a lower one was sent before the restart.
         if follower is None or NOT_KNOWN < broker_epoch < max(follower.broker_epoch, registered):
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -169,6 +181,7 @@ class Partition:
         if end <= self.log.high_watermark:
             return False
         self.log.high_watermark = end
+
         # Answer the produces that waited for this offset, and wake the waiting fetches.
         waiting = self.waiting_produces
         while waiting and waiting[0][0] <= end:
@@ -306,7 +319,8 @@ class Partition:
         log = self.log
         own_epoch, own_end = log.epochs.end_offset_for(epoch, log.log_end_offset)
         if own_epoch < 0:  # all our epochs are older, so only the ends of the logs can be compared
-            own_epoch, own_end = epoch, log.log_end_offset
+            own_epoch = epoch
+            own_end = log.log_end_offset
         offset = rules.truncation_offset(own_epoch, own_end, epoch, end_offset)
         if end_offset < log.log_start_offset:  # after an unclean election, the leader's log may end before ours begins
             log.truncate_fully_and_start_at(end_offset)

@@ -27,7 +27,8 @@ from minikafka.replication.throttle import Throttle
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
-FINAL_EPOCH, NO_SESSION = -1, 0
+FINAL_EPOCH = -1
+NO_SESSION = 0
 IDLE_MS = 120_000
 """The idle time after which one consumer may evict the session of another: min.incremental.fetch.session.eviction.ms."""
 Key = tuple[bytes, int]
@@ -76,7 +77,8 @@ class Session:
         self.throttle = throttle or Throttle()
         self.withheld = False
         self.session_id = NO_SESSION
-        self.broker, self.broker_epoch = broker, broker_epoch
+        self.broker = broker
+        self.broker_epoch = broker_epoch
         self.epoch = 1  # the session epoch that the next fetch must have
         self.partitions: dict[Key, Followed] = {}
         self.news: dict[Key, None] = {}

@@ -132,7 +132,8 @@ class WaitingProduce:
 
     def _timed_out(self) -> None:
         """Answer the pending parts with REQUEST_TIMED_OUT.  Their records are in the log, and may still be committed."""
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         self.any_failed = True
         for part in pending.values():
             self._outcome(part, ErrorCode.REQUEST_TIMED_OUT)

@@ -26,7 +26,8 @@ EXPECTED = f"expected MECHANISM=[name=NAME,password=PASSWORD] for each user, wit
 
 def pieces(pattern: re.Pattern[str], text: str) -> list[tuple[str, ...]]:
     """Return the groups of each match of `pattern`.  Raises ValueError unless `text` consists of such matches."""
-    found, position = [], 0
+    found = []
+    position = 0
     while position < len(text):
         if (match := pattern.match(text, position)) is None:
             raise ValueError(EXPECTED)
@@ -46,7 +47,8 @@ def parse_initial_users(text: str, random: Random) -> list[Credential]:
         count = fields.get("iterations", str(ITERATIONS.start))
         if not count.isdecimal() or (iterations := int(count)) not in ITERATIONS:
             raise ValueError(f"iterations must be from {ITERATIONS[0]} to {ITERATIONS[-1]}")
-        scram, salt = SCRAMS[mechanism], b64decode(fields.get("salt", ""), validate=True) or random.randbytes(16)
+        scram = SCRAMS[mechanism]
+        salt = b64decode(fields.get("salt", ""), validate=True) or random.randbytes(16)
         salted = b64decode(fields.get("saltedpassword", ""), validate=True)
         salted = salted or scram.salted(fields["password"], salt, iterations)
         credentials.append(scram.credential(fields["name"], salted, salt, iterations))

@@ -44,7 +44,8 @@ class Tokens:
     def __init__(self, text: str) -> None:
         self.left: deque[tuple[str, str]] = deque()  # a sign and "", or "" and a word
         # A properties file escapes a character such as an emoji in two halves, which must become one again.
-        text, position = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"), 0
+        text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+        position = 0
         while position < len(text):
             if (match := TOKEN.match(text, position)) is None:
                 raise ValueError("invalid JAAS text: a quotation or a comment does not end")
@@ -93,7 +94,8 @@ def read_setting(text: str) -> Module:
 
 def read_file(text: str) -> dict[str, list[Module]]:
     """Return the modules of each section of a file.  Raises ValueError."""
-    tokens, sections = Tokens(text), dict[str, list[Module]]()
+    tokens = Tokens(text)
+    sections = dict[str, list[Module]]()
     while tokens.left:
         if (name := tokens.take("", "the name of a section")) in sections:
             raise ValueError("invalid JAAS text: two sections have the same name")

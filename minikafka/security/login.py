@@ -27,7 +27,8 @@ from minikafka.wire.messages.security import (
 )
 from minikafka.wire.types import Struct, WireError
 
-HANDSHAKE, AUTHENTICATE = SaslHandshakeRequest.__api_key__, SaslAuthenticateRequest.__api_key__
+HANDSHAKE = SaslHandshakeRequest.__api_key__
+AUTHENTICATE = SaslAuthenticateRequest.__api_key__
 OUR_VERSION = 1
 """The version of both requests in our own logins.  Every Kafka since 2.2 knows it."""
 FRAMES_MAX = 10
@@ -66,7 +67,8 @@ class ServerLogin:
         mechanisms: Mapping[str, Callable[[], Side]],
         versions: Callable[[ApiVersionsRequest, int], ApiVersionsResponse],
     ) -> None:
-        self.mechanisms, self.versions = mechanisms, versions
+        self.mechanisms = mechanisms
+        self.versions = versions
         self._side: Side | None = None  # None until the handshake
         self._has_bare_tokens = self._knows_versions = False
         self._frames = 0
@@ -131,7 +133,8 @@ class ClientLogin:
     """The client's side of one login.  It sends `first`, and then what `step` returns, until it is `done`."""
 
     def __init__(self, mechanism: str, side: Side) -> None:
-        self.mechanism, self.side = mechanism, side
+        self.mechanism = mechanism
+        self.side = side
         self.first = request_frame(SaslHandshakeRequest(mechanism=mechanism), OUR_VERSION, 0)
         self._is_agreed = False
 

@@ -57,6 +57,7 @@ class PlainClient:
         self.done = False
 
     def step(self, token: bytes) -> bytes:
-        answer, self._token = self._token, b""
+        answer = self._token
+        self._token = b""
         self.done = not answer
         return answer

@@ -97,7 +97,9 @@ class Security:
     """
 
     def __init__(self, settings: KafkaSettings, listeners: Iterable[Listener]) -> None:
-        self.settings, self._used, self._refusals = settings, set[str](), Refusals(without_value)
+        self.settings = settings
+        self._used = set[str]()
+        self._refusals = Refusals(without_value)
         self.protections: dict[str, Protection] = {}
         self.to_brokers = self.to_controllers = UNPROTECTED
         for each in listeners:
@@ -119,7 +121,8 @@ class Security:
 
     def _dialler(self, listener: str, setting: str, is_controllers: bool = False) -> Dialler:
         """Return what dials the listener of this name on other nodes.  `setting` names the mechanism."""
-        own, protocol = self._listener_settings(listener), protocols_of(self.settings).get(listener, PLAINTEXT)
+        own = self._listener_settings(listener)
+        protocol = protocols_of(self.settings).get(listener, PLAINTEXT)
         dialler = dialler_of(own, protocol, setting)
         dialler.warns = True
         if dialler.login is not None and (protection := self.protections.get(listener)):
@@ -135,7 +138,8 @@ class Security:
 
     def _warn_of_open_listeners(self) -> None:
         """Warn if some listener asks who its peers are, but a listener for nodes does not."""
-        settings, protocols = self.settings, protocols_of(self.settings)
+        settings = self.settings
+        protocols = protocols_of(self.settings)
         asks = {
             name: bool(each.mechanisms or (each.tls and each.tls.verify_mode == ssl.CERT_REQUIRED))
             for name, each in self.protections.items()
@@ -159,7 +163,8 @@ class Security:
 
 def protection_of(own: ListenerSettings, protocol: str) -> Protection:
     """Return what a listener asks of its peers.  Raises SettingError."""
-    protection, has_logins = Protection(), protocol.startswith("SASL")
+    protection = Protection()
+    has_logins = protocol.startswith("SASL")
     if protocol.endswith("SSL"):
         # As in Kafka, a listener with SASL asks for certificates only if the setting has the listener's prefix.
         asks = not has_logins or own.own("ssl.client.auth") is not None
@@ -224,6 +229,7 @@ def login_of(own: ListenerSettings, mechanism: str) -> tuple[str, str]:
 def options_of(own: ListenerSettings, mechanism: str) -> dict[str, str]:
     """Return the JAAS options for a mechanism: from sasl.jaas.config, or else from the JAAS file."""
     own.refuse_java(OF_JAVA, mechanism)
+
     # As in Kafka, a listener takes sasl.jaas.config only with its prefix.
     is_inline = not own.name or own.own("sasl.jaas.config", mechanism) is not None
     setting = "sasl.jaas.config" if is_inline else JAAS_FILE
@@ -240,6 +246,7 @@ def options_of(own: ListenerSettings, mechanism: str) -> dict[str, str]:
         raise own.refusal(setting, str(error), mechanism) from None
     if any(module.name not in (jaas.PLAIN_MODULE, jaas.SCRAM_MODULE) for module in modules):
         raise own.refusal(setting, f"minikafka has only {jaas.PLAIN_MODULE} and {jaas.SCRAM_MODULE}", mechanism)
+
     # Java takes a name and a password from either module.  If an option occurs in several, the first module of the
     # mechanism's own class counts, so that one comes last here.
     modules = sorted(reversed(modules), key=lambda module: module.name == module_for(mechanism))

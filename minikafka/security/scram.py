@@ -93,7 +93,9 @@ class ScramServer:
     """Checks one login.  `find` returns the credential of a user, or None.  Nobody must be able to guess `nonce`."""
 
     def __init__(self, scram: Scram, find: Callable[[str], Credential | None], nonce: bytes) -> None:
-        self.scram, self.find, self.nonce = scram, find, nonce
+        self.scram = scram
+        self.find = find
+        self.nonce = nonce
         self.done = False
         self._credential: Credential | None = None
         self._messages = b""
@@ -128,7 +130,10 @@ class ScramClient:
     """Proves a password, and checks that the server knows it too.  Nobody must be able to guess `nonce`."""
 
     def __init__(self, scram: Scram, user: str, password: str, nonce: bytes) -> None:
-        self.scram, self.user, self.password, self.nonce = scram, user, password, nonce
+        self.scram = scram
+        self.user = user
+        self.password = password
+        self.nonce = nonce
         self.done = False
         self._first = self._signature = b""
 

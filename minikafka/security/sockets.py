@@ -38,7 +38,8 @@ class LoginSocket(asyncio.BufferedProtocol):
     """A connection until its login is over.  It reads one frame of at most `size_max` bytes for each call of `read`."""
 
     def __init__(self, size_max: int, on_made: Callable[[LoginSocket], None] = lambda socket: None) -> None:
-        self.size_max, self.on_made = size_max, on_made
+        self.size_max = size_max
+        self.on_made = on_made
         self._piece = memoryview(bytearray(PIECE_BYTES))  # a peer gets no memory just by announcing a size
         self._frame = bytearray()
         self._missing = 4
@@ -63,7 +64,8 @@ class LoginSocket(asyncio.BufferedProtocol):
             self._deliver(bytes(self._frame))
 
     def _deliver(self, result: bytes | Exception) -> None:
-        self._frame, self._missing = bytearray(), 4
+        self._frame = bytearray()
+        self._missing = 4
         self.transport.pause_reading()
         self._received.put_nowait(result)
 
@@ -115,7 +117,11 @@ class Authenticator:
         delay_s: float,
         ready: asyncio.Event | None,
     ) -> None:
-        self.begin, self.inside, self.size_max, self.delay_s, self.ready = begin, inside, size_max, delay_s, ready
+        self.begin = begin
+        self.inside = inside
+        self.size_max = size_max
+        self.delay_s = delay_s
+        self.ready = ready
         self._logins: dict[LoginSocket, asyncio.Task[None]] = {}
 
     def accept(self) -> LoginSocket:
@@ -137,7 +143,8 @@ class Authenticator:
             self._end(socket)
 
     async def _serve(self, socket: LoginSocket) -> None:
-        login, peer = self.begin(), socket.transport.get_extra_info("peername")
+        login = self.begin()
+        peer = socket.transport.get_extra_info("peername")
         try:
             if self.ready is not None:
                 await self.ready.wait()

@@ -40,7 +40,8 @@ def read_store(data: bytes, password: str, path: str, only_trusted: bool = False
     only_trusted   leave out the certificates that Java does not trust if this is a trust store
     """
     if kind := JAVA_STORES.get(data[:4]):
-        old, new = shlex.quote(path), shlex.quote(path.removesuffix(".jks") + ".p12")
+        old = shlex.quote(path)
+        new = shlex.quote(path.removesuffix(".jks") + ".p12")
         raise ValueError(
             f"this store is {kind}, and minikafka reads PKCS12 and PEM.  Convert it: "
             f"keytool -importkeystore -srckeystore {old} -destkeystore {new} -deststoretype PKCS12"
@@ -77,7 +78,9 @@ def read_pkcs12(data: bytes, password: str, only_trusted: bool = False) -> Store
         store = pkcs12.load_pkcs12(data, password.encode() or None)
     except (ValueError, UnsupportedAlgorithm):
         raise ValueError("the store's password is wrong, or it is no PKCS12 that can be read") from None
-    key, own, others = store.key, store.cert, store.additional_certs
+    key = store.key
+    own = store.cert
+    others = store.additional_certs
     if only_trusted and own:
         others = _entries_beside(own, others)
     return Store(
@@ -97,7 +100,8 @@ def _entries_beside(own: PKCS12Certificate, others: list[PKCS12Certificate]) -> 
         # keytool writes aliases in lower case, and calls a link by its subject, such as CN=ca.
         return each.friendly_name is not None and not re.match(rb"[A-Z0-9.]+=", each.friendly_name)
 
-    rest, last = sorted(others, key=has_alias), own.certificate
+    rest = sorted(others, key=has_alias)
+    last = own.certificate
     while last.issuer != last.subject and (links := [each for each in rest if each.certificate.subject == last.issuer]):
         rest.remove(links[0])
         last = links[0].certificate

@@ -34,7 +34,8 @@ def altered(image: MetadataImage, request: AlterRequest) -> tuple[list[MetadataR
     """Return the records and the response for a request.  Each user gets its own error, and may occur only once."""
     changes: list[Change] = [*request.deletions, *request.upsertions]
     counts = Counter(change.name for change in changes)
-    records, results = [], {}
+    records = []
+    results = {}
     for change in changes:
         result = results[change.name] = AlterResponse.Result(user=change.name, error_message=None)
         try:

@@ -84,6 +84,7 @@ def protocols_of(settings: KafkaSettings) -> dict[str, str]:
         found[name.strip().upper()] = protocol.strip().upper()
     if setting in settings.where:
         return found
+
     # Without a map, the listeners of controllers are in plain text, unless the name of another one asks for protection.
     names = [*settings.controller_listener_names, *(each.partition(":")[0].upper() for each in settings.listeners)]
     if not set(names) & set(PROTOCOLS[1:]):
@@ -268,7 +269,8 @@ def voters_of(settings: KafkaSettings) -> dict[int, tuple[str, int]]:
         if match is None or int(match[4]) > PORT_MAX:
             raise refused(settings, setting, each, "expected id@host:port")
         voters[int(match[1])] = (match[2] or match[3], int(match[4]))
-    me, is_controller = settings.node_id, "controller" in settings.process_roles
+    me = settings.node_id
+    is_controller = "controller" in settings.process_roles
     if not voters:
         if not is_controller and (servers := bootstrap_of(settings)):
             return {-2 - i: server for i, server in enumerate(servers)}

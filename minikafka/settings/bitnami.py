@@ -45,6 +45,7 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
         if match := CLIENT_AUTH.fullmatch(each.name):
             prefix = f"listener.name.{match[1]}" if match[1] else ""
             settings.append(each._replace(name=f"{prefix}ssl.client.auth"))
+
     # The image always has a trust store.  Without one, every authority that this machine trusts could admit clients.
     block = Block({each.name: each.words[0] for each in settings} | block.values)
     for name in block.having("SSL"):
@@ -92,9 +93,11 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
     for name in block.having("SASL"):
         mechanisms = block.listed(f"listener.name.{name}.{MECHANISMS}", block.get(MECHANISMS))
         if name in block.controllers:
-            own, accepted = of_controllers, of_controllers
+            own = of_controllers
+            accepted = of_controllers
         else:
-            own, accepted = of_brokers, clients | of_brokers if block.inter_broker in (name, "") else clients
+            own = of_brokers
+            accepted = clients | of_brokers if block.inter_broker in (name, "") else clients
             for_clients.update(mechanisms)
         options = [f'username="{user}" password="{password}"' for user, password in own.items()]
         options += [f'"user_{user}"="{password}"' for user, password in accepted.items()]
@@ -124,7 +127,8 @@ def _users(block: Block, where: str) -> tuple[dict[str, str], dict[str, str], di
     if len(names := block.listed("client.users", "user" if passwords else "")) != len(passwords):
         raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
     clients = list(zip(names, passwords, strict=True))
-    of_brokers, of_controllers = login("inter.broker", "user"), login("controller", "controller_user")
+    of_brokers = login("inter.broker", "user")
+    of_controllers = login("controller", "controller_user")
     users = [*clients, *of_brokers.items()]
     if len(dict(users)) != len(set(users)):
         raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")

@@ -74,7 +74,8 @@ class Effective:
     """Settings as broker `me` sees them now: its file, and the metadata's dynamic settings over it."""
 
     def __init__(self, image: MetadataImage, me: int, settings: KafkaSettings) -> None:
-        self.image, self.settings = image, settings
+        self.image = image
+        self.settings = settings
         self.layers = broker_layers(image, me, given(settings))
 
     def topic_value(self, topic: str, name: str) -> Any:

@@ -16,7 +16,8 @@ from minikafka.settings.security_options import lacking
 from minikafka.settings.silent_options import silent
 from serving.kinds import Text
 
-INT_MAX, LONG_MAX = 2**31 - 1, 2**63 - 1
+INT_MAX = 2**31 - 1
+LONG_MAX = 2**63 - 1
 
 NO_TIERS = (
     "minikafka has no tiered storage: nothing would be copied away, and old records would be lost where you expect "

@@ -66,7 +66,8 @@ def check_limits(settings: KafkaSettings, values: Mapping[str, str]) -> None:
     for name, (least, most) in LIMITED.items():
         if name not in values:
             continue
-        value, limits = GROUP_OPTIONS.parse(name, values[name]), settings.table.named
+        value = GROUP_OPTIONS.parse(name, values[name])
+        limits = settings.table.named
         if least and value < getattr(settings, limits[least].attribute):
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{name} must be greater than or equal to {least}")
         if value > getattr(settings, limits[most].attribute):
@@ -76,6 +77,7 @@ def check_limits(settings: KafkaSettings, values: Mapping[str, str]) -> None:
         return GROUP_OPTIONS.parse(name, values.get(name, settings.text(f"group.{name}")))
 
     for kind in ("consumer", "share", "streams"):
-        session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+        session = f"{kind}.session.timeout.ms"
+        heartbeat = f"{kind}.heartbeat.interval.ms"
         if effective(session) <= effective(heartbeat):
             raise KafkaError(ErrorCode.INVALID_CONFIG, f"{session} must be greater than {heartbeat}")

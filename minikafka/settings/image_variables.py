@@ -74,14 +74,16 @@ def image_variables(
     read    returns the text of a file; raises OSError or ValueError
     """
     for variable in variables_of(environment):
-        name, value = property_of(variable), environment[variable]
+        name = property_of(variable)
+        value = environment[variable]
         if name in RENAMED and name.endswith(".filename") and value:
             value = str(SECRETS / value)
         elif name in RENAMED and name.endswith(".credentials") and value:
             with refusals:
                 value = text_of(str(SECRETS / value), variable, read).rstrip("\n")
         elif name.endswith("opts") and (option := JAAS_OPTION.search(value)):
-            name, value = JAAS_FILE, option[1]
+            name = JAAS_FILE
+            value = option[1]
         # An empty variable counts as unset, but an empty ssl.endpoint.identification.algorithm turns a check off.
         if value or name.endswith("identification.algorithm"):
             yield Given(RENAMED.get(name, name), [value], variable)
@@ -119,7 +121,8 @@ def completed(
     Raises SettingError if one asks for a protection and would have no effect.  `exists` tells whether a file is there.
     """
     given = {dotted(each.name): each for each in from_files + variables}
-    settings, derived = [], []
+    settings = []
+    derived = []
     if advertised := given.get("advertised.listeners"):
         derived.append(Given("listeners", [re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])], advertised.where))
     block = Block({each.name: " ".join(each.words) for each in [*derived, *given.values()]})
@@ -146,7 +149,8 @@ def completed(
 
 def _refuse_if_it_protects(unknown: Given, block: Block) -> None:
     """Raise SettingError if a variable that is no property could make a user rely on a protection that is not there."""
-    name, value = unknown.name, unknown.words[0]
+    name = unknown.name
+    value = unknown.words[0]
     if not PROTECTS.search(name) or value.lower() in TURNED_OFF:
         return
     for pattern, protection in IGNORED_BY_KAFKA.items():

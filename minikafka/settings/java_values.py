@@ -43,7 +43,8 @@ def trimmed(text: str) -> str:
 
 def whole_number(text: str, type: Type) -> int:
     """Parse an integer as Java does.  Raises ValueError with the reason."""
-    match, limit = NUMBER.fullmatch(text), 1 << (BITS[type] - 1)
+    match = NUMBER.fullmatch(text)
+    limit = 1 << (BITS[type] - 1)
     value = int(match[1] + match[2]) if match else limit
     if not -limit <= value < limit:
         raise ValueError(f"Not a number of type {type.name}")

@@ -42,7 +42,10 @@ class ListenerSettings:
     """
 
     def __init__(self, settings: KafkaSettings, name: str, used: set[str], refusals: Collector = AT_ONCE) -> None:
-        self.settings, self.name, self.used, self.refusals = settings, name, used, refusals
+        self.settings = settings
+        self.name = name
+        self.used = used
+        self.refusals = refusals
 
     def own(self, name: str, mechanism: str = "") -> Given | None:
         """Return the line that sets `name` for this listener alone, or None."""

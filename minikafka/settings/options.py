@@ -43,7 +43,8 @@ from serving.config import Given, Option, SettingError, Table
 from serving.kinds import Kind, Text
 from serving.our_options import OUR_OPTIONS
 
-INT_MAX, LONG_MAX = 2**31 - 1, 2**63 - 1
+INT_MAX = 2**31 - 1
+LONG_MAX = 2**63 - 1
 
 
 def fixed(name: str, kind: Kind | type[Kind], default: Any, doc: str, **more: Any) -> Option:
@@ -311,7 +312,8 @@ class KafkaTable(Table[KafkaSettings]):
 
         Raises SettingError with all refusals if further checks would only show the consequences of these.
         """
-        lines, is_readable = [without_blanks(line) for line in without_open_authorizer(lines)], True
+        lines = [without_blanks(line) for line in without_open_authorizer(lines)]
+        is_readable = True
         general = [line for line in lines if not overridden(line.name)]
         while True:
             try:

@@ -120,7 +120,8 @@ def of_groups(kind: str) -> Iterable[Rule]:
     for what in ("session.timeout.ms", "heartbeat.interval.ms"):
         yield ordered(f"group.{kind}.min.{what}", f"group.{kind}.{what}")
         yield ordered(f"group.{kind}.{what}", f"group.{kind}.max.{what}")
-    heartbeat, session = f"group.{kind}.heartbeat.interval.ms", f"group.{kind}.session.timeout.ms"
+    heartbeat = f"group.{kind}.heartbeat.interval.ms"
+    session = f"group.{kind}.session.timeout.ms"
     yield Rule(
         (heartbeat, session),
         lambda now: value(now, heartbeat) < value(now, session),

@@ -17,7 +17,9 @@ from minikafka.settings.topic_options import as_of_topics
 from serving.config import Option
 from serving.kinds import Kind, Text
 
-INT_MAX, LONG_MAX, DOUBLE_MAX = 2**31 - 1, 2**63 - 1, 1.7976931348623157e308
+INT_MAX = 2**31 - 1
+LONG_MAX = 2**63 - 1
+DOUBLE_MAX = 1.7976931348623157e308
 
 
 def silent(name: str, kind: Kind | type[Kind], default: Any, mutable: bool = False, **more: Any) -> Option:

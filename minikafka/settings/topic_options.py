@@ -165,7 +165,8 @@ class OptionTable:
         self, kind: str, options: Iterable[TopicOption], together: Callable[[Any], None] | None = None
     ) -> None:
         """Create a table.  `kind` is "topic" or "group", for error texts.  `together` checks values against each other."""
-        self.kind, self.together = kind, together
+        self.kind = kind
+        self.together = together
         self.options = {option.name: option for option in options}
 
     def parse(self, name: str, text: str) -> Any:
@@ -206,7 +207,8 @@ def row(
 
 
 DAY_MS = 86_400_000
-HOUR_MS, MINUTE_MS = 3_600_000, 60_000
+HOUR_MS = 3_600_000
+MINUTE_MS = 60_000
 ANY_COUNT = at_least(0)
 CODECS = one_of("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")
 

@@ -41,7 +41,8 @@ class Delivery:
     """The markers of one decided transaction, on their way from the coordinator of `log`."""
 
     def __init__(self, log: TransactionLog, transactional_id: str, transaction: Transaction) -> None:
-        self.log, self.broker = log, log.broker
+        self.log = log
+        self.broker = log.broker
         self.transactional_id = transactional_id
         self.producer = transaction.producer
         self.marker = Marker(COMMIT if transaction.state is State.PREPARE_COMMIT else ABORT, log.epoch)
@@ -109,7 +110,8 @@ def write_marker(broker: Broker, place: TopicPartition, producer: Identity, mark
     if partition.topic == GROUP_OFFSETS:
         write_offsets_marker(broker, partition.index, producer, marker, settled)
         return
-    now_ms, wall_ms = broker.now_ms(), broker.wall_ms()
+    now_ms = broker.now_ms()
+    wall_ms = broker.wall_ms()
     batch = build_marker(marker, producer_id=producer.producer_id, producer_epoch=producer.epoch, timestamp_ms=wall_ms)
     try:
         appended = partition.append(batch, ALL_REPLICAS, now_ms, wall_ms, Origin.COORDINATOR)

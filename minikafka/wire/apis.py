@@ -99,7 +99,8 @@ def _api(
 ) -> Api:
     request: type[Struct] = getattr(family, f"{name}Request")
     response: type[Struct] = getattr(family, f"{name}Response")
-    listed, flexible = Versions.parse(offered), request.__flexible__
+    listed = Versions.parse(offered)
+    flexible = request.__flexible__
     return Api(
         key=request.__api_key__,
         name=name,

@@ -192,7 +192,8 @@ class DecodeSource(Source):
             self.line(f"{items}.append(item)")
             self.depth -= 1
         else:
-            items, one = self.variable(field.name), self.variable(snake(item.__name__))
+            items = self.variable(field.name)
+            one = self.variable(snake(item.__name__))
             self.line(f"{items} = {target} = []")
             self.line(f"for _ in range({count}):")
             self.depth += 1
@@ -204,6 +205,7 @@ class DecodeSource(Source):
 
     def _tags(self, cls: type[Struct], name: str) -> None:
         fields = self.tagged_fields(cls)
+
         # Read the number of tags, with the fields before it if there are any.  It is usually 0.
         alone = not self._run
         if alone:
@@ -218,9 +220,11 @@ class DecodeSource(Source):
         if not fields:
             self.line(f"    position = skip_tags(data, {begin})")
             return
+
         # Decode the known tags, and skip the others by their size.
         self.depth += 1
-        count, after = self.variable("tag_count"), self.variable("after_tag")
+        count = self.variable("tag_count")
+        after = self.variable("after_tag")
         self.line(f"{count}, position = read_varint(data, {begin})")
         self.line(f"for _ in range({count}):")
         self.depth += 1

@@ -143,7 +143,8 @@ class EncodeSource(Source):
             self.line("push(raw)")
 
     def _array(self, field: Field, source: str, may_be_null: bool) -> None:
-        items, item = self.variable(field.name), field.item
+        items = self.variable(field.name)
+        item = field.item
         self.line(f"{items} = {source}")
         length = f"len({items}){' + 1' if self.flexible else ''}"
         self.line(
@@ -197,9 +198,11 @@ class EncodeSource(Source):
         """Generate a separate function for the tagged fields, which are rare, and return its name."""
         function = self.variable(f"encode_tags_of_{snake(cls.__name__)}")
         value = snake(cls.__name__)
+
         # Put the main function's lines aside until this one is complete.
         here, self.lines, depth, self.depth = self.lines, [], self.depth, 0
-        run, self._run = self._run, []
+        run = self._run
+        self._run = []
         self.line(f"def {function}({value}, push_outside):")
         self.depth = 1
         self.line("count = 0")
@@ -218,7 +221,9 @@ class EncodeSource(Source):
         self.line("push_outside(varint(count))")
         self.line("push_outside(join(section))")
         self._tag_functions += [*self.lines, ""]
-        self.lines, self.depth, self._run = here, depth, run
+        self.lines = here
+        self.depth = depth
+        self._run = run
         return function
 
 

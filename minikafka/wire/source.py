@@ -32,7 +32,8 @@ class Source:
 
     def variable(self, wanted: str) -> str:
         """Return a variable name that this function does not use yet."""
-        name, number = wanted, 1
+        name = wanted
+        number = 1
         while name in self._variables or name in RESERVED:
             number += 1
             name = f"{wanted}{number}"
@@ -48,7 +49,8 @@ class Source:
 
     def constant(self, wanted: str, value: Any) -> str:
         """Return a global name for `value`: `wanted`, with a number added if that name is taken."""
-        name, number = wanted, 1
+        name = wanted
+        number = 1
         while name in self.names and self.names[name] is not value:
             number += 1
             name = f"{wanted}{number}"

@@ -239,7 +239,8 @@ class Struct(metaclass=_StructMeta):
 def _constructor(cls: type[Struct]) -> Callable[..., None]:
     """Generate `__init__`, with a keyword for each field.  An omitted list or required struct gets a fresh one."""
     names: dict[str, Any] = {"MISSING": MISSING}
-    keywords, lines = [], []
+    keywords = []
+    lines = []
     for field in cls.__fields__:
         names[f"default_{field.name}"] = field.default
         value = field.name
@@ -291,10 +292,12 @@ def _resolve(cls: type[Struct], around: list[type[Struct]]) -> None:
 
 def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -> Field:
     special = right if isinstance(right, Special) else Special(default=right)
+
     # Take the annotation apart: first `| None`, then `list[...]`, then the item.
     may_be_null = False
     if isinstance(annotation, str) and annotation.endswith(" | None"):
-        annotation, may_be_null = annotation.removesuffix(" | None"), True
+        annotation = annotation.removesuffix(" | None")
+        may_be_null = True
     elif get_origin(annotation) in (Union, UnionType):
         annotation, none = get_args(annotation)
         assert none is type(None), f"{name}: only `| None` makes sense on the wire"
@@ -303,6 +306,7 @@ def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -
     if is_array:
         (annotation,) = get_args(annotation)
     item = _item(annotation, scopes)
+
     # Decide in which versions the field may be null, and what its default is.
     nulls = special.nullable or (ALWAYS if may_be_null else NEVER)
     if special.tag is not None and not special.nullable and not isinstance(item, Wire) and not is_array:

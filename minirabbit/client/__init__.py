@@ -118,7 +118,8 @@ class Connection(Conversation):
         self.on_blocked: Callable[[str | None], None] = lambda reason: None
         self.server_properties: Table = {}
         self.frame_max = FRAME_MAX
-        self._input, self._output = reader, writer
+        self._input = reader
+        self._output = writer
         self._frames = FastReader(FRAME_MAX, body_max=2**64)
         self._channels: dict[int, Channel] = {}
         self._heard_at = asyncio.get_running_loop().time()

@@ -154,7 +154,8 @@ class Channel(Conversation):
         self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
     ) -> asyncio.Future[None]:
         """Publish without waiting, and return a future for the confirm.  Many messages can thus be in flight at once."""
-        method, header = m.BasicPublish(0, exchange, routing_key, mandatory), make_header(len(body), **properties)
+        method = m.BasicPublish(0, exchange, routing_key, mandatory)
+        header = make_header(len(body), **properties)
         self._write(with_content(self.number, method.encode(), header, body, self.connection.frame_max))
         confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._published += 1

@@ -49,9 +49,13 @@ class ClusterBroker(Broker):
 
     def forget_definitions(self) -> None:
         """Forget all definitions, because a snapshot replaces them."""
-        loopback_only, self.users = self.users.loopback_only, Users(self.random)
+        loopback_only = self.users.loopback_only
+        self.users = Users(self.random)
         self.users.loopback_only = loopback_only
-        self.virtual_hosts, self.parameters, self.global_parameters, self.queue_count = {}, {}, {}, 0
+        self.virtual_hosts = {}
+        self.parameters = {}
+        self.global_parameters = {}
+        self.queue_count = 0
         self.policies, self.operator_policies = Policies(), Policies()
 
     def new_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:

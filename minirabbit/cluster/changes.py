@@ -219,7 +219,9 @@ def first_changes(catalog: Catalog, document: DefinitionFiles | None, name: str 
 
 def _defaults(settings: RabbitSettings) -> dict[str, Any]:
     """Return the default virtual host and user as a document of definitions."""
-    user, vhost, tags = settings.default_user, settings.default_vhost, settings.default_user_tags
+    user = settings.default_user
+    vhost = settings.default_vhost
+    tags = settings.default_user_tags
     rights = {right: getattr(settings, f"default_permissions_{right}") for right in Permission._fields}
     return {
         "vhosts": [{"name": vhost}],

@@ -70,7 +70,10 @@ class Consensus:
         space: DiskSpace | None = None,
     ) -> None:
         """Read the log, and restore its snapshot.  Raises CorruptJournal, Unreadable, OSError."""
-        self._member, self._file, self._begin_turn, self._on_failed = member, file, begin_turn, on_failed
+        self._member = member
+        self._file = file
+        self._begin_turn = begin_turn
+        self._on_failed = on_failed
         self._space = space or DiskSpace(disk, member.settings.dir, 0, lambda: None)
         self._store = Store(disk, f"{member.settings.dir}/raft", on_broken=on_failed)
         self._storage = self._store.group(0)
@@ -116,7 +119,8 @@ class Consensus:
 
     def start_if_safe(self) -> None:
         """Start the Raft node, unless the folder was empty and the term of some member is still unknown."""
-        member, terms = self._member, [peer.term for peer in self._member.peers.values()]
+        member = self._member
+        terms = [peer.term for peer in self._member.peers.values()]
         if self.driver is not None or (None in terms and not self._file.may_vote):
             return
         saved = self._saved
@@ -259,6 +263,7 @@ class Consensus:
         member = self._member
         replica = member.replica
         clock = member.broker.clock
+
         # Applying takes a while.  The proposer and the nodes with consumers need the commit now, and a leader our reply.
         proposer = data[TIME.size]
         if self._held:
@@ -291,7 +296,8 @@ class Consensus:
 
         What has left the backlog counts too.  Otherwise a cluster with empty queues could keep a huge snapshot.
         """
-        replica, least_bytes = self._member.replica, int(self._member.settings.cluster_snapshot_after)
+        replica = self._member.replica
+        least_bytes = int(self._member.settings.cluster_snapshot_after)
         size_bytes = replica.backlog.size_bytes
         assert self.driver is not None
         self._peak_bytes = max(self._peak_bytes, size_bytes)
@@ -313,7 +319,8 @@ class Consensus:
 
     def adapt_to_disk(self) -> None:
         """Resize the reserve and the journal's next segments (disk_space.py)."""
-        backlog_bytes, is_low = self._member.replica.backlog.size_bytes, DISK in self._member.broker.alarms
+        backlog_bytes = self._member.replica.backlog.size_bytes
+        is_low = DISK in self._member.broker.alarms
         self._space.adapt(self._store.journal, backlog_bytes, self._stored_bytes, is_low=is_low)
 
     def snapshot(self) -> Awaitable[bytearray]:

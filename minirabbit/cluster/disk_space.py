@@ -32,7 +32,9 @@ class DiskSpace:
     """
 
     def __init__(self, disk: Disk, folder: str, least_bytes: int, free_bytes: Callable[[], int | None]) -> None:
-        self._folder, self._least_bytes, self._free_bytes = folder, least_bytes, free_bytes
+        self._folder = folder
+        self._least_bytes = least_bytes
+        self._free_bytes = free_bytes
         self._file = ReserveFile(disk, f"{folder}/{RESERVE}")
         self.disk = ReservingDisk(
             disk, [folder], self._file.size(), lambda path: LOG_SHARE if path.startswith(f"{folder}/raft/") else 1.0

@@ -37,10 +37,14 @@ class MemberFile:
 
     def __init__(self, disk: Disk, settings: RabbitSettings) -> None:
         """Lock the folder that the settings name, and read its file.  A new folder gets one.  Raises CannotStart."""
-        self._disk, self._folder, self._path = disk, settings.dir, f"{settings.dir}/{MEMBER_FILE}"
+        self._disk = disk
+        self._folder = settings.dir
+        self._path = f"{settings.dir}/{MEMBER_FILE}"
         self.name: str = settings.node_name
         self.members: list[str] = sorted(settings.cluster)
-        self.cluster_id, self.may_vote, self.stopped_at = "", False, 0
+        self.cluster_id = ""
+        self.may_vote = False
+        self.stopped_at = 0
         self.is_guarded = False
         try:
             disk.mkdir(self._folder)
@@ -57,7 +61,8 @@ class MemberFile:
 
     def _open(self) -> None:
         """Read or create the file.  Raises OSError, or ValueError if the folder is not this member's."""
-        disk, folder = self._disk, self._folder
+        disk = self._disk
+        folder = self._folder
         is_new = not disk.exists(self._path)
         if not is_new:
             self._read()
@@ -69,6 +74,7 @@ class MemberFile:
         elif disk.exists(f"{folder}/raft") or disk.exists(f"{folder}/classic"):
             raise ValueError(f"it has data, but {MEMBER_FILE} is missing.  {REMEDY}")
         make_private(disk, folder)  # the log holds the hashes of passwords
+
         # The loss of the log is saved now, because the next start would find a new log and suspect nothing.
         journal = f"{folder}/raft/journal"
         has_log = was_founded(disk, f"{folder}/raft") and disk.exists(journal) and disk.listdir(journal)
@@ -104,7 +110,9 @@ class MemberFile:
         number = GUARDED_FORMAT if self.is_guarded else FORMAT
         saved = dict(zip(FIELDS, (number, self.name, self.members, cluster_id, may_vote, stopped_at), strict=True))
         replace_file(self._disk, self._path, json.dumps(saved).encode() + b"\n")
-        self.cluster_id, self.may_vote, self.stopped_at = cluster_id, may_vote, stopped_at
+        self.cluster_id = cluster_id
+        self.may_vote = may_vote
+        self.stopped_at = stopped_at
 
     def guard(self) -> None:
         """Give the file GUARDED_FORMAT durably, unless it has it.  Raises OSError."""

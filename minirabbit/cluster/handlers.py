@@ -56,7 +56,8 @@ def ask(queue: QueueProxy, *command: Any) -> Steps:
     except QueueGone:
         raise QueueGone(f"no queue '{queue.name}' in vhost '{queue.host.name}'") from None
     except NodeDown:
-        home, kind = f"home node '{queue.outbox.name}'", "durable queue" if queue.durable else "queue"
+        home = f"home node '{queue.outbox.name}'"
+        kind = "durable queue" if queue.durable else "queue"
         raise NotFound(
             f"{home} of {kind} '{queue.name}' in vhost '{queue.host.name}' is down or inaccessible"
         ) from None
@@ -104,7 +105,8 @@ def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:
 
     The clients of a dead node come back through another one at once, and declare their queues again.
     """
-    member, queue = node.member, cast("QueueProxy | None", channel.vhost.queues.get(name))
+    member = node.member
+    queue = cast("QueueProxy | None", channel.vhost.queues.get(name))
     over_ms = member.now_ms + member.settings.cluster_pause_after  # only the link to the home may be broken
     while queue is not None and queue.is_down and not (queue.durable or queue.deleted) and member.now_ms < over_ms:
         yield member.next_tick
@@ -117,7 +119,8 @@ def delete(node: Forwarder, channel: Channel, asked: m.QueueDelete) -> Steps:
     if name not in channel.vhost.queues:
         yield node.member.everywhere(Answer.of(None))  # another client's deletion may not have reached all nodes yet
         return m.QueueDeleteOk(0)
-    queue, count = node.queue(channel, name), 0
+    queue = node.queue(channel, name)
+    count = 0
     if queue.home == LOG:
         return (yield node.define(channel, asked))
     with suppress(QueueGone):
@@ -141,7 +144,9 @@ def consume(node: Forwarder, channel: Channel, asked: m.BasicConsume) -> Steps:
     """Start a consumer, and its stand-in at the queue."""
     if asked.queue == PSEUDO_QUEUE or asked.consumer_tag in channel.subscriptions:
         return basic.consume(channel, asked)
-    queue, prefetch, limit = node.queue(channel, asked.queue), channel.prefetch, channel.global_prefetch
+    queue = node.queue(channel, asked.queue)
+    prefetch = channel.prefetch
+    limit = channel.global_prefetch
     priority = check_consumer(queue.name, channel.vhost.name, queue.kind, asked.arguments)
     if queue.home == LOG:
         if limit:

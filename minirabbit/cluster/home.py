@@ -47,7 +47,9 @@ class Home(QueueServer):
     def __init__(self, member: Member, definitions: Definitions) -> None:
         """`definitions` says which queue of the message log belongs to which queue of the cluster."""
         super().__init__(member.broker)
-        self._member, self._store, self._definitions = member, member.broker.store, definitions
+        self._member = member
+        self._store = member.broker.store
+        self._definitions = definitions
         self.origins = {node: Origin(deque()) for node in member.names}
         self.is_reconciled = False
         self._early: dict[int, deque[tuple[int, bytes]]] = {node: deque() for node in member.names}
@@ -96,14 +98,16 @@ class Home(QueueServer):
     def open(self, proxy: QueueProxy) -> None:
         """Give a proxy its real queue: the one that is here, the one of an earlier run, or a new one."""
         host = self._member.broker.virtual_hosts[proxy.host.name]
-        queue, recovered = self.queues.get(proxy.number), None
+        queue = self.queues.get(proxy.number)
+        recovered = None
         if queue is None:
             if proxy.number in self._unopened:
                 _, number, recovered = self._unopened.pop(proxy.number)
             else:
                 number = self._store.new_queue()
                 if proxy.durable:
-                    key, cluster = (host.name, proxy.name), self._member.replica.cluster_id
+                    key = (host.name, proxy.name)
+                    cluster = self._member.replica.cluster_id
                     self._definitions.put("queue", key, {"number": number, "queue": proxy.number, "cluster": cluster})
             declared: Any = {"durable": proxy.durable, "auto_delete": proxy.auto_delete, "arguments": proxy.arguments}
             queue = self.queues[proxy.number] = Queue(host, proxy.name, number=number, **declared)

@@ -62,7 +62,8 @@ class ClusterHost(VirtualHost):
 
     def _new_queue(self, name: str, *, home: int | None = None, **declared: Any) -> Queue:
         """Return a proxy.  The home of a new classic queue is the node through which it is declared."""
-        member, replica = self._member, self._member.replica
+        member = self._member
+        replica = self._member.replica
         if home is None:
             home = LOG if declared["arguments"].get("x-queue-type") == QUORUM else replica.proposer
         proxy = QueueProxy(self, name, home, member.forwarder.outboxes[home], **declared)
@@ -76,11 +77,13 @@ class ClusterHost(VirtualHost):
 
     def _drop(self, queue: Queue) -> int:
         """Delete a proxy, and its real queue if this node has it."""
-        proxy, member = cast(QueueProxy, queue), self._member
+        proxy = cast(QueueProxy, queue)
+        member = self._member
         super()._drop(proxy)
         del member.replica.proxies[proxy.number]
         member.home.forget_deleted(proxy.number)
-        local, proxy.local = proxy.local, None
+        local = proxy.local
+        proxy.local = None
         if local is None:
             return 0
         if proxy.home != LOG:

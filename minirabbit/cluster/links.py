@@ -37,12 +37,15 @@ from serving.resolver import create_connection, resolve
 
 logger = logging.getLogger("minirabbit")
 
-PROTOCOL, VERSION = "minirabbit-link", 2
+PROTOCOL = "minirabbit-link"
+VERSION = 2
 GUARDED_VERSION = 3
 """The same protocol.  0.4.0 and 0.5.0 refuse it, so they get no log that may follow RabbitMQ 4.2 (log_format.py)."""
 HANDSHAKE_BYTES_MAX = 2048
 PAYLOAD_BYTES_MAX = 2**30
-CONNECT_S, HANDSHAKE_S, LOOK_UP_S = 1.0, 2.0, 5.0
+CONNECT_S = 1.0
+HANDSHAKE_S = 2.0
+LOOK_UP_S = 5.0
 BACKOFF_S = 0.05, 0.5
 """The wait before dialling again: at first, and at most."""
 HANG_UPS_MAX = 20
@@ -75,7 +78,10 @@ class Links:
     """
 
     def __init__(self, settings: RabbitSettings, random: Random, events: Events, cluster_id: Callable[[], str]) -> None:
-        self.settings, self.random, self.events, self.cluster_id = settings, random, events, cluster_id
+        self.settings = settings
+        self.random = random
+        self.events = events
+        self.cluster_id = cluster_id
         self.ids = {name: member for member, name in member_names(settings).items()}
         self.connections: dict[Link, None] = {}  # also those whose handshake is not over
         self.linked: dict[int, Link] = {}
@@ -94,7 +100,8 @@ class Links:
 
     async def start(self) -> None:
         """Accept links, and begin to dial the members with higher ids.  Raises ListenError."""
-        settings, self._started = self.settings, True
+        settings = self.settings
+        self._started = True
         await self.listen()
         _, dialling = cluster_tls(settings)
         higher = [name for name in self.ids if name > settings.node_name]
@@ -187,11 +194,14 @@ class Link(Frames):
 
     def __init__(self, links: Links, dialled: str = "") -> None:
         super().__init__()
-        self.links, self.dialled, self.version = links, dialled, links.version
+        self.links = links
+        self.dialled = dialled
+        self.version = links.version
         self.member = self.queued_bytes = 0
         self._loop = asyncio.get_running_loop()
         self._queued: list[bytes] = []
-        self._their_hello, self._their_name = b"", ""
+        self._their_hello = b""
+        self._their_name = ""
         self.is_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -244,7 +254,9 @@ class Link(Frames):
 
     def flush(self) -> None:
         """Write the queued frames."""
-        queued, self._queued, self.queued_bytes = self._queued, [], 0
+        queued = self._queued
+        self._queued = []
+        self.queued_bytes = 0
         if queued and not self.transport.is_closing():
             self.transport.writelines(queued)
 
@@ -252,7 +264,8 @@ class Link(Frames):
 
     def _check_hello(self, hello: bytes) -> str:
         """Keep the other end's hello if it is right.  Otherwise return the reason to refuse it."""
-        links, fields = self.links, None
+        links = self.links
+        fields = None
         with suppress(ValueError, TypeError):
             fields = msgpack.unpackb(hello)
         match fields:
@@ -282,7 +295,8 @@ class Link(Frames):
             self._refuse("its cluster_secret differs from ours")
             return
         self._deadline.cancel()
-        self.member, self.payload_max = self.links.ids[self._their_name], PAYLOAD_BYTES_MAX
+        self.member = self.links.ids[self._their_name]
+        self.payload_max = PAYLOAD_BYTES_MAX
         self.links.drop(self.member)
         self.links.linked[self.member] = self
         self.links.events.linked(self.member)

@@ -28,7 +28,8 @@ from minirabbit.definitions.document import BadDefinitions, Item
 from minirabbit.definitions.policies import OPERATOR_POLICY, Policies, Policy, operator_policy_of
 from minirabbit.definitions.transfer import policy_of
 
-OLDEST_FORMAT, BATCH_FORMAT = 2, 3
+OLDEST_FORMAT = 2
+BATCH_FORMAT = 3
 REJOIN_FORMAT = 4
 LOG_FORMAT = REJOIN_FORMAT
 """The latest format that this version can apply."""

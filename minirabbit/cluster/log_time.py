@@ -27,7 +27,8 @@ class LogTime:
     """One node's knowledge of the log's time.  `clock` is the node's own, and never jumps."""
 
     def __init__(self, clock: Callable[[], int], replica: Replica) -> None:
-        self._clock, self._replica = clock, replica
+        self._clock = clock
+        self._replica = replica
         self._at_least_ms = -clock()
         self._at_join_ms: int | None = None  # the difference when this node last joined
         self._proposed_at_ms = 0
@@ -65,6 +66,7 @@ class LogTime:
 
     def on_joined(self) -> None:
         """Give up a difference that the time of this node's join shows to be too large."""
-        log_ms, self._at_join_ms = self._replica.services.now_ms, self.ahead_ms
+        log_ms = self._replica.services.now_ms
+        self._at_join_ms = self.ahead_ms
         if self._at_join_ms > log_ms - self._proposed_at_ms:
             self._at_join_ms = self._at_least_ms = log_ms - self._clock()

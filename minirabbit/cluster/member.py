@@ -117,14 +117,16 @@ class Member:
 
     def __init__(self, broker: ClusterBroker, definitions: Definitions) -> None:
         """`definitions` belongs to the message log of the classic queues."""
-        self.broker, self.settings = broker, broker.settings
+        self.broker = broker
+        self.settings = broker.settings
         self.names = member_names(self.settings)
         self.id = next(node for node, name in self.names.items() if name == self.settings.node_name)
         self._running = RunningTime(lambda: self.now_ms, OWN_PAUSE_MS)
         self.peers = {node: Peer(self.running_ms) for node in self.names if node != self.id}
         self.leader: int | None = None
         self.has_joined = self.serving = self.is_stopping = False
-        self.refusal, self.replayed = "", inf
+        self.refusal = ""
+        self.replayed = inf
         self.on_question: Callable[[bytes], bytes] = bytes
         self.next_tick = Answer()
         self.document: Any = None  # the definitions that the first join loads
@@ -192,7 +194,8 @@ class Member:
 
     def _propose_waiting_join(self) -> None:
         """Propose the join with `load_definitions`, as a batch if all members can apply one."""
-        changes, self._waiting_join = self._waiting_join, b""
+        changes = self._waiting_join
+        self._waiting_join = b""
         try:
             if may_batch(self.broker, items_of_files(self.document), self.members_before(BATCH_FORMAT)):
                 changes = first_changes(self.broker, self.document, "join_batch")
@@ -270,7 +273,9 @@ class Member:
         error = ConnectionForced(f"node '{self.name}' is paused: {why}")
         if self.serving:
             logger.warning("%s closes its clients and pauses: %s", self.name, why, extra={"event": "paused"})
-        had_joined, self.has_joined, self.serving = self.has_joined, False, False
+        had_joined = self.has_joined
+        self.has_joined = False
+        self.serving = False
         for session in list(self.broker.sessions):
             session.close(error.code, error.text)
         self._log_events.clear()
@@ -289,7 +294,8 @@ class Member:
 
     def begin_to_stop(self) -> None:
         """Admit no more clients, send and accept no more dead letters, and never join again."""
-        self.is_stopping, self.serving = True, False
+        self.is_stopping = True
+        self.serving = False
 
     def leave(self) -> None:
         """Tell the cluster that this node stops."""
@@ -343,7 +349,10 @@ class Member:
     def on_unlinked(self, node: int) -> None:
         """Take note of a lost link.  To each of its two ends, the classic queues and the clients of the other are gone."""
         peer = self.peers[node]
-        peer.is_linked, peer.term, peer.alarms, peer.may_vote = False, None, (), True
+        peer.is_linked = False
+        peer.term = None
+        peer.alarms = ()
+        peer.may_vote = True
         self._end_classic_traffic(node)
 
     def _end_classic_traffic(self, node: int) -> None:
@@ -418,7 +427,9 @@ class Member:
 
     def update_alarms(self) -> bool:
         """Note which resources are low on other nodes, and whether the backlog is full.  Return whether that has changed."""
-        backlog, limit, alarms = self.replica.backlog, self.settings.cluster_backlog_limit, self.broker.alarms
+        backlog = self.replica.backlog
+        limit = self.settings.cluster_backlog_limit
+        alarms = self.broker.alarms
         if backlog.size_bytes < limit <= backlog.size_bytes + backlog.added_bytes:
             backlog.measure(limit)
         low = {alarm for peer in self.peers.values() for alarm in peer.alarms}
@@ -426,7 +437,8 @@ class Member:
             low.add(BACKLOG)
             if BACKLOG not in alarms.elsewhere:
                 logger.info("Quorum queues cannot page out to disk: drain them, or raise cluster_backlog_limit")
-        before, alarms.elsewhere = alarms.elsewhere, low
+        before = alarms.elsewhere
+        alarms.elsewhere = low
         return before != low
 
     # -- changes of definitions -------------------------------------------------------------------------------------
@@ -482,6 +494,7 @@ class Member:
         """Hand out this turn's events, and send its commands.  Return whether some are left for another turn."""
         outboxes = self.forwarder.outboxes
         own_events = self.home.origins[self.id].events
+
         # Events and answers let the sessions go on, which may add commands.
         if self._log_events:
             outboxes[LOG].receive(_drain(self._log_events))
@@ -493,15 +506,18 @@ class Member:
             answer.finish(value)
         self.forwarder.send_confirms()
         has_dead_letters = self.transit.forward()
+
         # Send the commands for the log.
         if self.has_joined:
             now_ms = self.now_ms
             self._proposals.on_applied(self.replica.incarnations[self.id].last_number, now_ms)
             if outboxes[LOG].commands and self._proposals.has_room:
                 self._proposals.propose(batches(outboxes[LOG].take()), now_ms)
+
         # Classic queues must not dead-letter faster than the others take it, as publishers must not.
         self.broker.timers.letters_are_slow = self.transit.is_backed_up
         self.broker.timers.letters_must_wait = BACKLOG in self.broker.alarms or not self.has_joined
+
         # Send the commands and events of classic queues.
         for node in self.peers:
             if outboxes[node].commands:

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 OnAnswer = Callable[[Any], None]
 
-MARK_BYTES, FULL_BYTES = 512 * 1024, 2 * 1024 * 1024
+MARK_BYTES = 512 * 1024
+FULL_BYTES = 2 * 1024 * 1024
 RETURNS_MAX = 250
 """One batch rejects or requeues at most this many deliveries.  Each may become a dead letter, on every node at once."""
 PUBLISHES_MAX = 1000
@@ -55,7 +56,8 @@ class Outbox:
     """
 
     def __init__(self, name: str, numbers: Iterator[int]) -> None:
-        self.name, self.numbers = name, numbers
+        self.name = name
+        self.numbers = numbers
         self.is_open = False
         self.commands: list[Command] = []
         self.channels: dict[object, int] = {}
@@ -91,6 +93,7 @@ class Outbox:
             if on_answer is not None:
                 on_answer(False)
             return
+
         # A command is ("publish", ticket, queues, messages).  The ticket 0 asks for no answer.
         messages = None
         if self.commands and self.commands[-1][0] == "publish":
@@ -112,6 +115,7 @@ class Outbox:
         messages.append((message.address, header, body, message.persistent))
         if on_answer is not None:
             self._publishers.append(on_answer)
+
         # Backpressure: closing no channel changes nothing, but its answer shows that the bytes before it were handled.
         self._unmarked_bytes += len(header) + (len(body) + ENTRY_OCTETS) * len(queues)
         if self._unmarked_bytes >= MARK_BYTES:

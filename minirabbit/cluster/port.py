@@ -20,7 +20,8 @@ class Port:
     """Opens and closes the endpoints of a listener."""
 
     def __init__(self, listener: Listener, endpoints: Sequence[Endpoint]) -> None:
-        self._listener, self._endpoints = listener, list(endpoints)
+        self._listener = listener
+        self._endpoints = list(endpoints)
         self._reserved: list[asyncio.Server] = []
         self.is_open = False
         self.reserved_addresses: list[tuple[str, int]] = []
@@ -36,11 +37,13 @@ class Port:
         """Accept no clients, but keep the addresses.  A port that the kernel chooses stays the same.  Raises ListenError."""
         self.release()
         self.reserved_addresses = []
-        loop, chosen = asyncio.get_running_loop(), 0
+        loop = asyncio.get_running_loop()
+        chosen = 0
         for position, endpoint in enumerate(self._endpoints):
             if not isinstance(endpoint, Tcp):
                 continue
-            host, port = endpoint.host.removeprefix("-"), endpoint.port or chosen
+            host = endpoint.host.removeprefix("-")
+            port = endpoint.port or chosen
             try:
                 check_port(EVERYWHERE.get(host, host), port)
                 server = await loop.create_server(

@@ -25,7 +25,9 @@ class Proposals:
     """
 
     def __init__(self, node: int, incarnation: int, send: Callable[[bytes], None]) -> None:
-        self.node, self.incarnation, self._send = node, incarnation, send
+        self.node = node
+        self.incarnation = incarnation
+        self._send = send
         self._entries: deque[tuple[int, bytes]] = deque()
         self._next_number = 0
         self._progress_ms = 0

@@ -53,7 +53,8 @@ class QueueProxy(Queue):
     """
 
     def __init__(self, host: QueueHost, name: str, home: int, outbox: Outbox, **declared: Any) -> None:
-        self.home, self.outbox = home, outbox
+        self.home = home
+        self.outbox = outbox
         self.kind = QUORUM if home == LOG else CLASSIC
         self.local: Queue | None = None
         super().__init__(host, name, **declared)
@@ -107,14 +108,17 @@ class RemoteSubscription(Subscription):
     def __init__(self, channel: Channel, tag: str, asked: BasicConsume, queue: QueueProxy) -> None:
         super().__init__(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
         self.queue = self._proxy = queue
-        self.channel_number, self.number = queue.outbox.number_of(channel), next(queue.outbox.numbers)
+        self.channel_number = queue.outbox.number_of(channel)
+        self.number = next(queue.outbox.numbers)
         self._used_credit = 0
         queue.outbox.consumers[self.number] = self
 
     def receive(self, event: Event) -> None:
         """Write a delivery to the client.  Its number is 0 if it needs no ack."""
         _, _, delivery, redelivered, address, header, body = event
-        message, entry, queue = Message(address, header, body), None, self._proxy
+        message = Message(address, header, body)
+        entry = None
+        queue = self._proxy
         if delivery:
             entry = Delivery(message, queue, self.channel_number, delivery)
             queue.delivered += 1
@@ -153,7 +157,8 @@ class RemoteConfirms(Confirms):
     def __init__(self, channel: Channel, due: dict[Channel, None]) -> None:
         """`due` collects the channels that have confirms to send."""
         super().__init__()
-        self._channel, self._due = channel, due
+        self._channel = channel
+        self._due = due
         self._open: dict[int, None] = OrderedDict()  # a dict reaches its first key only by skipping all removed ones
 
     def begin(self) -> int:

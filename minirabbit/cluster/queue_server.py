@@ -87,7 +87,10 @@ class ConsumerStandIn(Consumer):
         self.credit = CREDIT_BYTES
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
-        channel, header, body, delivery = self._channel, message.header, message.body, 0
+        channel = self._channel
+        header = message.header
+        body = message.body
+        delivery = 0
         if entry is not None:  # this is `hold`, inlined because it runs on every node for every delivery
             channel.last_delivery = delivery = channel.last_delivery + 1
             channel.unacked[delivery] = entry
@@ -172,7 +175,8 @@ class QueueServer:
     def consume(self, origin: Origin, channel: int, number: int, queue: int, tag: str, *options: Any) -> None:
         """Add a consumer to a queue."""
         no_ack, exclusive, priority, prefetch, limit = options
-        target, owner = self._queue(queue), origin.channel(channel)
+        target = self._queue(queue)
+        owner = origin.channel(channel)
         owner.budget.limit = limit
         consumer = ConsumerStandIn(
             owner, number, tag, no_ack=no_ack, exclusive=exclusive, priority=priority, prefetch=prefetch
@@ -209,7 +213,8 @@ class QueueServer:
         entry = queue.get(no_ack)
         if entry is None:
             return None
-        delivery, message = 0 if no_ack else origin.channel(channel).hold(entry), entry.message
+        delivery = 0 if no_ack else origin.channel(channel).hold(entry)
+        message = entry.message
         return queue.ready, delivery, entry.redelivered, message.address, message.header, message.body
 
     def settle(self, origin: Origin, channel: int, outcome: str, deliveries: Iterable[int]) -> None:

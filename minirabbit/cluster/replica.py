@@ -111,7 +111,8 @@ class Replica(QueueServer):
         broker = member.broker
         no_settings = cast(RabbitSettings, None)  # what a replica does must not depend on this node's settings
         super().__init__(Services(no_settings, clock=broker.clock, random=broker.random, store=NoLog()))
-        self.member, self.broker = member, broker
+        self.member = member
+        self.broker = broker
         self.services.now_ms = self.applied = self.last_change = self.cluster_id = self.last_queue = self.ahead_ms = 0
         self.incarnations: dict[int, Incarnation] = {}
         self.owners: dict[tuple[int, int], Owner] = {}
@@ -145,6 +146,7 @@ class Replica(QueueServer):
             raise
         except Exception:
             logger.exception("Entry %d of the log failed", index)
+
         # No dead letter may be on its way between two entries, because a snapshot would miss it.
         while services.dead_letters or services.to_forward:
             try:
@@ -210,7 +212,8 @@ class Replica(QueueServer):
 
     def _join(self, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
         """Begin a new incarnation of the proposer.  Its earlier one ends, if the leader has not ended it yet."""
-        node, is_new = self.proposer, not self.cluster_id
+        node = self.proposer
+        is_new = not self.cluster_id
         kind = name_of(first_changes)
         if node in self.incarnations:
             self._take_down(node, has_only_paused=kind == "join_again")
@@ -218,13 +221,16 @@ class Replica(QueueServer):
         if kind == "join_batch":
             settings = {"log_format": BATCH_FORMAT, **settings}
         self.add_incarnation(node, incarnation, settings)
+
         # The version changes when every member has joined with it.  At the bootstrap it counts for the definitions too.
-        before, wanted = self.services.version, {each.settings.rabbitmq_version for each in self.incarnations.values()}
+        before = self.services.version
+        wanted = {each.settings.rabbitmq_version for each in self.incarnations.values()}
         if len(wanted) == 1:
             self.use_version(*wanted)
         with self._with_proposer_settings():
             try:
-                warnings, refusal = apply_change(self.broker, first_changes, is_new=is_new), ""
+                warnings = apply_change(self.broker, first_changes, is_new=is_new)
+                refusal = ""
             except FATAL:
                 raise
             except Exception as error:
@@ -272,20 +278,25 @@ class Replica(QueueServer):
     def _with_proposer_settings(self, new_name: str = "") -> Iterator[None]:
         """Let the broker use the proposer's settings, and the name that it has chosen for a new queue."""
         broker = self.broker
-        own, broker.settings, broker.new_name = broker.settings, self.incarnations[self.proposer].settings, new_name
+        own = broker.settings
+        broker.settings = self.incarnations[self.proposer].settings
+        broker.new_name = new_name
         try:
             yield
         finally:
-            broker.settings, broker.new_name = own, ""
+            broker.settings = own
+            broker.new_name = ""
 
     def method(self, origin: Origin, vhost: str, connection: int, payload: bytes, new_name: str) -> Any:
         """Carry out an AMQP method with the handler of a single node, and return its reply."""
-        host, handler = self.broker.virtual_hosts.get(vhost), HANDLERS.get(payload[:4])
+        host = self.broker.virtual_hosts.get(vhost)
+        handler = HANDLERS.get(payload[:4])
         if handler is None:
             raise UnknownEntry(f"the AMQP method {payload[:4].hex()}")
         if host is None:
             raise NotFound(f"vhost '{vhost}' is deleted")
-        key, version = (self.proposer, connection), host.routing.version
+        key = (self.proposer, connection)
+        version = host.routing.version
         channel = SimpleNamespace(vhost=host, session=self.owners.setdefault(key, Owner(key)) if connection else None)
         with self._with_proposer_settings(new_name):
             reply = handler.run(cast(Any, channel), handler.method.decode(payload))
@@ -336,7 +347,9 @@ class Replica(QueueServer):
 
     def forget_everything(self, owners: Iterable[tuple[int, int]]) -> None:
         """Forget all members, definitions and queues, and begin with these owners of exclusive queues."""
-        self.incarnations, self.proxies, self.queues = {}, {}, {}
+        self.incarnations = {}
+        self.proxies = {}
+        self.queues = {}
         self.owners = {key: Owner(key) for key in owners}
         self.broker.forget_definitions()
 

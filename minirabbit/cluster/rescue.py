@@ -127,12 +127,14 @@ class _Survivor:
     """A member that never joins: it only applies its own log."""
 
     def __init__(self, disk: Disk, settings: RabbitSettings, classic: DataFolder, clock: Clock, random: Random) -> None:
-        self.classic, self._file = classic, MemberFile(disk, settings)
+        self.classic = classic
+        self._file = MemberFile(disk, settings)
         with closing(self._file.lock), closing(Store(disk, f"{settings.dir}/raft")) as store:
             self._saved = store.group(0).take()
         self.member = Member(
             ClusterBroker(settings, clock=clock, random=random, store=classic.log), classic.definitions
         )
+
         # The records of home.py and transit.py say whose messages the message log holds.
         self._records: list[Any] = [
             (key, value) for kind, key, value in classic.definitions.everything() if kind == "queue"
@@ -145,7 +147,8 @@ class _Survivor:
 
     def replay(self) -> None:
         """Bring the replica to the end of the log.  Raises CannotRescue."""
-        saved, replica = self._saved, self.member.replica
+        saved = self._saved
+        replica = self.member.replica
         self.member.replayed = committed = max(saved.hard_state.commit, self._file.stopped_at)
         if saved.snapshot.index:
             replica.restore(saved.snapshot.data)
@@ -204,7 +207,8 @@ class _Survivor:
 
     def missing(self) -> Iterator[str]:
         """Yield a sentence for each thing that the folder does not have, or cannot vouch for."""
-        member, proxies = self.member, self.member.replica.proxies
+        member = self.member
+        proxies = self.member.replica.proxies
         for each in proxies.values():
             if each.durable and each.home != LOG and each.number not in self._at_home:
                 why = "are not in this folder" if each.home == member.id else f"are only on {member.names[each.home]}"
@@ -233,7 +237,9 @@ class _Survivor:
 
 async def _write_queue(queue: QueueProxy, rows: Iterable[_Row], folder: DataFolder) -> int:
     """Store a queue with its messages, and return how many there are.  Raises OSError."""
-    log, count, size_bytes = folder.log, 0, 0
+    log = folder.log
+    count = 0
+    size_bytes = 0
     number = log.new_queue()
     record = {"auto_delete": queue.auto_delete, "arguments": queue.arguments, "number": number}
     folder.definitions.put("queue", (queue.host.name, queue.name), record)
@@ -242,7 +248,8 @@ async def _write_queue(queue: QueueProxy, rows: Iterable[_Row], folder: DataFold
         log.keep(message, number, expires_at_ms, priority)
         if deliveries:
             log.note_delivery(message.number, number, deliveries)
-        count, size_bytes = count + 1, size_bytes + message.size
+        count = count + 1
+        size_bytes = size_bytes + message.size
         if size_bytes >= BATCH_BYTES:
             size_bytes = 0
             await _end_batch(folder)

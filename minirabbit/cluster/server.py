@@ -61,7 +61,8 @@ class MemberClient(Client):
 class ClusterServer(Server):
     """One node of a cluster.  The arguments are those of `Server`."""
 
-    broker_class, client_class = ClusterBroker, MemberClient
+    broker_class = ClusterBroker
+    client_class = MemberClient
     broker: ClusterBroker
     reserve_bytes = RESERVE_BYTES
     _reserve_was_short = False  # at the last check
@@ -70,7 +71,8 @@ class ClusterServer(Server):
     _quorum_timer_ms = 0
     _port: Port | None = None
     _port_task: asyncio.Task[None] | None = None
-    _waiting_checks, _waits_for = 0, ""
+    _waiting_checks = 0
+    _waits_for = ""
 
     # -- life -------------------------------------------------------------------------------------------------------
 
@@ -283,10 +285,8 @@ class ClusterServer(Server):
         if self._quorum_timer is not None:
             self._quorum_timer.cancel()
         delay_ms = max(TIMER_MS_MIN, next_at - member.log_time.now_ms())
-        self._quorum_timer, self._quorum_timer_ms = (
-            self.loop.call_later(delay_ms / 1000, self._on_quorum_timer),
-            next_at,
-        )
+        self._quorum_timer = self.loop.call_later(delay_ms / 1000, self._on_quorum_timer)
+        self._quorum_timer_ms = next_at
 
     def _on_quorum_timer(self) -> None:
         self._quorum_timer = None

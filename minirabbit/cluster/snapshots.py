@@ -154,7 +154,8 @@ def _number_of(consumer: Any) -> int:
 
 def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: list[Entry]) -> tuple[Any, ...]:
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
-    line, subscribers = queue.waiting, queue.subscribers
+    line = queue.waiting
+    subscribers = queue.subscribers
     later: dict[str, Any] = {"is_yielding": True} if subscribers.is_yielding else {}  # what only RabbitMQ 4.2 has
     if isinstance(line, WeightedLines):
         later["high"] = line.turn, line.normal_taken, list(line.comes_after)
@@ -179,23 +180,29 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
 def restore(replica: Replica, data: bytes) -> None:
     """Replace the whole state of `replica` by a snapshot."""
     stream = msgpack.Unpacker(BytesIO(data), use_list=False, unicode_errors="surrogateescape", max_buffer_size=0)
-    head, rows, broker = next(stream), _with_bodies(chain.from_iterable(stream)), replica.broker
+    head = next(stream)
+    rows = _with_bodies(chain.from_iterable(stream))
+    broker = replica.broker
+
     # Begin with nothing but the numbers.
     _set(replica, OF_THE_REPLICA, head["replica"])
     replica.services.now_ms, replica.ahead_ms = head["now_ms"], head.get("ahead_ms", 0)
     replica.use_version(head.get("version", DEFAULT_VERSION.name))
     replica.forget_everything(head["owners"])
+
     # The definitions come first.  They create the queues, which are empty.
     broker.records = dict(head["records"])
     stored.restore(broker, ((key[0], key[1:], decode_table(value, DEPTH_MAX)) for key, value in head["records"]))
     for name, *definitions in head["hosts"]:
         _restore_host(replica, broker.virtual_hosts[name], *definitions)
+
     # Fill them with consumers and messages.
     consumers: dict[tuple[int, int], ConsumerStandIn] = {}
     for node, *state in head["members"]:
         _restore_member(replica, node, state, consumers, rows)
     for state in head["queues"]:
         _restore_queue(replica.queues[state[0]], state, consumers, rows)
+
     # Replace the timers that the new queues have set.
     timers = replica.services.timers
     for _, queue, callback in timers.pending():
@@ -247,7 +254,8 @@ def _restore_member(
 ) -> None:
     incarnation_id, settings, last_number, is_up, channels = state
     incarnation = replica.add_incarnation(node, incarnation_id, settings)
-    incarnation.last_number, incarnation.is_up = last_number, is_up
+    incarnation.last_number = last_number
+    incarnation.is_up = is_up
     for channel_number, last_delivery, its_consumers, deliveries in channels:
         channel = incarnation.channel(channel_number)
         channel.last_delivery = last_delivery
@@ -262,9 +270,11 @@ def _restore_member(
 
 def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows) -> None:
     _, values, returned, (all_of_them, in_turn, active), held = state[:5]
-    later, high = dict(*state[5:]), 0
+    later = dict(*state[5:])
+    high = 0
     _set(queue, OF_THE_QUEUE, values)
-    line, subscribers = cast(Line, queue.waiting), queue.subscribers
+    line = cast(Line, queue.waiting)
+    subscribers = queue.subscribers
     if "high" in later:
         turn, normal_taken, comes_after = later["high"]
         queue.waiting = lines = WeightedLines(queue, line, turn)

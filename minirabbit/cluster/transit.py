@@ -43,7 +43,8 @@ class Transit:
     """
 
     def __init__(self, member: Member, definitions: Definitions) -> None:
-        self._member, self._definitions = member, definitions
+        self._member = member
+        self._definitions = definitions
         self._host = VirtualHost(member.broker, "")
         self.lines: dict[int, Queue] = {}
         self.is_backed_up = False
@@ -56,12 +57,14 @@ class Transit:
 
     def send(self, target: QueueProxy, letter: Message, properties: Properties) -> None:
         """Put a letter at the end of its target's line, or at once into the target if that is here and has no line."""
-        member, line = self._member, self.lines.get(target.number)
+        member = self._member
+        line = self.lines.get(target.number)
         if target.home == member.id and target.local is not None and not (line and line.ready):
             target.local.publish(letter, properties)
             return
         if line is None:
-            name, number = str(target.number), member.broker.store.new_queue()
+            name = str(target.number)
+            number = member.broker.store.new_queue()
             line = self.lines[target.number] = Queue(self._host, name, durable=target.durable, number=number)
             if line.durable:
                 record: Value = {"number": number, "target": target.number, "cluster": member.replica.cluster_id}
@@ -83,10 +86,12 @@ class Transit:
 
     def forward(self) -> bool:
         """Pass letters on to the targets that can be reached.  Return whether another turn must follow."""
-        member, work_left = self._member, TURN_WORK
+        member = self._member
+        work_left = TURN_WORK
         self.is_backed_up = False
         for number in list(self._due) if member.has_joined and not member.is_stopping else ():
-            line, target = self.lines[number], member.replica.proxies.get(number)
+            line = self.lines[number]
+            target = member.replica.proxies.get(number)
             if target is None:
                 self._delete(number)
                 continue

@@ -12,7 +12,9 @@ if TYPE_CHECKING:
 
 def waits_for(member: Member) -> str:
     """Return a sentence that says what a member waits for."""
-    peers, log, name = {member.names[node]: peer for node, peer in member.peers.items()}, member.log, member.name
+    peers = {member.names[node]: peer for node, peer in member.peers.items()}
+    log = member.log
+    name = member.name
     emptied = [each for each, peer in peers.items() if not peer.may_vote] + [name] * (not log.may_vote)
     was_bootstrapped = log.term or any(peer.term for peer in peers.values())
     if was_bootstrapped and member.leader is None and 2 * len(emptied) > len(member.names):

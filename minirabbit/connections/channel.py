@@ -157,6 +157,7 @@ class Channel:
             raise PreconditionFailed(f"unknown delivery tag {tag}")
         if not multiple:
             return {tag: unacked.pop(tag)}
+
         # Walk over the tags or over the open deliveries, whichever are fewer.  Either way each is passed about once.
         if tag - self._settled_until < len(unacked) + FEW_TAGS:
             tags = list(filter(unacked.__contains__, range(self._settled_until + 1, tag + 1)))
@@ -241,6 +242,7 @@ class Channel:
         while notes and notes[0][1] < oldest:
             notes.popleft()
         notes.append((now_ms, self.last_delivery_tag))
+
         # Only the oldest delivery of each queue matters.  It comes last in reverse order, so the dictionary keeps its tag.
         queues = map(attrgetter("queue"), reversed(self.unacked.values()))
         for queue, tag in dict(zip(queues, reversed(self.unacked), strict=True)).items():

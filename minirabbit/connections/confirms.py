@@ -132,6 +132,7 @@ class Confirms:
         if not safe:
             return confirms
         safe.sort()  # nearly sorted already, so this takes linear time
+
         # One ack with `multiple` covers the safe publishes before the first one that waits or was refused.
         smallest_open = self._smallest_open()
         limit = min(smallest_open, refused[0]) if refused else smallest_open

@@ -44,12 +44,14 @@ class Share:
     __slots__ = ("jobs", "left", "turn")
 
     def __init__(self) -> None:
-        self.left, self.turn = SHARE, 0
+        self.left = SHARE
+        self.turn = 0
         self.jobs: deque[tuple[Iterator[Any], int, Callable[[Any], None]]] = deque()
 
     def renew(self, turn: int) -> None:
         """Begin the share of a new turn."""
-        self.left, self.turn = SHARE, turn
+        self.left = SHARE
+        self.turn = turn
 
     def spend(self, work: int) -> None:
         """Count the work of a method that is about to begin.  Raises Postponed if the share is used up, or a job waits."""

@@ -84,7 +84,8 @@ def read_plain(response: bytes) -> tuple[str, str]:
 def read_amqplain(response: bytes) -> tuple[str, str]:
     """Return the name and the password of an AMQPLAIN response, a field table without its length.  Raises SyntaxFault."""
     table = decode_entries(response)
-    name, password = table.get("LOGIN"), table.get("PASSWORD")
+    name = table.get("LOGIN")
+    password = table.get("PASSWORD")
     if not isinstance(name, str) or not isinstance(password, str):
         raise SyntaxFault("a response of AMQPLAIN has the entries LOGIN and PASSWORD")
     return name, password

@@ -44,7 +44,9 @@ def _handle_unroutable(channel: Channel, message: Message, mandatory: bool) -> N
     is_reply = not message.exchange and REPLY_NAME.match(message.routing_key)
     if mandatory and (not is_reply or session.broker.version.returns_direct_replies):
         session.broker.counts.returned += 1
-        address, header, body = message.address, message.header, message.body
+        address = message.address
+        header = message.header
+        body = message.body
         session.send(returned(channel.number, 312, "NO_ROUTE", address, header, body, session.frame_max))
     else:
         session.broker.counts.dropped += 1

@@ -175,7 +175,8 @@ class Session:
 
     def use_limits(self, channel_max: int, frame_max: int, heartbeat: int) -> None:
         """Connection.TuneOk: these limits hold from now on."""
-        self.channel_max, self.heartbeat = channel_max, heartbeat
+        self.channel_max = channel_max
+        self.heartbeat = heartbeat
         self.reader.frame_max = self.frame_max = frame_max or FRAME_MAX_MOST
 
     def enter(self, vhost: VirtualHost) -> None:
@@ -334,7 +335,8 @@ class Session:
             self.broker.to_flush[self] = None
             self.broker.busy[self] = None
         elif self.held and not self.blocked and self.awaited is None:
-            items, self.held = self.held, []
+            items = self.held
+            self.held = []
             self._handle_items(items)
 
     def stop_waiting(self, answer: Answer) -> None:
@@ -342,7 +344,8 @@ class Session:
         if self.awaited is answer:
             self.awaited = None
             self.broker.to_flush[self] = None
-            items, self.held = self.held, []
+            items = self.held
+            self.held = []
             self._handle_items(items)
 
     # -- alarms -------------------------------------------------------------------------------------------------------
@@ -365,7 +368,8 @@ class Session:
             self.blocked = False
             if self.understands("connection.blocked"):
                 self.send(ConnectionUnblocked().frame(0))
-            items, self.held = self.held, []
+            items = self.held
+            self.held = []
             self._handle_items(items)
 
     # -- what leaves --------------------------------------------------------------------------------------------------
@@ -420,7 +424,8 @@ class Session:
         """A method failed: end its channel, or the connection."""
         if isinstance(error, LoginRefused) or (isinstance(error, NotAllowed) and payload[:4] == ChannelOpen.ID):
             payload = b""  # RabbitMQ names no method here
-        class_id, method_id = int.from_bytes(payload[:2], "big"), int.from_bytes(payload[2:4], "big")
+        class_id = int.from_bytes(payload[:2], "big")
+        method_id = int.from_bytes(payload[2:4], "big")
         channel = self.channels.get(number)
         if channel is None or isinstance(error, ConnectionError_):
             self._close_with_error(error, class_id, method_id)
@@ -462,6 +467,7 @@ class Session:
             entries += channel.unacked.values()
             channel.subscriptions.clear()
             channel.unacked.clear()
+
         # The consumers are removed last, so that a single active consumer's successor gets the returned messages first.
         for consumer in consumers:
             consumer.paused = True

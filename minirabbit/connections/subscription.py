@@ -73,6 +73,7 @@ class Subscription(Consumer):
         out.append(frames)
         unsent_bytes = session.unsent_bytes + len(frames)
         session.unsent_bytes = unsent_bytes
+
         # Pause this client's deliveries if it has had enough for one turn.
         queue = self.queue
         if unsent_bytes > TURN_BYTES or (

@@ -55,14 +55,17 @@ class Transaction:
 
     def take(self) -> tuple[list[Publication], list[Settlement]]:
         """Remove and return all that has waited for the commit."""
-        taken, self.publications, self.settlements = (self.publications, self.settlements), [], []
+        taken = (self.publications, self.settlements)
+        self.publications = []
+        self.settlements = []
         return taken
 
     def commit(self) -> None:
         """Publish, then settle deliveries.  Tx.CommitOk is sent as soon as the messages are durable."""
         channel = self.channel
         publications, settlements = self.take()
-        accepted, in_log = True, False
+        accepted = True
+        in_log = False
         for message, properties, queues, mandatory in publications:
             left = [queue for queue in queues if not queue.deleted]
             if left or not queues:  # a message whose queues were deleted meanwhile was routed, and is gone with them

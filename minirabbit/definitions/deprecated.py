@@ -16,8 +16,10 @@ from minirabbit.errors import InternalError
 if TYPE_CHECKING:
     from minirabbit.settings.typed_settings import RabbitSettings
 
-TRANSIENT_QUEUES, GLOBAL_QOS = "transient_nonexcl_queues", "global_qos"
-MASTER_LOCATOR, MIRRORING = "queue_master_locator", "classic_queue_mirroring"
+TRANSIENT_QUEUES = "transient_nonexcl_queues"
+GLOBAL_QOS = "global_qos"
+MASTER_LOCATOR = "queue_master_locator"
+MIRRORING = "classic_queue_mirroring"
 
 INSTEAD = {
     TRANSIENT_QUEUES: "Declare the queue as durable or as exclusive",

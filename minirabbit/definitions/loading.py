@@ -19,7 +19,8 @@ def read_definitions(disk: Disk, settings: RabbitSettings) -> DefinitionFiles | 
     path = source = settings.load_definitions
     if not source:
         return None
-    documents, digest = {}, hashlib.sha256()
+    documents = {}
+    digest = hashlib.sha256()
     try:
         for path in matching_files(disk, source, "*") if is_folder(disk, source) else [source]:
             content = disk.read(path)

@@ -28,11 +28,13 @@ def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, An
     kept: ByKind = defaultdict(list)
     for kind, key, value in declarations:
         kept[kind].append((key, value))
+
     # Policies come before queues: a queue follows the policies that exist when it is restored.
     for (name,), value in kept["vhost"]:
         broker.virtual_hosts[name] = broker.new_virtual_host(name, value)
     _restore_users(broker, kept)
     _restore_policies_and_parameters(broker, kept)
+
     # Exchanges and queues come before the bindings that refer to them.
     for (vhost, name), value in kept["exchange"]:
         _host(broker, vhost).restore_exchange(name, value)
@@ -54,7 +56,8 @@ def check_nothing_is_dropped(broker: Catalog, held: Mapping[int, Recovered]) -> 
     """Raise WouldDrop if a queue holds more than its operator policy allows.  `held` is by the number of the queue."""
     for queue in broker.all_queues():
         policy = broker.operator_policies.for_queue(queue.host.name, queue.name, queue.kind)
-        messages, size_bytes = sum(map(len, held[queue.number].numbers.values())), held[queue.number].bytes
+        messages = sum(map(len, held[queue.number].numbers.values()))
+        size_bytes = held[queue.number].bytes
         if policy is not None and queue.rules.overflow == DROP_HEAD and queue.rules.exceeded_by(messages, size_bytes):
             raise WouldDrop(
                 f"the operator policy '{policy.name}' had no effect in the version that wrote this folder, and would now "

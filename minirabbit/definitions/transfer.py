@@ -160,7 +160,8 @@ def _put_user(broker: Catalog, value: Value) -> None:
 
 def _put_vhost(broker: Catalog, value: Value) -> str:
     given = {name: value[name] for name in ("description", "tags", "default_queue_type") if value[name]}
-    metadata, reason = {**value["metadata"], **given}, ""
+    metadata = {**value["metadata"], **given}
+    reason = ""
     try:
         default_type_of(metadata)
     except PreconditionFailed:
@@ -170,7 +171,9 @@ def _put_vhost(broker: Catalog, value: Value) -> str:
 
 
 def _put_parameter(broker: Catalog, value: Value) -> str:
-    component, vhost, name = value["component"], value["vhost"], value["name"]
+    component = value["component"]
+    vhost = value["vhost"]
+    name = value["name"]
     has_effect = component in COMPONENTS
     # `rabbitmqctl` writes an empty table as an empty list.
     broker.put_parameter(component, vhost, name, (value["value"] or {}) if has_effect else value["value"])
@@ -199,7 +202,8 @@ def fits_short_string(text: str) -> bool:
 
 
 def _declare_exchange(broker: Catalog, value: Value) -> str:
-    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+    host = broker.virtual_hosts[value["vhost"]]
+    name = value["name"]
     if reason := _name_error(name):
         return reason
     if name not in host.routing.exchanges:
@@ -209,7 +213,8 @@ def _declare_exchange(broker: Catalog, value: Value) -> str:
 
 
 def _declare_queue(broker: Catalog, value: Value) -> str:
-    host, name = broker.virtual_hosts[value["vhost"]], value["name"]
+    host = broker.virtual_hosts[value["vhost"]]
+    name = value["name"]
     if reason := _name_error(name):
         return reason
     if name not in host.queues:
@@ -219,7 +224,9 @@ def _declare_queue(broker: Catalog, value: Value) -> str:
 
 
 def _bind(broker: Catalog, value: Value) -> str:
-    host, source, destination = broker.virtual_hosts[value["vhost"]], value["source"], value["destination"]
+    host = broker.virtual_hosts[value["vhost"]]
+    source = value["source"]
+    destination = value["destination"]
     to_queue = value["destination_type"] == "queue"
     if not source:
         return "the default exchange reaches each queue without a binding"

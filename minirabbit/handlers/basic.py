@@ -52,6 +52,7 @@ def qos(channel: Channel, asked: BasicQos) -> BasicQosOk:
         raise NotImplemented_(f"prefetch_size!=0 ({asked.prefetch_size})")
     broker = channel.session.broker
     is_global = asked.global_ and not is_denied(broker.settings, GLOBAL_QOS)
+
     # If `global_` is denied, only the log says so, as in RabbitMQ.
     if asked.global_ and not is_global and not broker.has_told_of_global_qos:
         broker.has_told_of_global_qos = True

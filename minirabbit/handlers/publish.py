@@ -57,6 +57,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     queues = destination.queues
     if queues is None or not properties.plain:
         queues, properties = examine(channel, destination, message, properties)
+
     # Hand the message over: at the commit, through the cluster, or now.
     if channel.transaction is not None:
         channel.transaction.publish(Publication(message, properties, queues, destination.mandatory))

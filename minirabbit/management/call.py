@@ -67,7 +67,9 @@ class Refused(Exception):
 
     def __init__(self, status: int, error: str, reason: object) -> None:
         super().__init__(reason)
-        self.status, self.error, self.reason = status, error, reason
+        self.status = status
+        self.error = error
+        self.reason = reason
 
 
 def not_found() -> Refused:

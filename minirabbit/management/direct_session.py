@@ -81,7 +81,8 @@ class DirectSession(Session):
 
     def _is_waiting(self) -> bool:
         """Return whether a reply is still to come.  A single node's confirm does not count: site.py waits for the disk."""
-        member, confirms = self.broker.cluster, self._channel.confirms
+        member = self.broker.cluster
+        confirms = self._channel.confirms
         if member is None:
             return False
         if not member.serving:
@@ -89,7 +90,8 @@ class DirectSession(Session):
         return bool(self.is_busy or self.awaited or (confirms is not None and confirms.unconfirmed))
 
     def _raise_error(self) -> None:
-        error, self._error = self._error, None
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
 

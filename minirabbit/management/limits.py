@@ -97,7 +97,8 @@ def operator_policy(call: Call) -> View:
 def put_operator_policy(call: Call) -> int:
     """Set an operator policy."""
     pattern, definition = call.need(("pattern", "definition"))
-    priority, apply_to = call.body.get("priority", 0), call.body.get("apply-to", "all")
+    priority = call.body.get("priority", 0)
+    apply_to = call.body.get("apply-to", "all")
     value = {"pattern": pattern, "definition": definition, "priority": priority, "apply-to": apply_to}
     return store(call, OPERATOR_POLICY, call["name"], value)
 

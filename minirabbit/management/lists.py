@@ -24,7 +24,8 @@ from minirabbit.management.views import View, as_json
 
 SLICE_SECONDS = 0.002
 """How long a response is worked on before the event loop goes on."""
-PAGE_SIZE, PAGE_SIZE_MAX = 100, 500
+PAGE_SIZE = 100
+PAGE_SIZE_MAX = 500
 PIECE_BYTES = 64 * 1024
 
 
@@ -60,7 +61,9 @@ async def answer_list(request: web.Request, views: Iterable[View]) -> web.Stream
 async def written(request: web.Request, views: Iterable[View], columns: str) -> web.StreamResponse:
     """Write a list piece by piece; a short one leaves in one go, with its length."""
     response: web.StreamResponse | None = None
-    pieces, size, separator = ["["], 0, ""
+    pieces = ["["]
+    size = 0
+    separator = ""
     async for view in paced(views):
         text = as_json(only(view, columns))
         pieces += separator, text
@@ -71,7 +74,8 @@ async def written(request: web.Request, views: Iterable[View], columns: str) -> 
                 response = web.StreamResponse(headers={"Content-Type": "application/json"})
                 await response.prepare(request)
             await response.write("".join(pieces).encode())
-            pieces, size = [], 0
+            pieces = []
+            size = 0
     pieces.append("]")
     if response is None:
         return web.Response(text="".join(pieces), content_type="application/json")
@@ -83,7 +87,8 @@ async def written(request: web.Request, views: Iterable[View], columns: str) -> 
 def page_of(found: list[View], total: int, query: Mapping[str, str], columns: str) -> View:
     """One page of a list, and how many there are.  Raises Refused."""
     try:
-        page, size = int(query["page"]), int(query.get("page_size", PAGE_SIZE))
+        page = int(query["page"])
+        size = int(query.get("page_size", PAGE_SIZE))
     except ValueError:
         raise bad_request("Pagination parameters are invalid") from None
     if page < 1 or not 1 <= size <= PAGE_SIZE_MAX:
@@ -121,13 +126,15 @@ def only(view: View, columns: str) -> View:
         return view
     chosen: View = {}
     for column in columns.split(","):
-        source, target = view, chosen
+        source = view
+        target = chosen
         *outer, last = column.split(".")
         for part in outer:
             inside = source.get(part)
             if not isinstance(inside, dict):
                 break
-            source, target = inside, target.setdefault(part, {})
+            source = inside
+            target = target.setdefault(part, {})
         else:
             if last in source:
                 target[last] = source[last]

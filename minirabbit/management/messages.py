@@ -30,7 +30,8 @@ from minirabbit.wire.properties import PROPERTIES, make_header, properties_of
 ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
 """What becomes of the messages that Get has shown.  The first and the third put them back, the second forgets them, and the
 last makes dead letters of them.  The names are RabbitMQ's."""
-AS_TEXT, AS_BASE64 = "auto", "base64"
+AS_TEXT = "auto"
+AS_BASE64 = "base64"
 
 
 @waits_in_a_cluster
@@ -87,7 +88,8 @@ async def get(call: Call) -> list[View]:
     """POST: show up to `count` messages of a queue, oldest first."""
     take = BasicGet(queue=queue_of(call).name)
     ack_mode, encoding = call.need(("ackmode", "encoding"))
-    count, truncate = call.count("count"), call.count("truncate")
+    count = call.count("count")
+    truncate = call.count("truncate")
     count = 1 if count is None else count
     if ack_mode not in ACK_MODES:
         raise bad_request(f"ackmode should be one of {', '.join(ACK_MODES)}")
@@ -99,6 +101,7 @@ async def get(call: Call) -> list[View]:
             break
         message = Message(address_of(got.exchange, got.routing_key), header, body)
         shown.append(message_view(message, got.redelivered, got.message_count, encoding, truncate))
+
     # The delivery tag 0 with `multiple` means all deliveries of the channel.
     if ack_mode == "ack_requeue_false":
         session.start(BasicAck(delivery_tag=0, multiple=True))
@@ -114,10 +117,12 @@ async def get(call: Call) -> list[View]:
 def message_view(message: Message, redelivered: bool, left: int, encoding: object, truncate: int | None) -> View:
     """A message as Get shows it.  The body is text if it is UTF-8 and `encoding` allows it, else base64."""
     body = message.body[:truncate]
-    payload, used = b64encode(body).decode(), AS_BASE64
+    payload = b64encode(body).decode()
+    used = AS_BASE64
     if encoding == AS_TEXT:
         with suppress(UnicodeDecodeError):  # it stays base64 then
-            payload, used = body.decode(), "string"
+            payload = body.decode()
+            used = "string"
     return {
         "payload_bytes": len(message.body),
         "redelivered": redelivered,

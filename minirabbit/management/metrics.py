@@ -121,15 +121,18 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
             Metric("unreachable_cluster_peers_count", "gauge", "Other nodes that are down.", unreachable.__len__)
         )
     if isinstance(log := broker.store, MessageLog):  # RabbitMQ has no such figures
-        size, alive = sum(each.size for each in log.segments), sum(map(octets_alive, log.segments))
+        size = sum(each.size for each in log.segments)
+        alive = sum(map(octets_alive, log.segments))
         table += [
             Metric("message_log_bytes", "gauge", "The size of the message log.", lambda: size),
             Metric("message_log_dead_bytes", "gauge", "About what compaction could free.", lambda: size - alive),
         ]
+
     # Counters since the start.
     table += [Metric(name, "counter", doc, partial(sums.__getitem__, name)) for name, doc in CHURN.items()]
     for name, (ours, doc) in GLOBAL.items():
         table.append(Metric(f"global_{name}", "counter", doc, partial(with_protocol, sums[ours]), LABEL))
+
     # Gauges of queues: one for each queue, or their sum.
     for name, (doc, read) in OF_QUEUES.items():
         if each_queue:
@@ -180,7 +183,8 @@ class Table:
     """What prometheus-client calls a collector: asked at each scrape."""
 
     def __init__(self, server: Server, each_queue: bool) -> None:
-        self._server, self._each_queue = server, each_queue
+        self._server = server
+        self._each_queue = each_queue
 
     def collect(self) -> Iterable[Family]:
         """All metrics, as they are now."""

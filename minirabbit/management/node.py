@@ -79,8 +79,10 @@ def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally])
         columns = zip(names, *(each[part] for each in totals), strict=True)
         return tuple(figures[0] if name in REPLICATED else round(sum(figures), 1) for name, *figures in columns)
 
-    counters, grown = summed("counters"), summed("rates")
-    messages, churn = len(TOTALS), len(TOTALS) + len(CHURN)
+    counters = summed("counters")
+    grown = summed("rates")
+    messages = len(TOTALS)
+    churn = len(TOTALS) + len(CHURN)
     view = {
         "node": call.broker.settings.node_name,
         "message_stats": message_stats(tuple(TOTALS), counters[:messages], grown[:messages]),
@@ -96,7 +98,8 @@ def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally])
 
 def figures_of(call: Call, queues: list[Queue | Tally]) -> View:
     """Return the counters and rates of the overview as sums over some queues, for a user who may see only those."""
-    messages, size = len(QUEUE_STATS), len(QUEUE_STATS) + len(DEPTHS)
+    messages = len(QUEUE_STATS)
+    size = len(QUEUE_STATS) + len(DEPTHS)
     rates = (queue.rates if isinstance(queue, Tally) else call.rates.of(queue, size) for queue in queues)
     counters = tuple(map(sum, zip((0,) * size, *map(queue_counters, queues), strict=True)))
     grown = tuple(round(sum(column), 1) for column in zip((0.0,) * size, *rates, strict=True))
@@ -113,7 +116,8 @@ def listeners(call: Call) -> list[View]:
 
 def nodes(call: Call) -> list[View]:
     """GET /api/nodes.  A node that does not answer is listed as not running."""
-    this, member = node_view(call.server), call.broker.cluster
+    this = node_view(call.server)
+    member = call.broker.cluster
     running = {this["name"]: this, **call.reports["node"]}
     names = running if member is None else member.names.values()
     return [

@@ -58,7 +58,8 @@ def broker_counters(broker: Broker) -> Counters:
     """What `Rates` samples for the broker: TOTALS, CHURN and DEPTHS, in this order."""
     queues = list(broker.all_queues())
     sums = broker.counts.totals(queues)
-    ready, unacked = sum(queue.ready for queue in queues), sum(queue.unacked for queue in queues)
+    ready = sum(queue.ready for queue in queues)
+    unacked = sum(queue.unacked for queue in queues)
     return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), sum(map(depth_of, queues)), ready, unacked)
 
 
@@ -98,7 +99,8 @@ def contexts(server: Server) -> list[View]:
 
 def node_view(server: Server) -> View:
     """This node, as /api/nodes lists it."""
-    broker, alarms = server.broker, server.broker.alarms
+    broker = server.broker
+    alarms = server.broker.alarms
     return {
         "name": broker.settings.node_name,
         "type": "disc",

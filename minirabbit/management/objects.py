@@ -173,7 +173,8 @@ def exchange(call: Call) -> View:
 
 def put_exchange(call: Call) -> int:
     """Declare an exchange; `direct` if the body names no type."""
-    name, kind = call["name"], str(call.body.get("type", "direct"))
+    name = call["name"]
+    kind = str(call.body.get("type", "direct"))
     was_there = name in call.host.routing.exchanges
     flags = {name: call.flag(name) for name in ("durable", "auto_delete", "internal")}
     call.carry_out(ExchangeDeclare(exchange=name, type=kind, arguments=call.table("arguments"), **flags))
@@ -241,7 +242,8 @@ def bindings_between(call: Call) -> list[View]:
 async def bind(call: Call) -> web.Response:
     """POST a binding; the response says where the new one is found."""
     destination = call["destination"]
-    key, arguments = str(call.body.get("routing_key", "")), call.table("arguments")
+    key = str(call.body.get("routing_key", ""))
+    arguments = call.table("arguments")
     try:
         await call.session().call(binding_method(call, QueueBind, ExchangeBind, key, arguments))
     except NotFound as error:
@@ -305,10 +307,12 @@ def missing() -> Any:
 
 def put_policy(call: Call) -> int:
     """Set a policy."""
-    host, name = call.host, call["name"]
+    host = call.host
+    name = call["name"]
     pattern, definition = call.need(("pattern", "definition"))
     was_there = any(each.name == name for each in call.broker.policies.of(host.name))
-    priority, apply_to = call.body.get("priority", 0), call.body.get("apply-to", "all")
+    priority = call.body.get("priority", 0)
+    apply_to = call.body.get("apply-to", "all")
     call.change("put_policy", host.name, name, pattern, definition, priority, apply_to)
     return answer_created(was_there)
 
@@ -325,7 +329,8 @@ def delete_policy(call: Call) -> int:
 def vhost_view(call: Call, host: VirtualHost) -> View:
     """A virtual host, with its metadata and the sums over its queues."""
     found = [call.counts_of(queue) for queue in host.queues.values()]
-    ready, unacked = sum(each.ready for each in found), sum(each.unacked for each in found)
+    ready = sum(each.ready for each in found)
+    unacked = sum(each.unacked for each in found)
     return {
         "name": host.name,
         "description": host.metadata.get("description", ""),

@@ -55,12 +55,14 @@ class Rates:
         """Sample all counters once, and forget the objects that no longer exist."""
         now_ms = self._now_ms()
         seconds = max(0.001, (now_ms - self._last_ms) / 1000)
-        before, samples = self._samples, {}
+        before = self._samples
+        samples = {}
         for index, (thing, read) in enumerate(list(self._counted()), 1):
             samples[thing] = compared(before.get(thing), read(), seconds, now_ms)
             if not index % SLICE:
                 await asyncio.sleep(0)
-        self._samples, self._last_ms = samples, now_ms
+        self._samples = samples
+        self._last_ms = now_ms
 
     def of(self, thing: object, size: int) -> tuple[float, ...]:
         """The rates of a thing's `size` counters, in their order; zeros for a thing that is new."""

@@ -75,7 +75,8 @@ def has_leaders(call: Call) -> View:
         matches = finder(wanted.get("pattern", ""))
     except re.error as error:
         raise Refused(400, "bad_request", f"the pattern is no regular expression: {error.msg}") from None
-    member, has_host = call.broker.cluster, wanted.get("vhost") in (None, *call.broker.virtual_hosts)
+    member = call.broker.cluster
+    has_host = wanted.get("vhost") in (None, *call.broker.virtual_hosts)
     selected = quorum_queues(call) if member is not None and member.leader is None and has_host else []
     if queues := [each for each in selected if matches(each["name"])]:
         raise Unhealthy("Detected quorum queues without an elected leader", queues=queues)

@@ -61,7 +61,9 @@ class Reporter:
     """Answers the questions of other nodes.  Each subject has a method of its name."""
 
     def __init__(self, server: Server, member: Member) -> None:
-        self.server, self.broker, self.member = server, server.broker, member
+        self.server = server
+        self.broker = server.broker
+        self.member = member
         self._rests: dict[int, list[tuple[str, Callable[[], Any]]]] = {}  # what is left of long reports, by ticket
         self._tickets = count(1)
 
@@ -137,7 +139,8 @@ class Reporter:
 
 def totals_of(server: Server, rates: Rates) -> View:
     """Return a node's part of the overview.  `clients` has the number of channels of each connection, by user."""
-    counters, clients = broker_counters(server.broker), defaultdict(list)
+    counters = broker_counters(server.broker)
+    clients = defaultdict(list)
     for session in server.broker.sessions:
         clients[session.user.name if session.user else ""].append(len(session.channels))
     grown = rates.of(server.broker, len(counters))

@@ -15,7 +15,10 @@ from minirabbit.management.call import Call, Needs
 Answer = Callable[[Call], Any]
 """The function of a route.  It returns what `answered` (site.py) turns into a response."""
 
-ANY, POLICY, MONITOR, ADMIN = Needs.MANAGEMENT, Needs.POLICYMAKER, Needs.MONITORING, Needs.ADMINISTRATOR
+ANY = Needs.MANAGEMENT
+POLICY = Needs.POLICYMAKER
+MONITOR = Needs.MONITORING
+ADMIN = Needs.ADMINISTRATOR
 LEADERLESS = "/health/checks/quorum-queues-without-elected-leaders"
 BETWEEN = "/bindings/{vhost}/e/{source}/{kind:[eq]}/{destination}"
 

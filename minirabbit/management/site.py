@@ -155,6 +155,7 @@ async def respond(
     user = authorised_user(server, request, needs)  # it may have lost its rights meanwhile
     if user is None:
         return login_wanted(request)
+
     # Run the function, and wait until its changes hold.
     server.begin_turn()
     call = Call(server, rates, user, request, body)

@@ -25,7 +25,9 @@ def summary(call: Call) -> View:
     text = call.query.get("limit", "50")
     if not text.isdecimal() or len(text) > 4:
         raise bad_request("limit must be a number below 10000")
-    limit, broker, hosts = int(text), call.broker, call.watched_hosts()
+    limit = int(text)
+    broker = call.broker
+    hosts = call.watched_hosts()
     queues = [(queue, call.counts_of(queue)) for host in hosts for queue in host.queues.values()]
     fullest = nsmallest(limit, queues, key=lambda each: -each[1].ready - each[1].unacked)
     exchanges = [

@@ -230,6 +230,7 @@ def contents_view(broker: Broker, queue: Queue, rates: Rates) -> View:
         "message_bytes_unacknowledged": queue.unacked_bytes,
         **with_rates(DEPTHS, counters[len(stats) :], grown[len(stats) :]),
     }
+
     # Some fields exist only for some queues.
     if queue.kind == "quorum":
         limit = cast("QuorumQueue", queue).delivery_limit
@@ -365,7 +366,8 @@ def channel_view(broker: Broker, channel: Channel, client: Client) -> View:
     """A channel."""
     session = channel.session
     peer_host, peer_port = client.there
-    transaction, confirms = channel.transaction, channel.confirms
+    transaction = channel.transaction
+    confirms = channel.confirms
     return {
         "name": channel_name(channel),
         "number": channel.number,

@@ -25,7 +25,8 @@ from minirabbit.wire.erlang_terms import type_name
 
 logger = logging.getLogger("minirabbit")
 
-CLASSIC, QUORUM = "classic", "quorum"
+CLASSIC = "classic"
+QUORUM = "quorum"
 LEADER_LOCATOR = "x-queue-leader-locator"
 TTL_MAX = 315_360_000_000
 """The longest time to live in milliseconds, ten years of 365 days."""

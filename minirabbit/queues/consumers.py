@@ -136,7 +136,8 @@ class Subscribers:
         self.consumers: dict[Consumer, None] = {}
         self.single_active = single_active
         self.active: Consumer | None = None
-        self.by_priority, self.is_yielding = by_priority, False
+        self.by_priority = by_priority
+        self.is_yielding = False
         self._lines: list[OrderedDict[Consumer, None]] = []  # of waiting consumers, the highest priority first
         self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
@@ -164,7 +165,8 @@ class Subscribers:
             self._activate(first)
 
     def _activate(self, consumer: Consumer | None) -> None:
-        self.active, self.is_yielding = consumer, False
+        self.active = consumer
+        self.is_yielding = False
         if consumer is not None:
             self.join(consumer)
 

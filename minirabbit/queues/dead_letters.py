@@ -27,7 +27,10 @@ from minirabbit.versions import DEFAULT_VERSION, Version
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import Timestamp, with_entries
 
-REJECTED, EXPIRED, MAXLEN, DELIVERY_LIMIT = "rejected", "expired", "maxlen", "delivery_limit"
+REJECTED = "rejected"
+EXPIRED = "expired"
+MAXLEN = "maxlen"
+DELIVERY_LIMIT = "delivery_limit"
 
 FIELDS = {"count": int, "reason": str, "queue": str, "time": int, "exchange": str, "routing-keys": list}
 """The fields of an entry of `x-death`, and their types.  An entry that lacks one of them is ignored."""
@@ -51,6 +54,7 @@ def dead_letter_of(
     routing_key    x-dead-letter-routing-key, or None to keep the message's own keys
     """
     properties = properties_of(message.header)
+
     # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
     if not version.continues_x_death:

@@ -83,6 +83,7 @@ class HeldLetters(Queue):
         """Try to hand the letters to their targets, the oldest first.  Set a timer if some are left."""
         timers = self.timers
         failed: list[Entry] = []
+
         # While the disk refuses writes, forwarded letters would pile up in memory.
         may_go_on = self.store.refusing is None
         while may_go_on and self.ready > len(failed) and timers.work_left > 0:

@@ -90,7 +90,9 @@ def catch_up(queue: Queue) -> None:
     """Enforce the limits although no client asked, as far as this turn allows.  Then let deliveries go on."""
     if not queue.ready:
         return
-    timers, now_ms, far_bytes = queue.timers, queue.host.now_ms, queue.far_bytes
+    timers = queue.timers
+    now_ms = queue.host.now_ms
+    far_bytes = queue.far_bytes
     if (queue.store.refusing or timers.letters_must_wait) and queue.rules.dead_letter_exchange is not None:
         timers.at(now_ms + FULL_DISK_MS, queue, catch_up)  # dead letters would pile up in memory
     elif timers.work_left <= WORK_FOR_CLIENTS:

@@ -30,7 +30,8 @@ def log_purge(queue: Queue, numbers: array[int]) -> None:
 
 def _log_unacked_again(queue: Queue) -> None:
     """Write the unacknowledged messages to the log under new numbers, in their old order."""
-    unacked, queue.logged_unacked = queue.logged_unacked, {}
+    unacked = queue.logged_unacked
+    queue.logged_unacked = {}
     for _, entry in sorted(unacked.items()):
         old = entry.message  # other queues may share it, so it has to keep its number
         entry.message = Message(old.address, old.header, old.body, old.persistent)

@@ -67,15 +67,18 @@ class Queue(DeclaredQueue):
     ) -> None:
         super().__init__(name, durable, owner, auto_delete, arguments or {}, number)
         self.host, self.store, self.timers = host, host.store, host.timers  # `store` is the message log
+
         # The ready messages.  Bytes are always those of the bodies.
         self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
         self.ready = self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that only the log holds
+
         # The consumers, and the deliveries that they have not acknowledged.
         self.subscribers = Subscribers(bool(self.arguments.get("x-single-active-consumer")), self.kind == CLASSIC)
         self.unacked = self.unacked_bytes = 0
         self.logged_unacked: dict[int, Entry] = {}  # those that the log holds, by their numbers
         self._last_position = 0  # the highest `Entry.place` so far
+
         # Time limits, and dead letters.
         self.may_expire = False  # whether a ready message may have a time to live
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
@@ -112,11 +115,14 @@ class Queue(DeclaredQueue):
         """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
         if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
             return True
-        messages, size_bytes = self.ready, self.ready_bytes
+        messages = self.ready
+        size_bytes = self.ready_bytes
         if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
-            messages, size_bytes = messages + 1, size_bytes + len(message.body)
+            messages = messages + 1
+            size_bytes = size_bytes + len(message.body)
         if (held := self.held_letters) is not None:
-            messages, size_bytes = messages + held.ready, size_bytes + held.ready_bytes
+            messages = messages + held.ready
+            size_bytes = size_bytes + held.ready_bytes
         return not self.rules.exceeded_by(messages, size_bytes)
 
     def _admit(self, message: Message, properties: Properties) -> Entry | None:
@@ -345,7 +351,8 @@ class Queue(DeclaredQueue):
 
     def use_policy(self, definition: Mapping[str, Any]) -> None:
         """Apply a policy's definition ({} for none) together with the queue's own arguments."""
-        before, self.rules = self.rules, self.rules_with(definition)
+        before = self.rules
+        self.rules = self.rules_with(definition)
         if self.rules.expires != before.expires:
             self.touch()
         limits.catch_up(self)

@@ -127,6 +127,7 @@ class Line:
         far = self.far
         queue = self._queue
         is_long = near >= NEAR_MAX or queue.ready_bytes - queue.far_bytes > NEAR_BYTES_MAX
+
         # Memory use changes slowly, so a short line checks it only every ASK_EVERY messages.
         checks_memory = is_long or near % ASK_EVERY == ASK_EVERY - 1
         if far.count or (checks_memory and queue.host.memory_is_short):

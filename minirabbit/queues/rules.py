@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from minirabbit.wire.properties import Properties
 
-DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER = "drop-head", "reject-publish", "reject-publish-dlx"
+DROP_HEAD = "drop-head"
+REJECT = "reject-publish"
+REJECT_AND_DEAD_LETTER = "reject-publish-dlx"
 
 
 class Rules:

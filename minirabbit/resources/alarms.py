@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-MEMORY, DISK = "memory", "disk"
+MEMORY = "memory"
+DISK = "disk"
 
 
 class Alarms:
@@ -57,7 +58,8 @@ class Alarms:
 
     def look(self, memory_used: int, disk_free: int | None) -> bool:
         """Compare what is used with the limits; returns whether the alarms changed.  `disk_free` is None without a disk."""
-        self.memory_used, self.disk_free = memory_used, disk_free
+        self.memory_used = memory_used
+        self.disk_free = disk_free
         self.check_paging(memory_used)
         low = []
         if memory_used >= self.memory_limit:
@@ -65,5 +67,6 @@ class Alarms:
         if disk_free is not None and disk_free < self.disk_limit:
             low.append(DISK)
         self.local = tuple(low)
-        before, self._low = self._low, (*low, *sorted(self.elsewhere.difference(low)))
+        before = self._low
+        self._low = (*low, *sorted(self.elsewhere.difference(low)))
         return before != self._low

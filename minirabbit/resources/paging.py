@@ -71,7 +71,8 @@ def page_out(queues: Iterable[Queue]) -> bool:
     seen: dict[int, bytes] = {}  # this keeps the bodies alive, so that no other object gets the same id
     size_bytes = 0
     while willing and size_bytes < PAGE_BYTES:
-        asked, willing = willing, []
+        asked = willing
+        willing = []
         for queue in asked:
             message = queue.page_out()
             if message is not None:

@@ -46,7 +46,8 @@ class HashMatcher(Generic[Q]):
     """One destination matches, chosen by a hash."""
 
     def __init__(self, exchange: Exchange) -> None:
-        header, prop = exchange.arguments.get("hash-header"), exchange.arguments.get("hash-property")
+        header = exchange.arguments.get("hash-header")
+        prop = exchange.arguments.get("hash-property")
         if header is not None and prop is not None:
             raise PreconditionFailed("hash-header and hash-property are mutually exclusive")
         if prop is not None and prop not in PROPERTIES:
@@ -141,7 +142,11 @@ class Row(Generic[D]):
     def _remove_gaps(self) -> None:
         """Move all runs together, in their order."""
         runs = sorted(self._runs.items(), key=lambda item: item[1])
-        self.starts, self.owners, self.size, self.gaps, self._free = [], [], 0, 0, {}
+        self.starts = []
+        self.owners = []
+        self.size = 0
+        self.gaps = 0
+        self._free = {}
         for owner, (_, weight) in runs:
             self.add(owner, weight)
 
@@ -157,7 +162,8 @@ class Row(Generic[D]):
 
 def jump_hash(value: int, buckets: int) -> int:
     """Return the bucket of a 64-bit value.  When a bucket is added, a value either stays or moves to the new one."""
-    bucket, following = -1, 0
+    bucket = -1
+    following = 0
     while following < buckets:
         bucket = following
         value = (value * 2862933555777941757 + 1) & 0xFFFFFFFFFFFFFFFF

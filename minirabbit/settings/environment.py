@@ -31,7 +31,9 @@ SETTINGS = {
 }
 """The variables that stand for a setting."""
 
-CONFIG_FILE, CONFIG_FILES, ADDRESS = "RABBITMQ_CONFIG_FILE", "RABBITMQ_CONFIG_FILES", "RABBITMQ_NODE_IP_ADDRESS"
+CONFIG_FILE = "RABBITMQ_CONFIG_FILE"
+CONFIG_FILES = "RABBITMQ_CONFIG_FILES"
+ADDRESS = "RABBITMQ_NODE_IP_ADDRESS"
 
 ERLANG_TERMS = "settings in Erlang's own format are not read here: write them into rabbitmq.conf"
 LACKING = {

@@ -82,7 +82,9 @@ def cluster_tls(settings: RabbitSettings) -> tuple[ssl.SSLContext | None, ssl.SS
     Both ends must show a certificate of the authority.  Its host name is not checked, because the handshake of the link
     names the members.
     """
-    certificate, key, authority = settings.cluster_certfile, settings.cluster_keyfile, settings.cluster_cacertfile
+    certificate = settings.cluster_certfile
+    key = settings.cluster_keyfile
+    authority = settings.cluster_cacertfile
     if not certificate:
         return None, None
     accepting = tls_context(certificate=certificate, key=key, authorities=authority)
@@ -105,6 +107,7 @@ def limit_depth(context: ssl.SSLContext, depth: int) -> None:
                 raise ssl.SSLCertVerificationError(f"the client's chain has more than {depth} intermediate authorities")
 
     context.sslobject_class = CheckedConnection
+
     # A resumed session shows no chain, so a refused client must get no ticket to resume with.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0

@@ -61,7 +61,9 @@ class OrWord(Kind):
     """Another kind, or one word that stands for a value of its own: `infinity`, `none`, `off`."""
 
     def __init__(self, kind: type[Kind], word: str, value: Any) -> None:
-        self.kind, self.word, self.value = kind(), word, value
+        self.kind = kind()
+        self.word = word
+        self.value = value
         self.placeholder = f"{self.kind.placeholder}|{word}"
 
     def read(self, text: str, option: Option) -> Any:

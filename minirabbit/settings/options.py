@@ -41,7 +41,9 @@ from serving.kinds import Boolean, Choice, Integer, Milliseconds, Real, Seconds,
 from serving.logs import LEVELS as LOG_LEVELS
 from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
 
-AMQP_PORT, MANAGEMENT_PORT, PROMETHEUS_PORT = 5672, 15672, 15692
+AMQP_PORT = 5672
+MANAGEMENT_PORT = 15672
+PROMETHEUS_PORT = 15692
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical", "alert", "emergency", "none")
 
 # fmt: off

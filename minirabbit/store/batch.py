@@ -130,7 +130,8 @@ class Batch:
 
     def read_notes(self, buffer: memoryview) -> Iterator[tuple[int, int, int, array[int]]]:
         """The notes: kind, queue, priority, values."""
-        offset, end = self.notes_place, self.data_place
+        offset = self.notes_place
+        end = self.data_place
         while offset < end:
             kind, priority, _, queue, count = NOTE.unpack_from(buffer, offset)
             offset += NOTE.size
@@ -173,6 +174,7 @@ def promised_behind(content: bytes, place: int, after: int) -> int:
         if len(content) - place >= HEADER.size:
             number, durable = HEADER.unpack_from(content, place)[3:5]
             if after < number and last_durable < durable < number and (batch := batch_at(buffer, place)) is not None:
-                last_durable, step = batch.durable, batch.size
+                last_durable = batch.durable
+                step = batch.size
         place = content.find(MAGIC, place + step)
     return last_durable

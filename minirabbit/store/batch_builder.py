@@ -175,6 +175,7 @@ class Gathering:
             else:
                 groups[group] = array("Q", (message_number, size))
         self.messages = len(written)
+
         # A start reads only persistent messages, so only their queues need an owner.
         self.owners = {}
         for queue, priority in groups:

@@ -63,8 +63,12 @@ class DataFolder:
 
         Raises BlockingIOError if another server has the folder, DamagedFolder, DamagedLog, OSError.
         """
-        self._disk, self._path, self._on_broken = disk, path, on_broken
-        self._definitions_path, self._messages_path = f"{path}/definitions", f"{path}/messages"
+        self._disk = disk
+        self._path = path
+        self._on_broken = on_broken
+        self._definitions_path = f"{path}/definitions"
+        self._messages_path = f"{path}/messages"
+
         # Check that the stores belong together, and open the definitions.
         disk.mkdir(path)
         self.lock = disk.lock(f"{path}/lock")
@@ -78,6 +82,7 @@ class DataFolder:
         self.had_identity = bool(self._stamps.definitions.identities)
         had_log = self._has_file(self._messages_path, segment.SUFFIX)
         self.may_have_lost_users = was_salvaged or (had_log and not any(self.definitions.everything()))
+
         # The log is read later, when the broker knows its queues.
         self.log = MessageLog(
             disk,
@@ -94,8 +99,11 @@ class DataFolder:
 
     def _open_definitions(self) -> Definitions:
         """Open the definitions, if both stores are there and belong together.  Raises DamagedFolder, OSError."""
-        stamps, definitions_path, messages_path = self._stamps, self._definitions_path, self._messages_path
+        stamps = self._stamps
+        definitions_path = self._definitions_path
+        messages_path = self._messages_path
         has_log = self._has_file(messages_path, segment.SUFFIX)
+
         # The first start creates the journal before the log, so no crash leaves a log without a journal.
         has_journal = self._has_file(definitions_path, journal.SUFFIX, len(journal.MAGIC))
         if not has_journal and (has_log or stamps.positions.definitions):
@@ -117,6 +125,7 @@ class DataFolder:
         if definitions.identity not in (0, self._identity_with(definitions)):
             definitions.close()
             raise DamagedFolder(f"the journal in {definitions_path} comes from another server")
+
         # Without stamps, only the queues tell that there was a log.
         if not has_log and definitions.owners and not any(stamps.positions):
             definitions.close()
@@ -137,8 +146,10 @@ class DataFolder:
         disk = self._disk
         try:
             with closing(self._open_definitions()) as definitions:
-                owners, batch = definitions.owners, self._stamps.positions.batch
-                path, identity = self._messages_path, self._identity_with(definitions)
+                owners = definitions.owners
+                batch = self._stamps.positions.batch
+                path = self._messages_path
+                identity = self._identity_with(definitions)
                 Recovery(disk, path, owners, logger.info, owners, batch, only_check=True, identity=identity)
         except LaterVersion:
             raise

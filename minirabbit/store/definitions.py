@@ -89,7 +89,9 @@ class Definitions:
         self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
-        self._disk, self._folder, self._segment_bytes_min = disk, folder, segment_bytes
+        self._disk = disk
+        self._folder = folder
+        self._segment_bytes_min = segment_bytes
         disk.mkdir(folder)
         make_private(disk, folder)  # before a file is created in it
         self._journal = Journal(

@@ -16,7 +16,9 @@ class DamagedLog(Exception):
 
     def __init__(self, path: str, position: int, sentence: str, remedy: str = "") -> None:
         super().__init__(f"{sentence}.  {remedy}" if remedy else sentence)
-        self.path, self.position, self.what = path, position, sentence
+        self.path = path
+        self.position = position
+        self.what = sentence
 
 
 class LaterVersion(DamagedLog):

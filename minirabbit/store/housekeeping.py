@@ -46,7 +46,10 @@ class Housekeeping:
     """Deletes and copies segments, one task at a time."""
 
     def __init__(self, disk: Disk, folder: str, log: MessageLog, ledger: Ledger) -> None:
-        self._disk, self._folder, self._log, self._ledger = disk, folder, log, ledger
+        self._disk = disk
+        self._folder = folder
+        self._log = log
+        self._ledger = ledger
         self._expected = Expected(disk, folder)
         self._task: asyncio.Task[None] | None = None
         self._more_durable = asyncio.Event()
@@ -154,7 +157,8 @@ class Housekeeping:
 
     async def _copy(self, group: list[Segment]) -> None:
         """Put a small file in the place of a group of segments."""
-        log, disk = self._log, self._log.reserve.borrowing_disk()
+        log = self._log
+        disk = self._log.reserve.borrowing_disk()
         since = log.batch - 1  # what the copy leaves out was settled by then
         if not log.may_copy:
             return
@@ -162,6 +166,7 @@ class Housekeeping:
             copy = SegmentCopy(disk, log.segments, group, log.deliveries)
         except OSError:
             return  # no room: the next check tries again
+
         # Write the copy.  It replaces the last file only when it and all batches up to `since` are durable.
         try:
             for _ in copy.pieces():
@@ -177,6 +182,7 @@ class Housekeeping:
         except asyncio.CancelledError:
             copy.abandon()
             raise
+
         # Point the bookkeeping at the new segment.
         kept = copy.install()
         log.reader.forget()
@@ -187,6 +193,7 @@ class Housekeeping:
         for segment in noted:
             segment.about.difference_update(group)
             segment.about.add(kept)
+
         # The other files may be deleted only when the rename is durable.
         if not await self._sync_folder():
             return

@@ -42,7 +42,8 @@ class Ledger:
 
     def forget_useless(self) -> None:
         """Remove unneeded entries from the last segment's table of contents, before the table is written."""
-        segment, contents = self.segments[-1], self.contents
+        segment = self.segments[-1]
+        contents = self.contents
         if not segment.alive:
             contents.kept.clear()
             contents.owners.clear()

@@ -56,9 +56,11 @@ class LogEnd:
         promise: int | None = None,
     ) -> None:
         """Continue an existing segment, which must be completely durable.  `promise` is `durable_batch` unless given."""
-        self._disk, self._folder = disk, folder
+        self._disk = disk
+        self._folder = folder
         self._definitions = definitions
-        self._on_durable, self._on_broken = on_durable, on_broken
+        self._on_durable = on_durable
+        self._on_broken = on_broken
         self.serial = serial
         self.checksum = checksum
         self.durable_batch = durable_batch
@@ -174,7 +176,8 @@ class LogEnd:
         self.checksum = crc32c(FILE_HEADER)
         self.serial += 1
         self._expected.add(self.serial)
-        self._next, self._next_is_named = None, False
+        self._next = None
+        self._next_is_named = False
 
     def close(self) -> None:
         """Close the files; what is not durable by then may never be."""

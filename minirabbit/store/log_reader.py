@@ -29,7 +29,8 @@ class LogReader:
     """Reads messages from the segments; remembers the batch that it read last."""
 
     def __init__(self, disk: Disk, segments: Segments) -> None:
-        self._disk, self._segments = disk, segments
+        self._disk = disk
+        self._segments = segments
         self._bodies: LogReader | None = None  # reads the bodies that dead letters share
         self._file: File | None = None  # of the segment that was read last
         self.forget()
@@ -125,5 +126,6 @@ class LogReader:
         if start < 0 or start + size > len(self._buffer):
             assert self._file is not None
             self._buffer = self._file.pread(max(size, READ_AHEAD), offset)
-            self._buffer_offset, start = offset, 0
+            self._buffer_offset = offset
+            start = 0
         return self._buffer[start : start + size]

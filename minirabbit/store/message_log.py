@@ -98,21 +98,30 @@ class MessageLog:
         durable_up_to  the log is corrupt if it ends before this batch
         identity       of the data folder, or 0 while it has none; the log is corrupt if a segment has another
         """
-        self._disk, self._folder, self._definitions = disk, folder, definitions
-        self._later, self._on_broken, self._progress = later, on_broken, progress
-        self.segment_bytes, self.look_every_s = segment_bytes, look_every_s
-        self._durable_up_to, self.identity = durable_up_to, identity
+        self._disk = disk
+        self._folder = folder
+        self._definitions = definitions
+        self._later = later
+        self._on_broken = on_broken
+        self._progress = progress
+        self.segment_bytes = segment_bytes
+        self.look_every_s = look_every_s
+        self._durable_up_to = durable_up_to
+        self.identity = identity
+
         # The attributes that `Store` requires.
         self.on_durable: Callable[[int], None] = lambda batch: None
         self.refusing: OSError | None = None
         self.batch = 1
         self.doubtful_below = 0
         self.lost_at_close: OSError | None = None  # why `close` could not write everything
+
         # What the files hold.
         self._ahead_ms = definitions.ahead_ms  # of the stored deadlines, against those of this process
         self._ledger = Ledger()
         self.segments = self._ledger.segments
         self.deliveries: dict[int, dict[int, int]] = {}  # queue -> number -> how often it was delivered and came back
+
         # The current batch, and the numbers given out so far.
         self._gathered = Gathering()  # for the next batch
         self._first = self._next_number = 1  # of the first message of this batch, of the next message
@@ -120,6 +129,7 @@ class MessageLog:
         self.last_written = 0  # the number of the last batch that was written
         self._somebody_waits = self._queue_dropped = False
         self._leaves_segment = False  # the last segment is mostly dead, and the log moves on although it is not full
+
         # Disk failures and background work.
         self._is_broken = False
         self.has_disk_alarm = False  # set by the server
@@ -292,7 +302,8 @@ class MessageLog:
 
     def _make_room(self) -> bool:
         """Shorten the batch that the disk has refused, or spend some of the reserve.  Return whether to try again at once."""
-        gathered, ledger = self._gathered, self._ledger
+        gathered = self._gathered
+        ledger = self._ledger
         if gathered.shorten(self._first, ledger.count_held, self.deliveries) or self.reserve.spend_half():
             return True
         empties_a_queue = self._queue_dropped or bool(gathered.emptied)
@@ -427,6 +438,7 @@ class MessageLog:
             self.last_written = last.last_batch
             self.batch = last.last_batch + 1
             self._first = self._next_number = last.contents.end
+
         # Continue the last segment if it is unfinished; otherwise begin a new one.
         goes_on = last is not None and not last.finished
         serial = self.segments[-1].serial if self.segments else 0
@@ -478,7 +490,8 @@ class MessageLog:
 
     def _run_housekeeping(self) -> None:
         """Look for space to give back.  A disk alarm stops publishers, so the last segment may never become full."""
-        last, is_low = self.segments[-1], self.has_disk_alarm or self.refusing is not None
+        last = self.segments[-1]
+        is_low = self.has_disk_alarm or self.refusing is not None
         has_waste = 4 * octets_alive(last) <= last.size or (is_low and last.alive < last.messages)
         if last.size > self.reserve.size and has_waste:
             self._leaves_segment = True

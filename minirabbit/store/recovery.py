@@ -80,8 +80,11 @@ class Recovery:
         durable_up_to  the log is corrupt if it ends before this batch
         only_check     change no segment
         """
-        self._owners, self.identity = owners or {}, identity
-        self._disk, self._folder, self._progress = disk, folder, progress
+        self._owners = owners or {}
+        self.identity = identity
+        self._disk = disk
+        self._folder = folder
+        self._progress = progress
         self._expected = Expected(disk, folder)
         self.segments = Segments()
         self.last: Examined | None = None
@@ -90,6 +93,7 @@ class Recovery:
         self.last_queue = max(queues, default=0)
         self.doubtful_below = 0
         self._chunks: dict[tuple[int, int], list[array[int]]] = {}  # (queue, priority) -> numbers, the last ones first
+
         # queue -> settled numbers in ascending order, and the segment that has the note about them
         self._settled: dict[int, list[tuple[array[int], Segment]]] = {}
         self._emptied: dict[int, tuple[int, Segment]] = {}  # queue -> it holds nothing below; the segment with the note
@@ -116,7 +120,8 @@ class Recovery:
     # -- from the last file to the first ------------------------------------------------------------------------------
 
     def _read_segments(self) -> None:
-        disk, folder = self._disk, self._folder
+        disk = self._disk
+        folder = self._folder
         disk.mkdir(folder)
         serials = []
         for name in disk.listdir(folder):
@@ -201,6 +206,7 @@ class Recovery:
             segment.remembers = not examined.finished
             self.doubtful_below = contents.doubtful_below if contents.clean else contents.end
         self.segments.append(segment)
+
         # A table has the number of the batch before it, so only a later durable batch covers it.
         if last_durable < examined.last_batch + examined.finished or examined.end < examined.size:
             self._undurable.append((examined.path, examined.end))
@@ -222,7 +228,8 @@ class Recovery:
             recovered = self.recovered.get(queue)
             if recovered is None:
                 continue  # the queue was deleted
-            numbers, sizes = values[::2], values[1::2]
+            numbers = values[::2]
+            sizes = values[1::2]
             settled = gone.get(queue)
             if queue in self._emptied and (below := self._emptied[queue][0]) > segment.first:
                 self._empty(segment, queue)
@@ -231,7 +238,8 @@ class Recovery:
             if settled:
                 alive = [number not in settled for number in numbers]
                 segment.settled.setdefault(queue, array("Q")).extend(filter(settled.__contains__, numbers))
-                numbers, sizes = array("Q", compress(numbers, alive)), array("Q", compress(sizes, alive))
+                numbers = array("Q", compress(numbers, alive))
+                sizes = array("Q", compress(sizes, alive))
             if numbers:
                 segment.hold(queue, len(numbers))
                 size_bytes = sum(sizes)
@@ -298,7 +306,8 @@ class Recovery:
 
     def _update_markers(self) -> None:
         """Keep markers only for the segments that are needed, so that the others may be deleted."""
-        marked, needed = self._expected.serials(), {segment.serial for segment in self.segments}
+        marked = self._expected.serials()
+        needed = {segment.serial for segment in self.segments}
         for serial in sorted(marked - needed):
             self._expected.discard(serial)
         self._disk.fsync_dir(self._folder)
@@ -310,7 +319,8 @@ class Recovery:
         for path in self._useless:
             self._disk.unlink(path)
         self._disk.fsync_dir(self._folder)
-        last, marker = self.last, join(self._folder, FSYNC_FAILED)
+        last = self.last
+        marker = join(self._folder, FSYNC_FAILED)
         if last is not None and last.contents.clean and last.promised >= last.before_last and not last.finished:
             # Only the note about the clean stop may not be on the disk.  It has been read, and must go anyway.
             with closing(self._disk.open(last.path, "a")) as file:

@@ -27,7 +27,9 @@ class Reserve:
     """The reserve of one log, of `size` bytes.  `is_spent` is true while its file does not exist."""
 
     def __init__(self, disk: Disk, folder: str, size: int) -> None:
-        self.size, self._disk, self._folder = size, disk, folder
+        self.size = size
+        self._disk = disk
+        self._folder = folder
         self._file = ReserveFile(disk, join(folder, NAME))
         self.is_spent = not self._file.exists()
 

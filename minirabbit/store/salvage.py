@@ -42,7 +42,8 @@ logger = logging.getLogger("minirabbit")
 
 def salvage(disk: Disk, path: str, stamps: Stamps) -> None:
     """Keep a copy of the data folder at `path`, and then change the folder so that a start accepts it.  Raises OSError."""
-    definitions, messages = stamps.definitions, stamps.messages
+    definitions = stamps.definitions
+    messages = stamps.messages
     copy = _back_up(disk, path, [definitions.folder, messages.folder])
     logger.warning(
         "The folder as it was is kept in %s.  Queues and messages may be missing.  Acknowledged messages, deleted users "
@@ -134,6 +135,7 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
     for serial in sorted(expected.serials()):
         expected.discard(serial)
     disk.fsync_dir(folder)
+
     # Finish all segments, and collect what they say about owners and shared bodies.
     confirmed = set(owners) if numbers_hold else set()  # queue numbers that mean the same in both stores
     refuted: set[int] = set()  # queue numbers that the log has used for another queue
@@ -143,6 +145,7 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
         shared.update(contents.bodies[1::2])
         for queue, owner in contents.owners.items():
             (confirmed if owners.get(queue) == owner else refuted).add(queue)
+
     # A body is always written before the dead letters that share it, so one pass in order finds the lost ones.
     for path in _files(disk, folder, SUFFIX):
         content = disk.read(path)
@@ -182,7 +185,8 @@ def _finish(disk: Disk, path: str, identity: int) -> Contents:
 
 def _valid_batches(content: bytes) -> Iterator[bytes]:
     """Yield the batches of a segment that match their checksums, without its table of contents."""
-    offset, buffer = len(FILE_HEADER), memoryview(content)
+    offset = len(FILE_HEADER)
+    buffer = memoryview(content)
     while offset + HEADER.size <= len(content):
         end = offset + max(HEADER.size, HEADER.unpack_from(content, offset)[2])
         batch = batch_at(buffer, offset)

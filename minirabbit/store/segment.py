@@ -58,14 +58,18 @@ class Segment:
     )  # fmt: skip
 
     def __init__(self, serial: int, path: str, first: int) -> None:
-        self.serial, self.path = serial, path
+        self.serial = serial
+        self.path = path
         self.first = self.end = first
         self.size = self.messages = self.alive = self.fixed = 0
         self.held: dict[int, int] = {}
         self.settled: dict[int, array[int]] = {}
         self.emptied: dict[int, int] = {}
-        self.letters, self.letter_queues, self.bodies = array("Q"), array("I"), array("Q")
-        self.pinned, self.released = array("Q"), array("Q")
+        self.letters = array("Q")
+        self.letter_queues = array("I")
+        self.bodies = array("Q")
+        self.pinned = array("Q")
+        self.released = array("Q")
         self.about: set[Segment] = set()
         self.index = array("Q")
         self.last_batch = self.touched_by = 0
@@ -162,7 +166,8 @@ class Segment:
 
     def place_before(self, number: int) -> int:
         """Return the file offset of the indexed batch at which the search for this message begins."""
-        low, high = 0, len(self.index) // 2
+        low = 0
+        high = len(self.index) // 2
         while low < high:
             middle = (low + high) // 2
             if self.index[2 * middle] <= number:

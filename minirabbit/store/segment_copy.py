@@ -51,7 +51,9 @@ class SegmentCopy:
         self.path = group[-1].path + ".new"
         self.contents = Contents(group[0].first)
         self.size = self.table_size = 0
-        self._disk, self._segments, self._deliveries = disk, segments, deliveries
+        self._disk = disk
+        self._segments = segments
+        self._deliveries = deliveries
         self._checksum = 0
         self._rows: list[bytes] = []
         self._data: list[bytes] = []
@@ -81,7 +83,8 @@ class SegmentCopy:
             # Collect the messages that were already settled when the copy began.
             gone: dict[int, set[int]] = {}
             for queue, count in self._settled_before[member].items():
-                numbers, found = segment.settled[queue], gone.setdefault(queue, set())
+                numbers = segment.settled[queue]
+                found = gone.setdefault(queue, set())
                 for start in range(0, count, NUMBERS_AT_ONCE):
                     found.update(numbers[start : min(count, start + NUMBERS_AT_ONCE)])
                     yield
@@ -90,7 +93,8 @@ class SegmentCopy:
             try:
                 table_offset = self._copy_notes(segment, source)
                 yield
-                position, copied = len(FILE_HEADER), 0
+                position = len(FILE_HEADER)
+                copied = 0
                 while position < table_offset:
                     size = HEADER.unpack(source.pread(HEADER.size, position))[2]
                     self._copy_messages(source.pread(size, position), member, gone)
@@ -101,6 +105,7 @@ class SegmentCopy:
                         yield
             finally:
                 source.close()
+
         # The table of contents names the replaced segments, so that recovery can delete them after a crash.
         self._end_batch()
         last = self.group[-1]
@@ -118,7 +123,8 @@ class SegmentCopy:
         found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, offset))
         if found is None:
             raise OSError(f"{segment.path} has no table of contents any more")
-        old, contents = found[1], self.contents
+        old = found[1]
+        contents = self.contents
         contents.doubtful_below, contents.identity = old.doubtful_below, old.identity or contents.identity
         self._owners.update(old.owners)
         for queue, numbers in old.settled.items():
@@ -140,7 +146,9 @@ class SegmentCopy:
 
         member  the index of its segment in the group;  gone: queue -> what it has settled of that segment
         """
-        held, emptied, pinned = self._held[member], self._emptied[member], self._pinned[member]
+        held = self._held[member]
+        emptied = self._emptied[member]
+        pinned = self._pinned[member]
         batch = Batch(0, HEADER.unpack_from(source))
         if not self._rows:
             self._first = batch.first
@@ -185,7 +193,9 @@ class SegmentCopy:
                 self.contents.add_place(self._first, self.size)
             last = self.group[-1].last_batch
             self._append(encode_batch(last, last, self._first, self._rows, [], self._data))
-            self._rows, self._data, self._data_bytes = [], [], 0
+            self._rows = []
+            self._data = []
+            self._data_bytes = 0
 
     def abandon(self) -> None:
         """Delete a cancelled or failed copy; the segments stay as they are."""
@@ -203,7 +213,9 @@ class SegmentCopy:
         settled: dict[int, array[int]] = {}
         emptied: dict[int, int] = {}
         pinned: Counter[int] = Counter()
-        letters, letter_queues, bodies = array("Q"), array("I"), array("Q")
+        letters = array("Q")
+        letter_queues = array("I")
+        bodies = array("Q")
         for segment, before in zip(self.group, self._settled_before, strict=True):
             held.update(segment.held)
             for queue, numbers in segment.settled.items():
@@ -222,7 +234,9 @@ class SegmentCopy:
         last.settled = {queue: numbers for queue, numbers in settled.items() if queue in held and numbers}
         last.emptied = {queue: below for queue, below in emptied.items() if queue in held}
         last.pinned, last.released = array("Q", pinned.elements()), array("Q")
-        last.letters, last.letter_queues, last.bodies = letters, letter_queues, bodies
+        last.letters = letters
+        last.letter_queues = letter_queues
+        last.bodies = bodies
         last.index, last.messages = self.contents.index, self.contents.messages
         last.size, last.fixed = self.size, self.table_size
         last.remembers = False

@@ -26,7 +26,8 @@ class Expected:
     """The markers in the folder of a message log.  A segment is named by its serial number."""
 
     def __init__(self, disk: Disk, folder: str) -> None:
-        self._disk, self._folder = disk, folder
+        self._disk = disk
+        self._folder = folder
 
     def serials(self) -> set[int]:
         """Return the segments that have a marker."""

@@ -28,7 +28,8 @@ class Examined:
     """
 
     def __init__(self, path: str, content: bytes) -> None:
-        self.path, self.size = path, len(content)
+        self.path = path
+        self.size = len(content)
         self.finished = False
         self.last_batch = self.promised = self.before_last = 0
         self.last_place = 0  # where the last batch begins
@@ -36,7 +37,9 @@ class Examined:
         if table is not None and crc32c(memoryview(content)[: table[0].place]) == table[2]:
             batch, self.contents, _ = table
             self.finished = True
-            self.last_batch, self.promised, self.end = batch.number, batch.durable, len(content)
+            self.last_batch = batch.number
+            self.promised = batch.durable
+            self.end = len(content)
             return
         self._read_batches(path, content)
 

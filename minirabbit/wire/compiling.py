@@ -91,7 +91,8 @@ def _decoder_source(cls: type[Method]) -> str:
         if run:
             lines.append(f"        {', '.join(run)}{',' * (len(run) == 1)} = unpack_{letters}(payload, {position()})")
             offset += struct.calcsize(">" + letters)
-            run, letters = [], ""
+            run = []
+            letters = ""
 
     # Collect fields of fixed size into one `unpack`.  A bit or a field of variable size ends the run.
     bits = 0  # bits of the last byte that are read
@@ -114,8 +115,10 @@ def _decoder_source(cls: type[Method]) -> str:
             read_run()
             lines += [f"        start = {position()}", "        end = start + size"]
             lines.append(f"        value.{name} = {DECODED[kind]}")
-            base, offset = "end", 0
+            base = "end"
+            offset = 0
     read_run()
+
     # Refuse a payload that is too short or too long.
     lines += ["    except Error:", "        refuse(cls, payload)"]
     lines += [f"    if {position()} != len(payload):", "        refuse(cls, payload)", "    return value"]
@@ -124,7 +127,8 @@ def _decoder_source(cls: type[Method]) -> str:
 
 def _encoder_source(cls: type[Method]) -> str:
     """Writes `encode(value)`: first the strings, whose lengths are needed, then one join."""
-    strings, parts = [], []
+    strings = []
+    parts = []
     run = ["ID"]  # neighbours of fixed size that no part holds yet: their values,
     letters = "4s"  # and their letters
     bits: list[str] = []
@@ -140,7 +144,8 @@ def _encoder_source(cls: type[Method]) -> str:
         nonlocal run, letters
         if run:
             parts.append(f"pack_{letters}({', '.join(run)})")
-            run, letters = [], ""
+            run = []
+            letters = ""
 
     # Neighbouring bits share one byte, and neighbouring fields of fixed size share one `pack`.
     for name, kind in cls.FIELDS.items():
@@ -161,6 +166,7 @@ def _encoder_source(cls: type[Method]) -> str:
             letters += LENGTHS[kind]
             end_run()
             parts.append(name)
+
     # Finish the last run, and put the function together.
     end_bits()
     end_run()

@@ -40,7 +40,8 @@ class Deliveries:
     def __init__(self, channel: int, consumer_tag: str, frame_max: int) -> None:
         raw = consumer_tag.encode("utf-8", "surrogateescape")
         self.channel = channel
-        self.frame_max, self._body_max = frame_max, frame_max - OVERHEAD
+        self.frame_max = frame_max
+        self._body_max = frame_max - OVERHEAD
         self.tag = b"%c%b" % (len(raw), raw)
         # Consecutive messages often have the same address or the same header, so the bytes around them are kept.
         self._address = self._before_tag = b""

@@ -60,7 +60,9 @@ class FastReader(Reader):
 
     def _read_whole_messages(self, data: bytes, position: int, items: list[Item]) -> int | None:
         """Read messages whose frames lie side by side, until one repeats the message before it."""
-        after, length, frame_max = None, len(data), self.frame_max
+        after = None
+        length = len(data)
+        frame_max = self.frame_max
         body_max = min(frame_max, self.body_max)
         while length - position > OVERHEAD:
             kind, channel, method_size = frame_start(data, position)
@@ -87,7 +89,8 @@ class FastReader(Reader):
                 break
             header = data[method_end + OVERHEAD : header_end]
             items.append((channel, payload, header, data[start:end]))
-            self._before_body, self._last = data[position:start], (channel, payload, header, size)
+            self._before_body = data[position:start]
+            self._last = (channel, payload, header, size)
             after = position = end + 1
             if data.startswith(self._before_body, position):
                 break
@@ -95,7 +98,8 @@ class FastReader(Reader):
 
     def _read_repeated(self, data: bytes, position: int, items: list[Item]) -> int | None:
         """Read the messages at `position` that differ from the last whole message only in their bodies."""
-        before_body, (channel, payload, header, size) = self._before_body, self._last
+        before_body = self._before_body
+        (channel, payload, header, size) = self._last
         step = len(before_body) + size + 1
         if step > self.frame_max:  # the limit may have been lowered since that message
             return None
@@ -112,8 +116,10 @@ class FastReader(Reader):
         if kind != METHOD or not 4 <= size <= self.frame_max:
             return None
         payload_at = position + PAYLOAD_AT
-        head, method = data[position:payload_at], data[payload_at : payload_at + 4]
-        step, count = size + OVERHEAD, len(items)
+        head = data[position:payload_at]
+        method = data[payload_at : payload_at + 4]
+        step = size + OVERHEAD
+        count = len(items)
         if not data.startswith(head, position + step):  # a single method is read by the plain reader
             return None
         for start, payload, end in struct.iter_unpack(f"{PAYLOAD_AT}s{size}sB", _whole_steps(data, position, step)):

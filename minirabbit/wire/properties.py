@@ -19,7 +19,10 @@ from typing import Any
 from minirabbit.errors import SyntaxFault
 from minirabbit.wire.types import Table, decode_table, encode_table
 
-TEXT, TABLE, OCTET, TIME = "short string", "field table", "octet", "timestamp"
+TEXT = "short string"
+TABLE = "field table"
+OCTET = "octet"
+TIME = "timestamp"
 
 PROPERTIES = {
     "content_type": TEXT,
@@ -185,7 +188,8 @@ def changed(header: bytes, body_size: int | None = None, **changes: object) -> b
 def _split(header: bytes) -> dict[str, bytes]:
     """The properties that a header has, each as its bytes on the wire.  Raises SyntaxFault."""
     found = {}
-    position, end = FIRST_AT, len(header)
+    position = FIRST_AT
+    end = len(header)
     for name, kind in _present[int.from_bytes(header[FLAGS_AT:FIRST_AT])]:
         start = position
         if kind is TEXT:

@@ -30,7 +30,10 @@ from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelOpen
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 """What a client sends before its first frame: the protocol's name and the version 0-9-1."""
 
-METHOD, HEADER, BODY, HEARTBEAT = 1, 2, 3, 8
+METHOD = 1
+HEADER = 2
+BODY = 3
+HEARTBEAT = 8
 KINDS = frozenset((METHOD, HEADER, BODY, HEARTBEAT))
 END = 0xCE
 PAYLOAD_AT = 7

@@ -84,7 +84,8 @@ def with_entries(table: bytes, changes: Table) -> bytes:
     """
     left = dict(changes)
     parts = []
-    position, end = 4, len(table)
+    position = 4
+    end = len(table)
     while position < end:
         start = position
         position += 1 + table[position]

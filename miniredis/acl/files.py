@@ -108,7 +108,8 @@ def own_lines(settings: RedisSettings, elsewhere: RedisSettings) -> Lines:
     The settings `elsewhere` hold the users of included files and of the command line, which must not be defined twice.
     Raises ValueError if one of those users was changed or deleted.
     """
-    now, defined = users_of_settings(settings), users_of_settings(elsewhere)
+    now = users_of_settings(settings)
+    defined = users_of_settings(elsewhere)
     names = {line[0] for line in elsewhere.user}
     for name in sorted(names):
         user = now.get(_encoded(name))

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine
     from miniredis.session import Session
 
-RECENT_ENTRIES, RECENT_MS = 10, 60_000
+RECENT_ENTRIES = 10
+RECENT_MS = 60_000
 
 
 class Incident(NamedTuple):

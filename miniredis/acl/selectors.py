@@ -27,7 +27,8 @@ from miniredis.introspection.facts import CATEGORIES, categories, keys_and_flags
 from miniredis.keyspace.glob import CompiledPatterns
 from miniredis.wire.requests import Request
 
-READ, WRITE = 1, 2
+READ = 1
+WRITE = 2
 KEY_PREFIXES = {READ: b"%R~", WRITE: b"%W~", READ | WRITE: b"~"}
 ALIASES = {b"allkeys": b"~*", b"allchannels": b"&*", b"allcommands": b"+@all", b"nocommands": b"-@all"}
 
@@ -132,7 +133,8 @@ class Selector:
 
     def _apply_to_commands(self, rule: bytes) -> None:
         """Apply a rule in lower case that begins with + or -."""
-        allow, name = rule.startswith(b"+"), rule[1:]
+        allow = rule.startswith(b"+")
+        name = rule[1:]
         head, _, argument = name.rpartition(b"|")
         if name.startswith(b"@") and (category := name[1:].decode("latin-1")) in CATEGORIES:
             self._set(_names_in(category), allow)
@@ -146,6 +148,7 @@ class Selector:
             self.first_arguments.setdefault(row.name, set()).add(argument)
         elif (head or name) not in ABSENT_COMMANDS or not re.fullmatch(rb"[a-z-]+", argument):
             raise ValueError(UNKNOWN_NAME)
+
         # The rule overrides the earlier ones for the same name and for its subcommands, so the list stays bounded.
         kept = [old for old in self.command_rules if not (old[1:] + b"|").startswith(name + b"|")]
         self.command_rules = [*kept, _one_word(rule)]

@@ -193,7 +193,8 @@ class Waiting:
         self.serving = True
         try:
             while engine.ready:
-                ready, engine.ready = dict.fromkeys(engine.ready), []
+                ready = dict.fromkeys(engine.ready)
+                engine.ready = []
                 for database, key in ready:
                     self._serve(database, key)
         finally:

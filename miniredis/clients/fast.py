@@ -35,6 +35,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
     """Run `requests` in order, as `Session.run` promises.  Times are in nanoseconds, which are the cheapest to read."""
     engine = session.engine
     out = session.out
+
     # The system's clock can be read by a function of C, which saves a Python call for each request.
     is_system_clock = type(engine.clock) is SystemClock and SystemClock.monotonic_us is _SYSTEM_MONOTONIC_US
     now_ns = time.monotonic_ns if is_system_clock else partial(_nanoseconds, engine.clock)
@@ -44,7 +45,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         engine.refresh_time()
     look_at_ns = 1000 * engine.refresh_at_us  # a copy, because a command may refresh the time by itself
     remaining = iter(requests)
-    command, cluster = None, engine.cluster
+    command = None
+    cluster = engine.cluster
     for request in remaining:
         # Choose the fast or the plain path.
         count = len(request)

@@ -51,7 +51,8 @@ class Pause:
 
     def end(self) -> None:
         """End the pause of CLIENT PAUSE.  The held clients continue at the end of this turn."""
-        self._asked, self.until_ms = None, 0
+        self._asked = None
+        self.until_ms = 0
         if self.timer is not None:
             self.timer.cancel()
             self.timer = None
@@ -101,7 +102,8 @@ class Pause:
 
     def release(self) -> None:
         """Let the held clients try again.  If another pause still lasts, it holds them once more."""
-        held, self.held = self.held, {}
+        held = self.held
+        self.held = {}
         for session in held:
             session.paused = session.blocked = False
             session.schedule()

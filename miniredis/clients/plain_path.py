@@ -43,6 +43,7 @@ def run_checked(session: Session, request: Request) -> None:
     command = find(request, engine.commands)
     if command is not None and command.runs_program:
         command = engine.scripts.declared(command, request)  # a script may declare that it only reads, for example
+
     # This name is only for CLIENT LIST.
     session.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
     try:
@@ -71,6 +72,7 @@ def run_checked(session: Session, request: Request) -> None:
 def _perform(session: Session, command: Command, request: Request) -> None:
     """Run a command that has passed the checks, and queue its reply or block the client."""
     engine = session.engine
+
     # These two conditions are for rare modes.  Usually both are false.
     if session.subscriptions or session.in_transaction or session.tracker:
         session.held_pushes = []

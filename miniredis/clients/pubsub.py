@@ -88,9 +88,11 @@ class PubSub:
 
 def _send(listeners: dict[Subscriber, None], push: Push) -> int:
     """Send `push` to all `listeners`, and return their number.  It is encoded again only if the protocol changes."""
-    protocol, data = 0, b""
+    protocol = 0
+    data = b""
     for session in listeners:
         if session.protocol != protocol:
-            protocol, data = session.protocol, session.encode(push)
+            protocol = session.protocol
+            data = session.encode(push)
         session.push_encoded(data)
     return len(listeners)

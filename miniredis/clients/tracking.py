@@ -132,7 +132,8 @@ class Tracking:
 
     def end_turn(self) -> None:
         """Send one message for each prefix with changed keys, and bring the table back to its limit."""
-        unsent, self.unsent = self.unsent, {}
+        unsent = self.unsent
+        self.unsent = {}
         for prefix in sorted(unsent):
             changes = sorted(unsent[prefix].items())
             for session in self.listeners.get(prefix, ()):

@@ -65,8 +65,12 @@ class Cluster:
     """
 
     def __init__(self, engine: Engine, view: View, bus_port: int, dial: Dial, store: Callable[[str], None]) -> None:
-        self.engine, self.settings, self.view = engine, engine.settings, view
-        self.bus_port, self.dial, self.store = bus_port, dial, store
+        self.engine = engine
+        self.settings = engine.settings
+        self.view = view
+        self.bus_port = bus_port
+        self.dial = dial
+        self.store = store
         self._running = RunningTime(engine.monotonic_ms, step_max=2 * TICK_MS)
         self._wall_ahead_ms = 0  # how far the wall clock is ahead of `running_ms`
         self.links: dict[Link, None] = {}
@@ -84,7 +88,8 @@ class Cluster:
         self._has_uncommitted_commands = False
 
         # Counters for CLUSTER INFO.
-        self.sent, self.received = Counter[int](), Counter[int]()
+        self.sent = Counter[int]()
+        self.received = Counter[int]()
         self.overfull_links = 0
         self._bad_peer_logged_at = NEVER
 
@@ -119,7 +124,8 @@ class Cluster:
 
     # -- what the engine asks ---------------------------------------------------------------------------------------
 
-    check, check_in_script = routing.check, routing.check_in_script
+    check = routing.check
+    check_in_script = routing.check_in_script
 
     @property
     def connections(self) -> int:
@@ -194,7 +200,8 @@ class Cluster:
 
     def message(self, type_: Type, **body: Any) -> Message:
         """Return a message whose header describes this node."""
-        myself, master = self.view.myself, self.view.shard_master
+        myself = self.view.myself
+        master = self.view.shard_master
         return Message(
             type_, myself.id, self.view.current_epoch, master.config_epoch, self.engine.replication_offset, master.slots,
             master="" if master is myself else master.id,
@@ -228,11 +235,14 @@ class Cluster:
 
     def follow(self, master: Node) -> None:
         """Become a replica of `master`."""
-        view, myself, replication = self.view, self.view.myself, self.engine.replication
+        view = self.view
+        myself = self.view.myself
+        replication = self.engine.replication
         view.assign(myself.slots, None)
         view.migrating.clear()
         view.importing.clear()
-        myself.is_master, myself.master = False, master
+        myself.is_master = False
+        myself.master = master
         replication.follow(master.ip, master.port)
         if myself.shard_id != master.shard_id and replication.replica is not None:
             replication.replica.down_since_s = None  # its data is another shard's, so it must not win an election
@@ -240,7 +250,8 @@ class Cluster:
 
     def lead(self) -> None:
         """Become a master, at first without slots."""
-        self.view.myself.is_master, self.view.myself.master = True, None
+        self.view.myself.is_master = True
+        self.view.myself.master = None
         if not self.engine.replication.is_master:
             self.engine.replication.promote()
         self.failover.reset()
@@ -252,7 +263,8 @@ class Cluster:
 
     def delete_keys(self, slots: int) -> None:
         """Delete the keys of `slots`, which belong to another master."""
-        engine, database = self.engine, self.engine.databases[0]
+        engine = self.engine
+        database = self.engine.databases[0]
         lost = [key for slot, keys in self.keys.by_slot.items() if slots >> slot & 1 for key in keys]
         for key in lost:
             database.displace(key)
@@ -284,7 +296,8 @@ class Cluster:
 
     def _apply_view(self) -> None:
         """Draw the consequences for this node and its clients."""
-        view, myself = self.view, self.view.myself
+        view = self.view
+        myself = self.view.myself
         self._follow_master()
         for node in view.nodes.values():
             node.shard_id = (node.master or node).shard_id
@@ -319,7 +332,8 @@ class Cluster:
 
     def describe_myself(self) -> None:
         """Take this node's announced address and its flags from the settings."""
-        settings, myself = self.settings, self.view.myself
+        settings = self.settings
+        myself = self.view.myself
         myself.ip = settings.cluster_announce_ip or myself.ip
         myself.port = settings.cluster_announce_port or settings.port
         myself.bus_port = settings.cluster_announce_bus_port or self.bus_port
@@ -327,7 +341,8 @@ class Cluster:
 
     def _follow_master(self) -> None:
         """Follow this replica's master to a new address.  If that has become a replica itself, follow its master."""
-        master, replica = self.view.myself.master, self.engine.replication.replica
+        master = self.view.myself.master
+        replica = self.engine.replication.replica
         if master is None or replica is None:
             return
         if master.master is not None and master.master.is_master:
@@ -337,7 +352,8 @@ class Cluster:
 
     def _update_state(self) -> None:
         """Decide whether this node serves.  It does not in a minority, where its writes would be lost in the end."""
-        view, now = self.view, self.running_ms()
+        view = self.view
+        now = self.running_ms()
         reachable = [node for node in view.voters if not node.is_suspected and not node.has_failed]
         in_majority = len(reachable) >= view.majority
         is_covered = sum(node.slots for node in view.voters if not node.has_failed) == ALL_SLOTS
@@ -347,7 +363,8 @@ class Cluster:
         is_up = in_majority and (is_covered or not self.settings.cluster_require_full_coverage) and not must_wait
         if is_up != self.is_up:
             self.is_up = is_up
-            text, event = "Cluster state changed: %s (port %d)", "cluster-up" if is_up else "cluster-down"
+            text = "Cluster state changed: %s (port %d)"
+            event = "cluster-up" if is_up else "cluster-down"
             level = logging.INFO if is_up else logging.WARNING
             logger.log(level, text, "ok" if is_up else "fail", self.settings.port, extra={"event": event})
 

@@ -64,7 +64,9 @@ class Failover:
     """One node as a candidate and as a voter."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.view, self.engine = cluster, cluster.view, cluster.engine
+        self.cluster = cluster
+        self.view = cluster.view
+        self.engine = cluster.engine
         self.election: Election | None = None
         self.manual: Manual | None = None
         self._obstacle = ""  # the last one in the log
@@ -80,7 +82,8 @@ class Failover:
 
     def receive(self, sender: Node | None, message: Message) -> None:
         """Act on a message of any type."""
-        election, manual = self.election, self.manual
+        election = self.election
+        manual = self.manual
         if sender is None:
             return
         if message.type == Type.AUTH_REQ:
@@ -98,7 +101,8 @@ class Failover:
 
     def _advance(self) -> None:
         """Take the next step of an election, if this node is a replica that should replace its master."""
-        view, now = self.view, self.engine.monotonic_ms()
+        view = self.view
+        now = self.engine.monotonic_ms()
         if self.manual is not None and now > self.manual.ends_at:
             logger.warning("Manual failover timed out")
             self.reset()
@@ -127,7 +131,8 @@ class Failover:
             self.replace_master()
 
     def _should_run(self) -> bool:
-        master, settings = self.view.myself.master, self.cluster.settings
+        master = self.view.myself.master
+        settings = self.cluster.settings
         if master is None or not master.slots:
             return False
         if self._has_caught_up():
@@ -170,7 +175,8 @@ class Failover:
     # -- the voter --------------------------------------------------------------------------------------------------
 
     def _consider_vote(self, replica: Node, request: Message) -> None:
-        view, master = self.view, replica.master
+        view = self.view
+        master = replica.master
         if not view.myself.slots or master is None:
             return
         if reason := self._reason_to_deny(master, request):
@@ -213,7 +219,8 @@ class Failover:
 
     def _has_caught_up(self) -> bool:
         """Return whether this replica has all writes of its master, which has paused for it."""
-        manual, replica = self.manual, self.engine.replication.replica
+        manual = self.manual
+        replica = self.engine.replication.replica
         if manual is None or manual.offset is None or replica is None:
             return manual is not None and manual.is_forced
         # Until its first resync has ended, the offset of a replica counts in another history.

@@ -35,7 +35,9 @@ class Gossiping:
     """The PING, PONG, MEET and UPDATE of one node."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.view, self.random = cluster, cluster.view, cluster.engine.random
+        self.cluster = cluster
+        self.view = cluster.view
+        self.random = cluster.engine.random
         self.bans: dict[str, int] = {}  # the forgotten ids, and until when gossip may not bring them back
         self._random_ping_at = NEVER
 
@@ -43,8 +45,10 @@ class Gossiping:
 
     def tick(self) -> None:
         """Dial the nodes without a link, and ping those that have not answered lately."""
-        cluster, view = self.cluster, self.view
-        now, timeout = cluster.running_ms(), cluster.timeout_ms
+        cluster = self.cluster
+        view = self.view
+        now = cluster.running_ms()
+        timeout = cluster.timeout_ms
         self.bans = {id_: until for id_, until in self.bans.items() if until > now}
         for node in list(view.nodes.values()):
             if node is view.myself or node.has_no_address:
@@ -58,6 +62,7 @@ class Gossiping:
                     self.ping(node)
             elif now - max(node.ping_sent_at, node.heard_at) > timeout / 2 and now - node.link.created_at > timeout:
                 node.link.close()  # perhaps only the connection is broken, so try another before suspecting the node
+
         # With a long timeout, news would travel slowly.  So each second one more node is pinged.
         idle = [node for node in view.others if node.link is not None and node.ping_sent_at is None]
         if idle and now - self._random_ping_at >= RANDOM_PING_MS:
@@ -83,7 +88,8 @@ class Gossiping:
 
     def _send(self, link: Link, type_: Type) -> None:
         """Send a message that tells of some random nodes, and of all suspected ones."""
-        cluster, myself = self.cluster, self.view.myself
+        cluster = self.cluster
+        myself = self.view.myself
         known = [node for node in self.view.others if not node.has_no_address or node.is_suspected or node.has_failed]
         chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
         chosen += [node for node in known if node.is_suspected and node not in chosen]
@@ -98,7 +104,8 @@ class Gossiping:
 
     def begin_handshake(self, ip: str, port: int, bus_port: int, *, must_meet: bool) -> None:
         """Dial an address.  Until its PONG tells who is there, the node has a made-up id."""
-        nodes, address = self.view.nodes, (ip, port, bus_port)
+        nodes = self.view.nodes
+        address = (ip, port, bus_port)
         under_way = [(node.ip, node.port, node.bus_port) for node in nodes.values() if node.in_handshake]
         if address not in under_way and len(nodes) < NODES_MAX:
             node = Node(new_id(self.random), new_id(self.random), *address, must_meet=must_meet)
@@ -115,7 +122,9 @@ class Gossiping:
             self.cluster.forget(node)
             return None
         del nodes[node.id]
-        node.id, node.handshake_since, node.must_meet = message.sender, None, False
+        node.id = message.sender
+        node.handshake_since = None
+        node.must_meet = False
         nodes[node.id] = node
         return node
 
@@ -129,7 +138,10 @@ class Gossiping:
     def _move(self, node: Node, ip: str, port: int, bus_port: int) -> None:
         """Note the address of `node`.  If it is a new one, the next tick dials it."""
         if ip and (node.ip, node.port, node.bus_port) != (ip, port, bus_port):
-            node.ip, node.port, node.bus_port, node.has_no_address = ip, port, bus_port, False
+            node.ip = ip
+            node.port = port
+            node.bus_port = bus_port
+            node.has_no_address = False
             if node.link is not None:
                 node.link.close()
 
@@ -137,11 +149,15 @@ class Gossiping:
 
     def identify(self, link: Link, message: Message) -> Node | None:
         """Return the sender of any message, and note its epochs and its offset.  Return None for a stranger."""
-        view, dialled = self.view, None if link.is_inbound else link.node
+        view = self.view
+        dialled = None if link.is_inbound else link.node
         if dialled is not None and dialled.in_handshake:
             sender = self._end_handshake(dialled, message)
         elif dialled is not None and dialled.id != message.sender:  # for example, a node that has lost its nodes.conf
-            dialled.ip, dialled.port, dialled.bus_port, dialled.has_no_address = "", 0, 0, True
+            dialled.ip = ""
+            dialled.port = 0
+            dialled.bus_port = 0
+            dialled.has_no_address = True
             link.close()
             return None
         else:
@@ -159,7 +175,8 @@ class Gossiping:
 
     def receive(self, link: Link, sender: Node | None, message: Message) -> None:
         """Act on a PING, a PONG or a MEET."""
-        cluster, myself = self.cluster, self.view.myself
+        cluster = self.cluster
+        myself = self.view.myself
         sender_ip = message.ip or link.wire.peer_ip
         if message.type != Type.PONG:
             # A node may have many addresses.  Its own is the one at which the others reach it.
@@ -220,7 +237,8 @@ class Gossiping:
 
     def _learn_claim(self, link: Link, sender: Node, message: Message) -> None:
         """Weigh the slots that a master claims against the view."""
-        view, myself = self.view, self.view.myself
+        view = self.view
+        myself = self.view.myself
         self._accept_claim(sender, message.slots)
         # The sender is out of date, perhaps because it was replaced while it was away.
         if (owner := view.newer_owner(message.slots, sender.config_epoch)) is not None:
@@ -239,7 +257,8 @@ class Gossiping:
 
     def _accept_claim(self, claimant: Node, claimed: int) -> None:
         """Give `claimant` each claimed slot that is free, or whose owner has an older epoch."""
-        view, shard_master = self.view, self.view.shard_master
+        view = self.view
+        shard_master = self.view.shard_master
         view.released = view.released & ~claimant.slots | claimant.slots & ~claimed
         defended = sum(node.slots for node in view.nodes.values() if node.config_epoch >= claimant.config_epoch)
         won = claimed & ~claimant.slots & ~(defended & ~view.released)
@@ -247,6 +266,7 @@ class Gossiping:
             return
         lost = won & shard_master.slots
         view.assign(won, claimant)
+
         # A shard that has lost its last slot follows the winner.  After a failover, that is how the old master and the
         # other replicas find the new master.
         if (

@@ -49,7 +49,8 @@ class Link:
     wire: Wire
 
     def __init__(self, cluster: Cluster, node: Node | None) -> None:
-        self.cluster, self.node = cluster, node
+        self.cluster = cluster
+        self.node = node
         self.is_inbound = node is None
         self.created_at = self.heard_at = cluster.running_ms()
         self.created_wall_ms = cluster.engine.clock.now_ms()

@@ -43,15 +43,25 @@ GOSSIPING = (Type.PING, Type.PONG, Type.MEET)
 PUBLISHING = (Type.PUBLISH, Type.PUBLISHSHARD)
 
 # The flags of a node.
-MASTER, REPLICA, PFAIL, FAIL, MYSELF, HANDSHAKE, NOADDR, NOFAILOVER = 1, 2, 4, 8, 16, 32, 64, 512
+MASTER = 1
+REPLICA = 2
+PFAIL = 4
+FAIL = 8
+MYSELF = 16
+HANDSHAKE = 32
+NOADDR = 64
+NOFAILOVER = 512
 # The flags of a message.
 PAUSED = 1  # the sender takes no writes, because of a manual failover
 FORCE_VOTE = 2  # vote although the sender's master has not failed
 KNOWS_EXTENSIONS = 4
 # The types of extensions.
-HOSTNAME, FORGOTTEN_NODE, SHARD_ID = 0, 2, 3
+HOSTNAME = 0
+FORGOTTEN_NODE = 2
+SHARD_ID = 3
 
-SIGNATURE, VERSION = b"RCmb", 1
+SIGNATURE = b"RCmb"
+VERSION = 1
 START = struct.Struct(">4sIH2xH")  # signature, length, version, type
 HEADER = struct.Struct(">4sIHHHHQQQ40s2048s40s46sH32xHHBB2x")
 SENDER = slice(40, 80)  # where the header has the sender's id
@@ -210,7 +220,8 @@ def _read_extensions(message: Message, data: bytes, count: int) -> None:
         length, kind = EXTENSION.unpack_from(data, at)
         if length < EXTENSION.size:
             raise BadMessage("an extension is too short")
-        content, at = data[at + EXTENSION.size : at + length], at + length
+        content = data[at + EXTENSION.size : at + length]
+        at = at + length
         if kind == HOSTNAME:
             message.hostname = _checked(HOST_NAME, content.partition(b"\0")[0], "host name")
         elif kind == SHARD_ID:

@@ -60,7 +60,9 @@ class Migration:
     """The keys in flight, and the connection to the last target.  It implements `contract.Migrations` and `link.Receiver`."""
 
     def __init__(self, engine: Engine, dial: Dial) -> None:
-        self.engine, self.dial, self.keys = engine, dial, engine.keys_in_flight
+        self.engine = engine
+        self.dial = dial
+        self.keys = engine.keys_in_flight
         self.flight: Flight | None = None
         self.wire: Wire | None = None
         self._address = ("", 0)
@@ -87,7 +89,8 @@ class Migration:
         """Send the `preamble` and the `restores` to `address`.  Return what `session` waits for."""
         if self.wire is None or address != self._address:
             self.close()
-            self.wire, self._address = self.dial(*address, self), address
+            self.wire = self.dial(*address, self)
+            self._address = address
         self.wire.put(b"".join(map(encode, [*preamble, *restores])))
         keys = [request[1] for request in restores]
         expected = deque([*(None for _ in preamble), *keys])
@@ -118,8 +121,10 @@ class Migration:
 
     def close(self) -> None:
         """End the connection.  A MIGRATE that still waits for replies fails."""
-        wire, flight = self.wire, self.flight
-        self.wire, self._input = None, b""
+        wire = self.wire
+        flight = self.flight
+        self.wire = None
+        self._input = b""
         if self._timer is not None:
             self._timer.cancel()
         if wire is not None:
@@ -149,7 +154,8 @@ class Migration:
 
     def _finish(self, flight: Flight) -> None:
         """Delete the keys that have arrived, reply, and let the held clients go on."""
-        engine, database = self.engine, flight.database
+        engine = self.engine
+        database = flight.database
         if flight is not self.flight:
             return
         if engine.pause.what is not None:  # the data must not change during a pause
@@ -161,7 +167,8 @@ class Migration:
                 database.changed(key, "del")
             if moved:
                 engine.propagate(database.index, (b"DEL", *moved))
-        flight.is_over, self.flight = True, None
+        flight.is_over = True
+        self.flight = None
         self.keys.clear()
         engine.guards.discard("migrating")
         engine.pause.release()  # first, or a pipeline of MIGRATEs could hold them forever

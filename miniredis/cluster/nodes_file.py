@@ -95,7 +95,8 @@ def read_view(text: str, random: Random) -> View:
 
 
 def _node(row: re.Match[str], random: Random) -> Node:
-    flags, port = row["flags"].split(","), int(row["port"])
+    flags = row["flags"].split(",")
+    port = int(row["port"])
     shard_id = re.search(r",shard-id=([0-9a-z]{40})\b", row["facts"] or "")
     node = Node(row["id"], shard_id[1] if shard_id else new_id(random), row["ip"], port, hostname=row["hostname"] or "")
     node.bus_port = int(row["bus_port"] or port + 10000)
@@ -118,7 +119,8 @@ def _read_slots(view: View, node: Node, word: str) -> None:
         (view.migrating if moving[2] == ">" else view.importing)[int(moving[1])] = view.nodes[moving[3]]
         return
     found = _matched(SLOT_RANGE, word)
-    first, last = int(found[1]), int(found[2] or found[1])
+    first = int(found[1])
+    last = int(found[2] or found[1])
     if not first <= last < SLOTS:
         raise ValueError(f"cannot understand {word!r}")
     view.assign(slot_range(first, last), node)

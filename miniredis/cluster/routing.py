@@ -42,7 +42,8 @@ NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node"
 
 def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[bytes]) -> str | None:
     """Return the error for a request on `keys`, or None if it runs here.  The first rule that applies decides."""
-    view, settings = cluster.view, cluster.settings
+    view = cluster.view
+    settings = cluster.settings
     slot = key_slot(keys[0])
     owner = view.owner_of(slot)
     is_channel = command.name in SHARD_CHANNELS

@@ -43,7 +43,9 @@ class Bus:
     """The cluster bus of `server`.  Creating it reads nodes.conf, and gives the engine its cluster.  Raises StartError."""
 
     def __init__(self, server: Server, disk: Disk) -> None:
-        self.server, self.settings, self.disk = server, server.settings, disk
+        self.server = server
+        self.settings = server.settings
+        self.disk = disk
         self.path = join(self.settings.dir, self.settings.cluster_config_file)
         self.port = self.settings.cluster_port or self.settings.port + BUS_PORT_OFFSET
         self.connections = OpenConnections(maximum=2 * NODES_MAX)
@@ -126,7 +128,8 @@ class Socket(Connection):
 
     def __init__(self, server: Server, connections: OpenConnections, receiver: Receiver | None) -> None:
         super().__init__(connections)
-        self.server, self.receiver = server, receiver
+        self.server = server
+        self.receiver = receiver
         self.local_ip = self.peer_ip = ""
         self.early: list[bytes] = []  # what was written before the connection was open
         self.stop_connecting: Callable[[], object] = lambda: None
@@ -150,7 +153,8 @@ class Socket(Connection):
             self.server.after_background_work()
 
     def lost(self, why: Exception | str | None) -> None:
-        receiver, self.receiver = self.receiver, None
+        receiver = self.receiver
+        self.receiver = None
         if receiver is not None:
             receiver.close()
             self.server.after_background_work()
@@ -163,7 +167,8 @@ class Socket(Connection):
         (self.send if self.peer_ip else self.early.append)(data)
 
     def hang_up(self) -> None:
-        was_in_use, self.receiver = self.receiver is not None, None
+        was_in_use = self.receiver is not None
+        self.receiver = None
         if was_in_use and self.peer_ip:
             self.abort()
         elif was_in_use:

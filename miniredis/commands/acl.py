@@ -158,7 +158,8 @@ def acl_genpass(session: Session, bits: bytes = b"256", *surplus: bytes) -> byte
 @command("ACL DRYRUN username command [arg [arg ...]]", ADMINISTRATION, since="7.0.0")
 def acl_dryrun(session: Session, name: bytes, *request: bytes) -> Status | bytes:
     """Answer OK if a user may run a request, and otherwise the reason.  The request is not run.  O(N) in its keys."""
-    user, row = session.engine.acl.users.get(name), find(request, session.engine.commands)
+    user = session.engine.acl.users.get(name)
+    row = find(request, session.engine.commands)
     if user is None:
         raise RedisError(f"ERR User '{printed_whole(name)}' not found")
     if row is None or (row.subcommands and len(request) > 1):

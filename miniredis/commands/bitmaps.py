@@ -101,7 +101,8 @@ def count_bits(data: String, first: int, last: int) -> int:
     """Return how many of the bits `first` to `last` are set."""
     if first > last:
         return 0
-    start, stop = first >> 3, (last >> 3) + 1
+    start = first >> 3
+    stop = (last >> 3) + 1
     with memoryview(data) as view:
         count = sum(
             int.from_bytes(view[at : min(at + CHUNK, stop)], "little").bit_count() for at in range(start, stop, CHUNK)
@@ -188,6 +189,7 @@ def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> i
         if db.displace(destination):
             db.changed(destination, "del")
         return 0
+
     # little-endian, so that shorter strings are padded at their ends
     result, *others = (int.from_bytes(value, "little") for value in values)
     for other in others:
@@ -218,13 +220,15 @@ class Field(NamedTuple):
     number: int
 
     def read(self, data: String) -> int:
-        start, stop = self.offset >> 3, (self.offset + self.width + 7) >> 3
+        start = self.offset >> 3
+        stop = (self.offset + self.width + 7) >> 3
         window = data[start:stop].ljust(stop - start, b"\0")
         number = int.from_bytes(window, "big") >> (stop * 8 - self.offset - self.width) & ((1 << self.width) - 1)
         return number - (1 << self.width) if self.signed and number >> (self.width - 1) else number
 
     def write(self, data: bytearray, number: int) -> None:
-        start, stop = self.offset >> 3, (self.offset + self.width + 7) >> 3
+        start = self.offset >> 3
+        stop = (self.offset + self.width + 7) >> 3
         shift = stop * 8 - self.offset - self.width
         mask = (1 << self.width) - 1
         window = int.from_bytes(data[start:stop], "big") & ~(mask << shift) | (number & mask) << shift
@@ -253,7 +257,8 @@ def _fields(db: Database, words: Sequence[bytes]) -> list[Field]:
     overflow = b"WRAP"
     at = 0
     while at < len(words):
-        word, left = words[at].upper(), len(words) - at - 1
+        word = words[at].upper()
+        left = len(words) - at - 1
         if word == b"OVERFLOW" and left:
             overflow = words[at + 1].upper()
             if overflow not in (b"WRAP", b"SAT", b"FAIL"):

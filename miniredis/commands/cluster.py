@@ -145,7 +145,8 @@ def slots(cluster: Cluster) -> list[Any]:
 
 def _address(cluster: Cluster, node: Node) -> list[Any]:
     """Return a node as CLUSTER SLOTS shows it: the preferred endpoint first, and its other names at the end."""
-    preferred, endpoint = cluster.settings.cluster_preferred_endpoint_type, cluster.endpoint(node)
+    preferred = cluster.settings.cluster_preferred_endpoint_type
+    endpoint = cluster.endpoint(node)
     names = {"ip": node.ip} | ({"hostname": node.hostname} if node.hostname else {})
     others = {kind.encode(): name.encode() for kind, name in names.items() if kind != preferred}
     return [None if endpoint is None else endpoint.encode(), node.port, node.id.encode(), others]
@@ -243,7 +244,8 @@ def countkeysinslot(cluster: Cluster, slot: bytes) -> int:
 @subcommand("GETKEYSINSLOT slot count")
 def getkeysinslot(cluster: Cluster, slot: bytes, count: bytes) -> list[bytes]:
     """Return some keys of a slot that are on this node.  O(N) in the keys returned."""
-    number, wanted = integer(slot), integer(count)
+    number = integer(slot)
+    wanted = integer(count)
     if not 0 <= number < SLOTS or wanted < 0:
         raise RedisError("ERR Invalid slot or number of keys")
     return cluster.keys.some_in(number, wanted)
@@ -288,7 +290,8 @@ def forget(cluster: Cluster, node_id: bytes) -> Status:
 @subcommand("REPLICATE node-id", CHANGING)
 def replicate(cluster: Cluster, node_id: bytes) -> Status:
     """Make this node a replica of a master.  O(1)."""
-    master, myself = _node(cluster, node_id), cluster.view.myself
+    master = _node(cluster, node_id)
+    myself = cluster.view.myself
     if master is myself:
         raise RedisError("ERR Can't replicate myself")
     if not master.is_master or master.in_handshake:
@@ -302,7 +305,8 @@ def replicate(cluster: Cluster, node_id: bytes) -> Status:
 @subcommand("FAILOVER [FORCE | TAKEOVER]", CHANGING)
 def failover(cluster: Cluster, *options: bytes) -> Status:
     """Let this replica replace its master.  FORCE does not wait for the master, and TAKEOVER needs no votes.  O(1)."""
-    option, myself = _option(b"FAILOVER", options, (b"FORCE", b"TAKEOVER")), cluster.view.myself
+    option = _option(b"FAILOVER", options, (b"FORCE", b"TAKEOVER"))
+    myself = cluster.view.myself
     if myself.is_master:
         raise RedisError("ERR You should send CLUSTER FAILOVER to a replica")
     if myself.master is None:
@@ -320,7 +324,9 @@ def failover(cluster: Cluster, *options: bytes) -> Status:
 @subcommand("RESET [HARD | SOFT]", ADMIN | STALE | NOSCRIPT)
 def reset(cluster: Cluster, *options: bytes) -> Status:
     """Forget all nodes and slots.  A replica loses its data.  HARD also takes a new id and epoch 0.  O(N) in the nodes."""
-    view, myself, random = cluster.view, cluster.view.myself, cluster.engine.random
+    view = cluster.view
+    myself = cluster.view.myself
+    random = cluster.engine.random
     is_hard = _option(b"RESET", options, (b"HARD", b"SOFT")) == b"HARD"
     if myself.is_master and len(cluster.keys):
         raise RedisError("ERR CLUSTER RESET can't be called with master nodes containing keys")
@@ -341,7 +347,8 @@ def reset(cluster: Cluster, *options: bytes) -> Status:
 @subcommand("SET-CONFIG-EPOCH config-epoch", CHANGING)
 def set_config_epoch(cluster: Cluster, text: bytes) -> Status:
     """Give a new node its config epoch, so that the nodes of a new cluster begin with different ones.  O(1)."""
-    view, epoch = cluster.view, integer(text)
+    view = cluster.view
+    epoch = integer(text)
     if epoch < 0:
         raise RedisError(f"ERR Invalid config epoch specified: {epoch}")
     if len(view.nodes) > 1:
@@ -421,7 +428,8 @@ def flushslots(cluster: Cluster) -> Status:
 
 def _reassign(cluster: Cluster, ranges: Iterable[tuple[int, int]], owner: Node | None) -> Status:
     """Give free slots to `owner`, or with None set slots free.  One wrong slot changes nothing, and raises RedisError."""
-    view, named = cluster.view, 0
+    view = cluster.view
+    named = 0
     if owner is not None and not owner.is_master:
         raise RedisError("ERR Please use ADDSLOTS only with masters.")
     unfit, reason = (view.assigned, "is already busy") if owner else (~view.assigned, "is already unassigned")
@@ -440,7 +448,8 @@ def _ranges(name: str, words: Sequence[bytes]) -> Iterator[tuple[int, int]]:
     if len(words) % 2:
         raise wrong_arity(f"cluster|{name}")
     for at in range(0, len(words), 2):
-        first, last = _slot(words[at]), _slot(words[at + 1])
+        first = _slot(words[at])
+        last = _slot(words[at + 1])
         if first > last:
             raise RedisError(f"ERR start slot number {first} is greater than end slot number {last}")
         yield first, last
@@ -488,7 +497,8 @@ def _master(cluster: Cluster, node_id: bytes, if_unknown: str) -> Node:
 
 def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
     """Give `slot` to `owner`.  If this node has imported it, a new epoch makes its claim beat that of the old owner."""
-    view, myself = cluster.view, cluster.view.myself
+    view = cluster.view
+    myself = cluster.view.myself
     if not cluster.keys.count_in(slot):
         view.migrating.pop(slot, None)
     elif was_mine and owner is not myself:

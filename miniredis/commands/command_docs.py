@@ -83,7 +83,8 @@ def key_range(row: Command) -> tuple[int, int, int]:
     if not specs:
         return 0, 0, 0
     first = specs[0].index or 0
-    last, step = first, specs[0].step
+    last = first
+    step = specs[0].step
     for spec in specs:
         assert spec.index is not None
         last = spec.last if spec.last < 0 else max(last, spec.index + spec.last)
@@ -108,7 +109,8 @@ def command_list(session: Session, *words: bytes) -> list[str]:
         return [row.name for row in everything]
     if len(words) != 3 or words[0].upper() != b"FILTERBY":
         raise SyntaxFault
-    kind, wanted = words[1].upper(), words[2]
+    kind = words[1].upper()
+    wanted = words[2]
     if kind == b"MODULE":
         return []
     if kind == b"ACLCAT":

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from miniredis.session import Session
 
 PONG = Status("PONG")
-INT_MIN, INT_MAX = -(2**31), 2**31 - 1
+INT_MIN = -(2**31)
+INT_MAX = 2**31 - 1
 
 
 @command("PING [message]", FAST)
@@ -113,7 +114,8 @@ def log_in(session: Session, user: bytes, password: bytes, command_name: bytes =
     if account is None or not account.accepts(password):
         acl.log.add(session, Denial(Reason.AUTH, 0, command_name), user)
         raise RedisError("WRONGPASS invalid username-password pair or user is disabled.")
-    session.account, session.authenticated = account, True
+    session.account = account
+    session.authenticated = True
     session.state_changed()
 
 
@@ -137,7 +139,8 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
     name: bytes | None = None
     at = 1
     while at < len(words):
-        option, behind = words[at].upper(), len(words) - at - 1
+        option = words[at].upper()
+        behind = len(words) - at - 1
         if option == b"AUTH" and behind >= 2:
             credentials = words[at + 1], words[at + 2]
             at += 3
@@ -146,6 +149,7 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
             at += 2
         else:
             raise RedisError(f"ERR Syntax error in HELLO option '{words[at].decode('latin-1')}'")
+
     # Authenticate first, so that a wrong password changes neither the name nor the protocol.
     if credentials is not None:
         log_in(session, *credentials, b"HELLO")

@@ -37,7 +37,8 @@ def flushdb(db: Database, *how: bytes) -> Status:
 @command("FLUSHALL [ASYNC | SYNC]", WRITE, group="server")
 def flushall(db: Database, *how: bytes) -> Status:
     """Remove every key of every database.  O(N) in all keys."""
-    engine, dirty = db.engine, db.engine.dirty
+    engine = db.engine
+    dirty = db.engine.dirty
     _flush(engine, engine.databases, how)
     if engine.replicate_to is not None:  # the snapshot that is saved next must not claim the offset before this command
         engine.propagate_instead(db.index, (b"FLUSHALL", *how))
@@ -72,7 +73,8 @@ def swapdb(session: Session, index1: bytes, index2: bytes) -> Status:
     clients that watch or wait."""
     engine = session.engine
     engine.refuse_in_cluster("SWAPDB")
-    first, second = _index(index1, "first"), _index(index2, "second")
+    first = _index(index1, "first")
+    second = _index(index2, "second")
     if not (0 <= first < len(engine.databases) and 0 <= second < len(engine.databases)):
         raise RedisError("ERR DB index is out of range")
     engine.dirty += 1

@@ -35,7 +35,8 @@ Subcommand = Callable[..., Any]
 SUBCOMMANDS: dict[bytes, tuple[int, int | None, Subcommand]] = {}
 """For each name: the fewest arguments, the most arguments (None for no limit), and the handler."""
 
-MEGABYTE, GIGABYTE = 1 << 20, 1 << 30
+MEGABYTE = 1 << 20
+GIGABYTE = 1 << 30
 
 
 @command("DEBUG subcommand [arg [arg ...]]", ADMIN | NOSCRIPT | LOADING | STALE, group="server")
@@ -47,7 +48,8 @@ def debug(session: Session, subcommand: bytes, *words: bytes) -> Any:
     return handler(session, *words)
 
 
-COMMANDS[b"DEBUG"].fewest, COMMANDS[b"DEBUG"].most = 1, 0
+COMMANDS[b"DEBUG"].fewest = 1
+COMMANDS[b"DEBUG"].most = 0
 
 
 def subcommand(name: str, fewest: int = 0, most: int | None = 0) -> Callable[[Subcommand], Subcommand]:
@@ -111,7 +113,8 @@ def value_at(session: Session, key: bytes) -> Any:
 def debug_object(session: Session, key: bytes) -> Status:
     """Show a value's encoding, its size in a snapshot, and the seconds since its last use."""
     value = value_at(session, key)
-    eviction, database = session.engine.eviction, session.database
+    eviction = session.engine.eviction
+    database = session.database
     name = encoding(value)
     fields = {
         "Value at": hex(xxh3_64_intdigest(key) >> 17),
@@ -166,7 +169,8 @@ def quicklist_packed_threshold(session: Session, size: bytes) -> Status:
 @subcommand("POPULATE", 1, 3)
 def populate(session: Session, count: bytes, prefix: bytes = b"key", size: bytes = b"") -> Status:
     """Create `count` keys from `prefix:0` on, and keep existing ones.  Values are padded or cut to `size`."""
-    number, database = integer(count, "ERR value is out of range, must be positive"), session.database
+    number = integer(count, "ERR value is out of range, must be positive")
+    database = session.database
     if not 0 <= number <= INT64_MAX:
         raise RedisError("ERR value is out of range, must be positive")
     width = integer(size) if size else 0
@@ -222,7 +226,8 @@ def reload(session: Session, *options: bytes) -> Status:
     given = {option.upper() for option in options}
     if given - {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
-    save, flush = b"NOSAVE" not in given, b"NOFLUSH" not in given
+    save = b"NOSAVE" not in given
+    flush = b"NOFLUSH" not in given
     # Some implementations of Persistence lack `merge`, so it is passed only if its default (True) would be wrong.
     merging = {} if flush or b"MERGE" in given else {"merge": False}
     if not session.engine.persistence.reload(save=save, flush=flush, **merging):
@@ -242,7 +247,9 @@ def loadaof(session: Session) -> Status:
 def change_repl_id(session: Session) -> Status:
     """Take another replication id, as after a failover."""
     history = session.engine.replication.history
-    history.id, history.second_id, history.second_until = history.new_id(), NO_ID, -1
+    history.id = history.new_id()
+    history.second_id = NO_ID
+    history.second_until = -1
     return OK
 
 

@@ -58,6 +58,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
                 raise RedisError("ERR Invalid FREQ value, must be >= 0 and <= 255")
         else:
             raise SyntaxFault
+
     # Check everything and decode the payload before any data changes.
     if not replace and db.find_to_write(key) is not None:
         raise RedisError("BUSYKEY Target key name already exists.")
@@ -72,6 +73,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         raise RedisError(f"ERR Bad data format: {error.reason}") from None
     except Damaged:
         raise RedisError("ERR Bad data format") from None
+
     # Remove the old value.  If the new one has expired already, only the removal is logged.
     deleted = replace and db.displace(key)
     if at_ms and not absolute:
@@ -84,6 +86,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
             name = b"UNLINK" if db.engine.settings.lazyfree_lazy_server_del else b"DEL"
             db.engine.propagate_instead(db.index, (name, key))
         return OK
+
     # Store the value.  The log gets an absolute time, so that a replay does not extend the key's life.
     index_if_large(value, db.engine.bucket_seed)
     db.store(key, value)
@@ -93,6 +96,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         if not absolute:
             request = (b"RESTORE", key, b"%d" % at_ms, payload, *options, b"ABSTTL")
             db.engine.propagate_instead(db.index, request)
+
     # Of IDLETIME and FREQ, only the one that the eviction policy uses has an effect.
     eviction = db.engine.eviction
     if eviction.frequency and frequency is not None:

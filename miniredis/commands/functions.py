@@ -101,7 +101,8 @@ def function_restore(session: Session, payload: bytes, policy: bytes = b"APPEND"
 @command("FUNCTION LIST [LIBRARYNAME library-name-pattern] [WITHCODE]", NOSCRIPT, since="7.0.0")
 def function_list(session: Session, *words: bytes) -> list[dict[str, Any]]:
     """Describe the libraries and their functions.  O(N) in the functions."""
-    pattern, with_code = None, False
+    pattern = None
+    with_code = False
     remaining = iter(words)
     for word in remaining:
         if word.upper() == b"WITHCODE" and not with_code:
@@ -133,7 +134,8 @@ def _described(library: Library) -> dict[str, Any]:
 @command("FUNCTION STATS", NOSCRIPT | ALLOW_BUSY, since="7.0.0")
 def function_stats(session: Session) -> dict[str, Any]:
     """Describe the function that is running, and count the libraries and functions.  O(1)."""
-    engine, scripts = session.engine, session.engine.scripts
+    engine = session.engine
+    scripts = session.engine.scripts
     running = None
     if isinstance(scripts.running, Function):
         duration_ms = (engine.clock.monotonic_us() - scripts.started_us) // 1000

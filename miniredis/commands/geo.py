@@ -41,7 +41,8 @@ def _unit(text: bytes) -> float:
 
 def _parse_position(longitude: bytes, latitude: bytes) -> tuple[float, float]:
     """Parse a position into (longitude, latitude) in degrees.  Raises RedisError."""
-    x, y = float_number(longitude), float_number(latitude)
+    x = float_number(longitude)
+    y = float_number(latitude)
     if not (abs(x) <= geohash.LONGITUDE_MAX and abs(y) <= geohash.LATITUDE_MAX):
         raise RedisError(f"ERR invalid longitude,latitude pair {x:f},{y:f}")
     return x, y
@@ -168,7 +169,8 @@ class Search:
         """Parse the options.  `search` allows those of GEOSEARCH, and `may_store` allows STORE and STOREDIST."""
         at = 0
         while at < len(words):
-            word, rest = words[at].upper(), words[at + 1 :]
+            word = words[at].upper()
+            rest = words[at + 1 :]
             at += 1
             # All six commands have the options that shape the reply.
             if word == b"WITHDIST":
@@ -197,7 +199,8 @@ class Search:
                 self.set_member(rest[0])
                 at += 1
             elif search and word == b"FROMLONLAT" and len(rest) > 1 and not self.from_member:
-                self.place, self.from_place = _parse_position(*rest[:2]), True
+                self.place = _parse_position(*rest[:2])
+                self.from_place = True
                 at += 2
             elif search and word == b"BYRADIUS" and len(rest) > 1 and (self.size is None or len(self.size) == 1):
                 self.set_radius(*rest[:2])

@@ -35,7 +35,8 @@ CONDITIONS: dict[bytes, Callable[[int | None, int], bool]] = {
 
 FIELDS = "FIELDS numfields field [field ...]"
 IF_FIELDS = f"[NX | XX | GT | LT] {FIELDS}"
-SETS, READS = WRITE | DENYOOM | FAST, READONLY | FAST
+SETS = WRITE | DENYOOM | FAST
+READS = READONLY | FAST
 
 
 # -- setting ------------------------------------------------------------------------------------------------------
@@ -78,8 +79,10 @@ def parse_deadline(name: str, text: bytes, unit_ms: int, since_ms: int) -> int:
 def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[], int]) -> list[int]:
     """Let the fields in `words` expire at `moment()`, and return what became of each."""
     # The errors come in Redis's order: the type, the time, the fields.
-    engine, stored = db.engine, db.write(key, Hash)
-    at_ms, allows = moment(), CONDITIONS.get(words[0].upper())
+    engine = db.engine
+    stored = db.write(key, Hash)
+    at_ms = moment()
+    allows = CONDITIONS.get(words[0].upper())
     fields = parse_fields(words[1:] if allows else words, "ERR Parameter `numFields` should be greater than 0")
     if stored is None:
         return [NO_FIELD] * len(fields)
@@ -87,7 +90,8 @@ def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[
     # Change the fields.
     is_over = at_ms <= engine.now_ms and not engine.replaying
     stored.make_room_for_deadlines()
-    results, changed = [], []
+    results = []
+    changed = []
     for field in fields:
         if field not in stored:
             results.append(NO_FIELD)
@@ -120,7 +124,8 @@ def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[
 @command(f"HPERSIST key {FIELDS}", WRITE | FAST, since="7.4.0", group="hashes")
 def hpersist(db: Database, key: bytes, *words: bytes) -> list[int]:
     """Keep fields from expiring.  O(1) for each."""
-    stored, fields = db.write(key, Hash), parse_fields(words)
+    stored = db.write(key, Hash)
+    fields = parse_fields(words)
     if stored is None:
         return [NO_FIELD] * len(fields)
     results = []
@@ -167,7 +172,8 @@ def hpexpiretime(db: Database, key: bytes, *words: bytes) -> list[int]:
 
 def _field_deadlines(db: Database, key: bytes, words: Sequence[bytes], unit_ms: int, since_ms: int) -> list[int]:
     """Return the deadline of each field in `words`, counted from `since_ms` and rounded up to whole units."""
-    stored, fields = db.read(key, Hash), parse_fields(words)
+    stored = db.read(key, Hash)
+    fields = parse_fields(words)
 
     def time_of(field: bytes) -> int:
         if stored is None or field not in stored:

@@ -39,9 +39,11 @@ class Options:
 def _parse(db: Database, words: Sequence[bytes], *, setting: bool) -> Options:
     """Read the options of HSETEX if `setting`, and else those of HGETEX.  They may come in any order.  Raises RedisError."""
     name, timeless, width = ("hsetex", b"KEEPTTL", 2) if setting else ("hgetex", b"PERSIST", 1)
-    options, at = Options(), 0
+    options = Options()
+    at = 0
     while at < len(words):
-        word, at = words[at].upper(), at + 1
+        word = words[at].upper()
+        at = at + 1
         if word == b"FIELDS":
             if options.items:
                 raise RedisError("ERR FIELDS keyword specified multiple times")
@@ -78,7 +80,8 @@ def hgetex(db: Database, key: bytes, *words: bytes) -> list[bytes | None]:
     """Return the values of fields, and set or remove their time to live.  O(log N) for each."""
     stored = db.write(key, Hash)  # a wrong type is reported before wrong arguments
     options = _parse(db, words, setting=False)
-    fields, at_ms = options.items, options.at_ms
+    fields = options.items
+    at_ms = options.at_ms
     if stored is None:
         return [None] * len(fields)
     if at_ms is not None:
@@ -110,7 +113,8 @@ def hgetex(db: Database, key: bytes, *words: bytes) -> list[bytes | None]:
 def hsetex(db: Database, key: bytes, *words: bytes) -> int:
     """Set fields and their time to live, perhaps only if none or all exist.  Return 1 if they were set.  O(log N) each."""
     options = _parse(db, words, setting=True)
-    fields, at_ms = options.items[::2], options.at_ms
+    fields = options.items[::2]
+    at_ms = options.at_ms
     if options.condition and not _all_fields(db, key, fields, exist=options.condition == b"FXX"):
         return 0
     stored = db.get_or_create(key, Hash)

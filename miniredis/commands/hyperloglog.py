@@ -149,7 +149,8 @@ def pfselftest(db: Database) -> Status:
     registers = bytes(random.randrange(64) for _ in range(hyperloglog.REGISTERS))
     if hyperloglog.unpack(hyperloglog.pack(registers)) != registers:
         raise RedisError("TESTFAILED registers do not come back as they were packed")
-    sparse, dense = bytearray(hyperloglog.NEW), bytearray(hyperloglog.NEW)
+    sparse = bytearray(hyperloglog.NEW)
+    dense = bytearray(hyperloglog.NEW)
     hyperloglog.make_dense(dense)
     seed = random.getrandbits(64)
     checkpoint = 1

@@ -56,7 +56,8 @@ HUMAN_UNITS = "KMGTP"
 
 
 def server(engine: Engine) -> Fields:
-    facts, settings = engine.host.facts, engine.settings
+    facts = engine.host.facts
+    settings = engine.settings
     uptime = (engine.clock.now_ms() - engine.started_ms) // 1000
     yield "redis_version", engine.version
     yield "redis_git_sha1", "00000000"
@@ -115,9 +116,11 @@ def clients(engine: Engine) -> Fields:
 
 def memory(engine: Engine) -> Fields:
     use = memory_use(engine)
-    limit, system = engine.settings.maxmemory, engine.host.facts.system_memory
+    limit = engine.settings.maxmemory
+    system = engine.host.facts.system_memory
     scripts = vars(engine).get("scripts")
     for_replicas = sum(replica.session.unsent_bytes for replica in engine.replication.master.replicas)
+
     # The size of the data is an estimate.  The size of the process comes from the operating system.
     yield "used_memory", use.data
     yield "used_memory_human", human(use.data)
@@ -135,6 +138,7 @@ def memory(engine: Engine) -> Fields:
     yield "allocator_resident", use.resident
     yield "total_system_memory", system
     yield "total_system_memory_human", human(system)
+
     # Scripts and functions are counted apart from the data.
     yield "used_memory_lua", use.lua
     yield "used_memory_vm_eval", use.lua
@@ -152,6 +156,7 @@ def memory(engine: Engine) -> Fields:
     yield "maxmemory", limit
     yield "maxmemory_human", human(limit)
     yield "maxmemory_policy", engine.settings.maxmemory_policy
+
     # Python's allocator reports nothing, so most of the rest is constant.
     yield "allocator_frag_ratio", "1.00"
     yield "allocator_frag_bytes", 0
@@ -175,12 +180,15 @@ def memory(engine: Engine) -> Fields:
 
 
 def persistence(engine: Engine) -> Fields:
-    state, now_ms = engine.persistence.state, engine.clock.now_ms()
-    saving, rewriting = state.child in ("rdb", "copy"), state.child == "aof"
+    state = engine.persistence.state
+    now_ms = engine.clock.now_ms()
+    saving = state.child in ("rdb", "copy")
+    rewriting = state.child == "aof"
     running_s = (now_ms - state.child_started_ms) // 1000
     done, total = (state.child_keys_done, state.child_keys_total) if state.child is not None else (0, 0)
     yield "loading", int(engine.loading)
     yield "async_loading", int(engine.replication.is_loading)
+
     # One child at a time writes a snapshot or rewrites the log, so both share the fields for progress.
     yield "current_cow_peak", 0
     yield "current_cow_size", 0
@@ -188,6 +196,7 @@ def persistence(engine: Engine) -> Fields:
     yield "current_fork_perc", f"{100 * done / total if total else 0:.2f}"
     yield "current_save_keys_processed", done
     yield "current_save_keys_total", total
+
     # Snapshots.
     yield "rdb_changes_since_last_save", engine.dirty
     yield "rdb_bgsave_in_progress", int(saving)
@@ -199,6 +208,7 @@ def persistence(engine: Engine) -> Fields:
     yield "rdb_last_cow_size", 0
     yield "rdb_last_load_keys_expired", state.keys_expired
     yield "rdb_last_load_keys_loaded", state.keys_loaded
+
     # The append-only file.
     yield "aof_enabled", int(engine.settings.appendonly)
     yield "aof_rewrite_in_progress", int(rewriting)
@@ -212,6 +222,7 @@ def persistence(engine: Engine) -> Fields:
     yield "aof_last_cow_size", 0
     yield "module_fork_in_progress", 0
     yield "module_fork_last_cow_size", 0
+
     # As in Redis, the remaining fields appear only while they apply.
     if engine.settings.appendonly:
         yield "aof_current_size", state.log_size
@@ -221,7 +232,8 @@ def persistence(engine: Engine) -> Fields:
         yield "aof_pending_bio_fsync", state.log_pending_fsyncs
         yield "aof_delayed_fsync", state.log_delayed_fsyncs
     if engine.loading:
-        loaded, size = state.loading_done_bytes, state.loading_total_bytes
+        loaded = state.loading_done_bytes
+        size = state.loading_total_bytes
         elapsed = (now_ms - state.loading_started_ms) // 1000
         yield "loading_start_time", state.loading_started_ms // 1000
         yield "loading_total_bytes", size
@@ -232,7 +244,10 @@ def persistence(engine: Engine) -> Fields:
 
 
 def stats(engine: Engine) -> Fields:
-    counted, pubsub, rates = engine.stats, engine.pubsub, engine.rates
+    counted = engine.stats
+    pubsub = engine.pubsub
+    rates = engine.rates
+
     # Connections and traffic.
     yield "total_connections_received", counted.connections_received
     yield "total_commands_processed", counted.calls
@@ -249,6 +264,7 @@ def stats(engine: Engine) -> Fields:
     yield "sync_full", counted.full_copies
     yield "sync_partial_ok", counted.partial_copies
     yield "sync_partial_err", counted.partial_copies_refused
+
     # Expiry, eviction and look-ups.
     if engine.is_7_4:
         yield "expired_subkeys", counted.expired_fields
@@ -262,6 +278,7 @@ def stats(engine: Engine) -> Fields:
     yield "current_eviction_exceeded_time", 0
     yield "keyspace_hits", engine.keyspace_hits
     yield "keyspace_misses", engine.keyspace_misses
+
     # Subscriptions, forks and client tracking.
     yield "pubsub_channels", len(pubsub.channels)
     yield "pubsub_patterns", len(pubsub.patterns)
@@ -275,6 +292,7 @@ def stats(engine: Engine) -> Fields:
     yield "tracking_total_keys", len(engine.tracking.readers)
     yield "tracking_total_items", sum(map(len, engine.tracking.keys_of.values()))
     yield "tracking_total_prefixes", len(engine.tracking.listeners)
+
     # Errors, socket calls, the event loop and denied requests.
     yield "unexpected_error_replies", counted.unexpected_errors
     yield "total_error_replies", counted.error_replies
@@ -317,6 +335,7 @@ def replication(engine: Engine) -> Fields:
         offset = max(each.acknowledged, 0)
         lag = master.lag_s(each) if each.state == ONLINE else 0
         yield f"slave{number}", f"ip={each.ip},port={each.port},state={state},offset={offset},lag={lag}"
+
     # Redis shows the last two offsets as the numbers of bytes, which begin at 1.
     yield "master_failover_state", "no-failover"
     yield "master_replid", history.id
@@ -375,7 +394,8 @@ def modules(engine: Engine) -> Fields:
 
 def commandstats(engine: Engine) -> Fields:
     for name, counters in engine.stats.commands.items():
-        calls, spent_us = counters.calls, counters.microseconds
+        calls = counters.calls
+        spent_us = counters.microseconds
         if calls or counters.rejected or counters.failed:
             yield (
                 f"cmdstat_{name}",
@@ -421,7 +441,8 @@ def keyspace(engine: Engine) -> Fields:
 
 def average_ttl_ms(database: Any) -> int:
     """Estimate the mean time to live from a sample of the keys that expire.  Redis also takes a sample."""
-    now_ms, expires = database.engine.now_ms, database.expires
+    now_ms = database.engine.now_ms
+    expires = database.expires
     if not expires:
         return 0
     keys = [database.expiring.pick(database.engine.random) for _ in range(min(16, len(expires)))]

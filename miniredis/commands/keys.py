@@ -100,7 +100,8 @@ def randomkey(db: Database) -> bytes | None:
     """Pick a key at random.  O(1)."""
     tries = 0
     while db.values:
-        key, tries = db.random_key(), tries + 1
+        key = db.random_key()
+        tries = tries + 1
         if db.peek(key) is not None:
             return key
         if db.engine.expiring_paused and tries == RANDOM_TRIES:
@@ -145,7 +146,8 @@ def _rename(db: Database, key: bytes, newkey: bytes, *, only_if_free: bool = Fal
 @command("COPY source destination [DB destination-db] [REPLACE]", WRITE | DENYOOM, since="6.2.0")
 def copy(db: Database, source: bytes, destination: bytes, *options: bytes) -> int:
     """Copy a key with its time to live.  Return 1 if it was copied.  O(N) in the elements of the value."""
-    target, replace = db, False
+    target = db
+    replace = False
     remaining = iter(options)
     for option in remaining:
         word = option.upper()
@@ -238,6 +240,7 @@ def _expire(
     if db.find_to_write(key) is None:
         return 0
     current = db.expires_at(key)
+
     # Do nothing if a condition fails.  For GT and LT, a key without an expiry has an infinite time to live.
     if (
         (b"NX" in conditions and current is not None)
@@ -264,7 +267,8 @@ def _expire_conditions(options: tuple[bytes, ...]) -> set[bytes]:
     return conditions
 
 
-NO_KEY, NO_EXPIRY = -2, -1
+NO_KEY = -2
+NO_EXPIRY = -1
 
 
 def _expiry(db: Database, key: bytes) -> int:

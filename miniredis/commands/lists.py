@@ -21,7 +21,8 @@ from miniredis.wire.replies import NULL_ARRAY, OK, Status
 if TYPE_CHECKING:
     from miniredis.database import Database
 
-LEFT, RIGHT = b"LEFT", b"RIGHT"
+LEFT = b"LEFT"
+RIGHT = b"RIGHT"
 EVENTS = {(LEFT, "push"): "lpush", (RIGHT, "push"): "rpush", (LEFT, "pop"): "lpop", (RIGHT, "pop"): "rpop"}
 LONG = 1 << 15  # this many elements never fit into one listpack, whatever `list-max-listpack-size` is
 MUST_BE_POSITIVE = "ERR value is out of range, must be positive"
@@ -184,7 +185,9 @@ def _parse_mpop(words: Sequence[bytes]) -> tuple[Sequence[bytes], bytes, int]:
     numkeys = integer_between(words[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if numkeys + 1 >= len(words):
         raise SyntaxFault
-    keys, where, options = words[1 : 1 + numkeys], side(words[1 + numkeys]), words[2 + numkeys :]
+    keys = words[1 : 1 + numkeys]
+    where = side(words[1 + numkeys])
+    options = words[2 + numkeys :]
     count = None
     for at in range(0, len(options), 2):
         if count is not None or options[at].upper() != b"COUNT" or at + 1 == len(options):
@@ -317,7 +320,8 @@ def lindex(db: Database, key: bytes, index: bytes) -> bytes | None:
 @command("LRANGE key start stop", READONLY)
 def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
     """Return the elements from `start` to `stop`, both included.  O(S+N), S elements skipped and N returned."""
-    first, last = integer(start), integer(stop)
+    first = integer(start)
+    last = integer(stop)
     stored = db.read(key, List)
     if stored is None:
         return []
@@ -336,7 +340,9 @@ def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
 @command("LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]", READONLY, since="6.0.6")
 def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
     """Return the position of an element, or with COUNT several positions.  O(N)."""
-    rank, count, length = 1, None, 0
+    rank = 1
+    count = None
+    length = 0
     for at in range(0, len(options), 2):
         name = options[at].upper()
         if at + 1 == len(options):
@@ -361,6 +367,7 @@ def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
     if stored is None:
         return [] if count is not None else None
     size = len(stored)
+
     # A negative RANK searches from the tail.  For MAXLEN and COUNT, 0 means no limit.
     walk = enumerate(stored) if rank > 0 else ((size - 1 - at, one) for at, one in enumerate(reversed(stored)))
     positions = (at for at, one in islice(walk, length or size) if one == element)
@@ -397,6 +404,7 @@ def lrem(db: Database, key: bytes, count: bytes, element: bytes) -> int:
     stored = db.write(key, List)
     if stored is None or element not in (stored if wanted >= 0 else reversed(stored)):
         return 0
+
     # Stop at the last copy that is wanted, because the worker of a queue finds its job near one end.
     pop, put_back = (stored.popleft, stored.extendleft) if wanted >= 0 else (stored.pop, stored.extend)
     kept: list[bytes] = []
@@ -416,7 +424,8 @@ def lrem(db: Database, key: bytes, count: bytes, element: bytes) -> int:
 @command("LTRIM key start stop", WRITE)
 def ltrim(db: Database, key: bytes, start: bytes, stop: bytes) -> Status:
     """Keep only the elements from `start` to `stop`.  O(N) in what is removed."""
-    first, last = integer(start), integer(stop)
+    first = integer(start)
+    last = integer(stop)
     stored = db.write(key, List)
     if stored is None:
         return OK

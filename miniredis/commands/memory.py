@@ -112,7 +112,8 @@ def memory_usage(db: Database, key: bytes, *words: bytes) -> int | None:
 def memory_doctor(session: Session) -> Verbatim:
     """Explain the figures of MEMORY STATS in words.  O(1)."""
     engine = session.engine
-    used, resident = engine.eviction.used(), engine.host.use().resident_bytes
+    used = engine.eviction.used()
+    resident = engine.host.use().resident_bytes
     findings = []
     if used < 5 * 1024 * 1024:
         return Verbatim("There is too little data here to judge its memory.\n")

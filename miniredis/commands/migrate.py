@@ -63,7 +63,8 @@ def migrate(
     session: Session, host: bytes, port: bytes, key: bytes, index: bytes, timeout: bytes, *words: bytes
 ) -> Status | Wait:
     """Move keys to another server, and delete them here when it has them.  O(N) in the size of their values."""
-    engine, db = session.engine, session.database
+    engine = session.engine
+    db = session.database
     options: dict[bytes, Sequence[bytes]] = {}
     login: list[Request] = []
     for option, arguments in _options(words):
@@ -73,9 +74,12 @@ def migrate(
             raise SyntaxFault
         options[option] = arguments
         login = [(b"AUTH", *arguments)] if option.startswith(b"AUTH") else login
-    timeout_ms, select = integer(timeout), (b"SELECT", b"%d" % integer(index))
+    timeout_ms = integer(timeout)
+    select = (b"SELECT", b"%d" % integer(index))
 
-    name, encoding = b"RESTORE-ASKING" if engine.cluster else b"RESTORE", Encoding.of(engine.settings)
+    # Each key travels as a RESTORE.  A node that is still importing the slot accepts only RESTORE-ASKING.
+    name = b"RESTORE-ASKING" if engine.cluster else b"RESTORE"
+    encoding = Encoding.of(engine.settings)
     replace = [b"REPLACE"] if b"REPLACE" in options else []
     restores = [
         (name, each, _time_to_live(db, each), dump(value, encoding), *replace)

@@ -34,7 +34,8 @@ KINDS = {"": "channels", "p": "patterns", "s": "shard_channels"}
 def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     if session.in_script or (kind == "s" and session.in_exec):
         raise RedisError(f"ERR {kind.upper()}SUBSCRIBE isn't allowed for a DENY BLOCKING client")
-    mine, all_ = getattr(session, KINDS[kind]), getattr(session.engine.pubsub, KINDS[kind])
+    mine = getattr(session, KINDS[kind])
+    all_ = getattr(session.engine.pubsub, KINDS[kind])
     for name in names:
         if name not in mine:
             mine[name] = None
@@ -45,7 +46,8 @@ def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
 
 
 def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
-    mine, all_ = getattr(session, KINDS[kind]), getattr(session.engine.pubsub, KINDS[kind])
+    mine = getattr(session, KINDS[kind])
+    all_ = getattr(session.engine.pubsub, KINDS[kind])
     word = f"{kind}unsubscribe".encode()
     leaving = names or list(mine) or [None]  # a client without subscriptions gets one reply, with a nil channel
     for name in leaving:

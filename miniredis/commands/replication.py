@@ -92,10 +92,12 @@ def replconf(session: Session, *words: bytes) -> Any:
         raise SyntaxFault
     replication = session.engine.replication
     for at in range(0, len(words), 2):
-        option, value = words[at].lower(), words[at + 1]
+        option = words[at].lower()
+        value = words[at + 1]
         if option == b"ack":
             fsynced = words[at + 3] if len(words) > at + 3 and words[at + 2].lower() == b"fack" else b"-1"
-            offset, durable = parse_integer(value), parse_integer(fsynced)
+            offset = parse_integer(value)
+            durable = parse_integer(fsynced)
             if session.type == "slave" and offset is not None and durable is not None:
                 replication.master.acknowledge(_replica_state(session), offset, durable)
             return NO_REPLY

@@ -48,7 +48,8 @@ def time(session: Session) -> list[bytes]:
 def role(session: Session) -> list[Any]:
     """Report the offset and the replicas of a master, or the master and the state of a replica.  O(N) in the replicas."""
     replication = session.engine.replication
-    offset, replica = replication.history.offset, replication.replica
+    offset = replication.history.offset
+    replica = replication.replica
     if replica is not None:
         known = offset if replica.state == CONNECTED else -1
         return [b"slave", replica.host.encode(), replica.port, replica.state.encode(), known]
@@ -211,6 +212,7 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
     if local and not engine.settings.appendonly:
         raise RedisError("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
     persistence = engine.persistence
+
     # A reply that is still in `out` means that the client has run commands in this very turn.
     offset = None if session.out or session.reply_mode != "on" else session.log_offset
     if offset is None:

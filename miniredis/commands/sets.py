@@ -123,7 +123,8 @@ def sscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
         index = stored.indexed(db.engine.bucket_seed)
         following, found = scan_buckets(index.scan, start, options.count)
     else:
-        following, found = 0, list(stored.members())
+        following = 0
+        found = list(stored.members())
     return reply(following, [member for member in found if options.fits(member)])
 
 
@@ -196,7 +197,8 @@ def srandmember(db: Database, key: bytes, *count: bytes) -> Any:
     """Pick a random member, or `count` different ones.  A negative count allows repeats.  O(N) in the answer."""
     if len(count) > 1:
         raise SyntaxFault
-    random, seed = db.engine.random, db.engine.bucket_seed
+    random = db.engine.random
+    seed = db.engine.bucket_seed
     if not count:
         stored = db.read(key, Set)
         return None if stored is None else stored.pick(random, seed)

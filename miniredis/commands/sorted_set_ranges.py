@@ -90,14 +90,17 @@ def _query(
     storing: bool = False,
 ) -> Query:
     """Parse the arguments after the key.  If `by` or `reverse` is given, the option that would set it is refused."""
-    scores, offset, limit = False, 0, -1
+    scores = False
+    offset = 0
+    limit = -1
     remaining = iter(range(len(options)))
     for at in remaining:
         word = options[at].upper()
         if word == b"WITHSCORES" and not storing:
             scores = True
         elif word == b"LIMIT" and len(options) - at > 2:
-            offset, limit = integer(options[at + 1]), integer(options[at + 2])
+            offset = integer(options[at + 1])
+            limit = integer(options[at + 2])
             next(remaining), next(remaining)
         elif word == b"REV" and reverse is None:
             reverse = True
@@ -105,7 +108,8 @@ def _query(
             by = word
         else:
             raise SyntaxFault
-    by, reverse = by or b"RANK", bool(reverse)
+    by = by or b"RANK"
+    reverse = bool(reverse)
     if limit != -1 and by == b"RANK":
         raise RedisError("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
     if scores and by == b"BYLEX":
@@ -120,6 +124,7 @@ def _query(
 def _select(stored: SortedSet, query: Query) -> list[Pair]:
     """Return the pairs that `query` asks for, in the requested order."""
     size = len(stored)
+
     # Find the positions in ascending order.  A reverse query counts its ranks, offset and limit from the end.
     if query.by == b"RANK":
         start, stop = rank_slice(query.low, query.high, size)
@@ -164,7 +169,8 @@ def _range(db: Database, key: bytes, query: Query) -> Any:
 def zrange(db: Database, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Any:
     """Return the members in a range of ranks, scores or members.  O(log N + M) for M members returned."""
     if not options:
-        first, last = integer(start), integer(stop)
+        first = integer(start)
+        last = integer(stop)
         stored = db.read(key, SortedSet)
         if stored is None:
             return []
@@ -262,7 +268,8 @@ def zlexcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
 @command("ZREMRANGEBYRANK key start stop", WRITE, since="2.0.0", group=GROUP)
 def zremrangebyrank(db: Database, key: bytes, start: bytes, stop: bytes) -> int:
     """Remove the members in a range of ranks, and return their number.  O(log N + M)."""
-    first, last = integer(start), integer(stop)
+    first = integer(start)
+    last = integer(stop)
     stored = db.write(key, SortedSet)
     if stored is None:
         return 0

@@ -89,6 +89,7 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
     scores = list(map(float_number, arguments[start::2]))
     if b"INCR" in options:
         return _increment(db, key, scores[0], arguments[start + 1], options)
+
     # Find or create the set.  Like Redis, choose the encoding as if all members were new.
     stored = db.write(key, SortedSet)
     if stored is None:
@@ -98,6 +99,7 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
         make_room(db, stored, arguments[start + 1])
     if count > db.engine.settings.zset_max_listpack_entries:
         stored.encoding = "skiplist"
+
     # Add or move each member, as far as the options allow.
     added = updated = 0
     for score, member in zip(scores, arguments[start + 1 :: 2], strict=True):
@@ -238,7 +240,8 @@ def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
     stored = db.read(key, SortedSet)
     if stored is None or not count:
         return []
-    random, order = db.engine.random, stored.order
+    random = db.engine.random
+    order = stored.order
     if count < 0:
         picked = [order[random.randrange(len(order))] for _ in range(-count)]
     elif count >= len(order):
@@ -334,7 +337,9 @@ def _multi_pop_arguments(arguments: tuple[bytes, ...]) -> tuple[tuple[bytes, ...
     number = integer_between(arguments[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
     if number + 1 >= len(arguments):
         raise SyntaxFault
-    keys, end, options = arguments[1 : number + 1], arguments[number + 1].upper(), arguments[number + 2 :]
+    keys = arguments[1 : number + 1]
+    end = arguments[number + 1].upper()
+    options = arguments[number + 2 :]
     if end not in (b"MIN", b"MAX"):
         raise SyntaxFault
     count = 1

@@ -42,10 +42,12 @@ class _Options:
 
     def __init__(self, words: Sequence[bytes], *, may_store: bool) -> None:
         self.descending = self.alpha = False
-        self.offset, self.count = 0, -1
+        self.offset = 0
+        self.count = -1
         self.by: bytes | None = None
         self.get: list[bytes] = []
         self.destination: bytes | None = None
+
         # Each option that names other keys, with its pattern.  A BY counts even if a later one replaces it.
         self.reading_keys: list[tuple[str, bytes]] = []
         remaining = iter(words)
@@ -60,7 +62,8 @@ class _Options:
                 case b"ALPHA":
                     self.alpha = True
                 case b"LIMIT" if left >= 2:
-                    self.offset, self.count = integer(next(remaining)), integer(next(remaining))
+                    self.offset = integer(next(remaining))
+                    self.count = integer(next(remaining))
                     left -= 2
                 case b"STORE" if may_store and left:
                     self.destination = next(remaining)
@@ -86,7 +89,8 @@ class _Options:
 def sort_keys(request: Request) -> Sequence[bytes]:
     """Return the keys of a SORT request: the source, and the last destination that STORE names."""
     arguments = {b"LIMIT": 2, b"GET": 1, b"BY": 1}
-    at, stores = 2, []
+    at = 2
+    stores = []
     while at < len(request):
         word = request[at].upper()
         if word == b"STORE" and at + 1 < len(request):
@@ -105,7 +109,8 @@ def sort_keys(request: Request) -> Sequence[bytes]:
 )
 def sort(session: Session, key: bytes, *words: bytes) -> Any:
     """Sort elements, and return or store them or the values that GET names.  O(N*log N + M), N sorted, M returned."""
-    db, options = session.database, _Options(words, may_store=True)
+    db = session.database
+    options = _Options(words, may_store=True)
     _check_patterns(session, options, (b"SORT", key, *words))
     found = _sorted(db, key, options, scripted=session.in_script)
     if options.destination is None:
@@ -152,7 +157,8 @@ def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:
 def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> list[bytes | None]:
     """Return the selected elements in order, or the values that GET names for them.  Raises WrongType or RedisError."""
     value = db.find(key)
-    by, alpha = options.by, options.alpha
+    by = options.by
+    alpha = options.alpha
     leave_order = by is not None and b"*" not in by
     if leave_order and type(value) is Set and (options.destination is not None or scripted):
         leave_order, alpha, by = False, True, None  # a set has no order that every replica would agree on
@@ -187,7 +193,8 @@ class _Numeric:
     """The numeric sort key: the element, or the value that BY names.  A missing value counts as 0."""
 
     def __init__(self, db: Database, by: bytes | None) -> None:
-        self.db, self.by = db, by
+        self.db = db
+        self.by = by
 
     def __call__(self, element: bytes) -> tuple[float, bytes]:
         text = element if self.by is None else look_up(self.db, self.by, element)
@@ -198,7 +205,9 @@ class _Alphabetic:
     """The alphabetic sort key: the element, or the value that BY names.  A missing value comes first."""
 
     def __init__(self, db: Database, by: bytes | None, *, binary: bool) -> None:
-        self.db, self.by, self.binary = db, by, binary
+        self.db = db
+        self.by = by
+        self.binary = binary
 
     def __call__(self, element: bytes) -> tuple[bool, bytes]:
         text = element if self.by is None else look_up(self.db, self.by, element)

@@ -173,7 +173,8 @@ def _existing_stream(db: Database, key: bytes) -> Stream:
 
 def _parse_options(db: Database, words: Sequence[bytes], flags: Sequence[bytes] = ()) -> tuple[bool, int]:
     """Return whether `words` say MKSTREAM, and the value of ENTRIESREAD.  Raises RedisError."""
-    create, entries_read = False, UNKNOWN
+    create = False
+    entries_read = UNKNOWN
     for option, value in named_options(words, flags, (b"ENTRIESREAD",), unknown=lambda _: _wrong_options(db)):
         if option == b"MKSTREAM":
             create = True

@@ -26,7 +26,8 @@ from miniredis.wire.replies import NULL_ARRAY, Encoded
 if TYPE_CHECKING:
     from miniredis.database import Database
 
-AUTOCLAIM_COUNT, AUTOCLAIM_COUNT_MAX = 100, INT64_MAX // 16
+AUTOCLAIM_COUNT = 100
+AUTOCLAIM_COUNT_MAX = INT64_MAX // 16
 AUTOCLAIM_ATTEMPTS = 10  # pending entries that XAUTOCLAIM looks at, for each one that it may claim
 
 
@@ -55,10 +56,13 @@ def xpending(db: Database, key: bytes, name: bytes, *words: bytes) -> list[Any]:
     if not 3 <= len(words) <= 6:
         raise SyntaxFault
     if words[0].upper() == b"IDLE":
-        min_idle_ms, words = integer(words[1]), words[2:]
+        min_idle_ms = integer(words[1])
+        words = words[2:]
         if len(words) < 3:
             raise SyntaxFault
-    count, start, end = integer(words[2]), parse_start(words[0]), parse_end(words[1])
+    count = integer(words[2])
+    start = parse_start(words[0])
+    end = parse_end(words[1])
     _, group = read_group(db, key, name)
     if len(words) > 3 and words[3] not in group.consumers:
         return []
@@ -102,7 +106,8 @@ class Claim:
         self, db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, entry_id: StreamId
     ) -> None:
         """Give one entry to `consumer` if it meets the conditions.  A deleted entry stops being pending instead."""
-        entry, delivery = stream.get(entry_id), group.pending.get(entry_id)
+        entry = stream.get(entry_id)
+        delivery = group.pending.get(entry_id)
         if entry is None:
             if delivery is None:
                 return

@@ -91,7 +91,9 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
 
 _REMEMBERED: dict[tuple[bytes, ...], Reading] = {}
 """The parsed arguments of recent XREADGROUP requests.  A consumer sends the same request again and again."""
-REMEMBERED_MAX, REMEMBERED_WORDS_MAX, REMEMBERED_BYTES_MAX = 1024, 32, 512
+REMEMBERED_MAX = 1024
+REMEMBERED_WORDS_MAX = 32
+REMEMBERED_BYTES_MAX = 512
 
 
 def _parse_and_remember(session: Session, words: tuple[bytes, ...]) -> Reading:
@@ -125,7 +127,8 @@ def stream_keys(request: Request) -> Request:
 def xread(session: Session, *words: bytes) -> Any:
     """Return the entries after an id, for each of several streams; with BLOCK, wait for some.  The id `+` asks for the
     last entry.  O(N) in the entries returned."""
-    db, reading = session.database, _parse(session, "xread", words)
+    db = session.database
+    reading = _parse(session, "xread", words)
     positions = [_position(db, key, text) for key, text in zip(reading.keys, reading.id_texts, strict=True)]
     found = NestedMap()
     for key, position in zip(reading.keys, positions, strict=True):
@@ -136,6 +139,7 @@ def xread(session: Session, *words: bytes) -> Any:
                 found.append((key, encoded_array(entries)))
     if found or reading.timeout_ms is None:
         return found or NULL_ARRAY
+
     # When the command runs again, `$` would mean the entry that has just arrived.  So it is replaced by the present last id.
     ids = [text if text == b"+" else format_id(at) for text, at in zip(reading.id_texts, positions, strict=True)]
     arguments = (*words[: -len(ids)], *ids)
@@ -172,7 +176,8 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
         return _read_groups(session.database, reading)
 
     # The usual request asks for new entries of one stream.  These are the steps of `_read_groups` for that case.
-    db, key = session.database, reading.keys[0]
+    db = session.database
+    key = reading.keys[0]
     stream, group = read_group(db, key, reading.group, WITH_GROUP)
     db.engine.replaced = True  # the log gets the effects and not the request
     db.engine.keyspace_hits += 1

@@ -84,7 +84,8 @@ def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
     options = Trimming()
     at = 0
     while at < len(words):
-        option, following = words[at].upper(), len(words) - at - 1
+        option = words[at].upper()
+        following = len(words) - at - 1
         if option in (b"MAXLEN", b"MINID") and following:
             if options.strategy:
                 raise RedisError("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
@@ -92,7 +93,8 @@ def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
             if following > 1 and words[at] in (b"=", b"~"):
                 options.exact = words[at] == b"="
                 at += 1
-            options.strategy, options.threshold_at = option, at
+            options.strategy = option
+            options.threshold_at = at
             options.threshold = _not_negative(words[at], "MAXLEN") if option == b"MAXLEN" else parse_id(words[at])
         elif option == b"LIMIT" and following:
             at += 1
@@ -124,8 +126,10 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     """Append an entry to a stream and return its id.  O(1), and O(N) in the entries that are trimmed."""
     if words[0] != b"*" or not len(words) % 2:
         return _add_with_options(db, key, words)
+
     # The usual request has no options, and lets the server choose the id.
-    engine, fields = db.engine, words[1:]
+    engine = db.engine
+    fields = words[1:]
     size = sum(map(len, fields))
     if size > LISTPACK_MAX or (stream := db.write(key, Stream)) is None or stream.last_id == ID_MAX:
         return _add_with_options(db, key, words)
@@ -198,7 +202,9 @@ def _allowed_ids(text: bytes, now_ms: int) -> tuple[StreamId, StreamId]:
 )
 def xsetid(db: Database, key: bytes, id_text: bytes, *words: bytes) -> Status:
     """Set the last id and the counters of a stream, as a log that rebuilds the stream must do.  O(1)."""
-    last_id, entries_added, max_deleted_id = parse_id(id_text), None, 0
+    last_id = parse_id(id_text)
+    entries_added = None
+    max_deleted_id = 0
     for option, value in named_options(words, with_value=(b"ENTRIESADDED", b"MAXDELETEDID")):
         if option == b"ENTRIESADDED":
             if (entries_added := integer(value)) < 0:
@@ -247,7 +253,9 @@ def xrevrange(db: Database, key: bytes, end: bytes, start: bytes, *words: bytes)
 def _range(
     db: Database, key: bytes, read: Callable[..., Content], start: bytes, end: bytes, words: Sequence[bytes]
 ) -> Any:
-    start_id, end_id, count = parse_start(start), parse_end(end), ALL
+    start_id = parse_start(start)
+    end_id = parse_end(end)
+    count = ALL
     for _, value in named_options(words, with_value=(b"COUNT",)):
         count = integer(value)
     stream = db.read(key, Stream)

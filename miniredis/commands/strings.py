@@ -49,6 +49,7 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         db.store(key, value)
         db.changed(key, "set")
         return OK
+
     # Parse the options.  An option may be repeated, but it may not contradict another.
     condition = None  # NX or XX
     comparison = None  # such as IFEQ
@@ -81,6 +82,7 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
     at_ms = expiry_at_ms(db, "set", expiry, at_text) if expiry and at_text is not None else None
     old = db.string(key) if want_old else None
     exists = db.find_to_write(key) is not None
+
     # Store nothing if NX finds the key, or if XX does not.
     if (condition == b"NX" and exists) or (condition == b"XX" and not exists):
         return old
@@ -119,7 +121,8 @@ def _holds(comparison: bytes, operand: bytes, value: bytes | bytearray | None) -
     if value is not None and comparison.startswith(b"IFD"):
         if len(operand) != 16:
             raise RedisError("ERR must be exactly 16 hexadecimal characters")
-        value, operand = xxh3_64_hexdigest(value).encode(), operand.lower()
+        value = xxh3_64_hexdigest(value).encode()
+        operand = operand.lower()
     return (value == operand) == comparison.endswith(b"EQ")
 
 
@@ -238,7 +241,8 @@ def getex(db: Database, key: bytes, *options: bytes) -> bytes | bytearray | None
         if word == b"PERSIST" and expiry is None:
             persist = True
         elif word in EXPIRY_UNITS and expiry in (None, word) and not persist:
-            expiry, at_text = word, next(remaining, None)
+            expiry = word
+            at_text = next(remaining, None)
             if at_text is None:
                 raise SyntaxFault
         else:
@@ -312,7 +316,8 @@ def setrange(db: Database, key: bytes, offset: bytes, patch: bytes) -> int:
 @command("GETRANGE key start end", READONLY, since="2.4.0")
 def getrange(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
     """Return the bytes from `start` to `end` inclusive.  Negative positions count from the end.  O(N) in the answer."""
-    first, last = integer(start), integer(end)
+    first = integer(start)
+    last = integer(end)
     value = db.string(key)
     if value is None or (first < 0 and last < 0 and first > last):
         return b""
@@ -388,7 +393,8 @@ def incrbyfloat(db: Database, key: bytes, increment: bytes) -> bytes:
 @command("LCS key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", READONLY, since="7.0.0")
 def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     """Return the longest common subsequence of two strings.  O(N*M)."""
-    first, second = db.find(key1), db.find(key2)
+    first = db.find(key1)
+    second = db.find(key2)
     if any(value is not None and not isinstance(value, (bytes, bytearray)) for value in (first, second)):
         raise RedisError("ERR The specified keys must contain string values")
     want_length = want_index = with_length = False
@@ -408,7 +414,9 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
             raise SyntaxFault
     if want_length and want_index:
         raise RedisError("ERR If you want both the length and indexes, please just use IDX.")
-    left, right = bytes(first or b""), bytes(second or b"")
+    left = bytes(first or b"")
+    right = bytes(second or b"")
+
     # The table alone gives the length.  The text and its positions need a walk back through it.
     table = lcs_lengths(left, right)
     length = table[-1][-1]

@@ -34,7 +34,8 @@ STOP_FIRST = "before disabling tracking for this client, and then re-enabling it
 )
 def client_tracking(session: Session, switch: bytes, *words: bytes) -> Status:
     """Start or stop getting invalidations for the keys that this connection reads.  O(N log N) in the prefixes."""
-    new, old = _parse(session, words), session.tracker
+    new = _parse(session, words)
+    old = session.tracker
     if not on_or_off(switch):
         session.engine.tracking.stop(session)
         return OK
@@ -95,7 +96,8 @@ def _check_prefixes(new: list[bytes], existing: list[bytes]) -> None:
 @command("CLIENT CACHING <YES | NO>", ANY_TIME, since="6.0.0", group="connection")
 def client_caching(session: Session, choice: bytes) -> Status:
     """Track the keys of the next command in OPTIN mode, or do not track them in OPTOUT mode.  O(1)."""
-    tracker, word = session.tracker, choice.upper()
+    tracker = session.tracker
+    word = choice.upper()
     if tracker is None:
         raise RedisError(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"

@@ -48,6 +48,7 @@ def exec_(session: Session) -> Any:
         raise RedisError("EXECABORT Transaction discarded because of previous errors.")
     if broken:
         return NULL_ARRAY
+
     # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
     session.in_exec = True

@@ -289,7 +289,8 @@ def _key_positions(arguments: list[Argument], first: int) -> list[str]:
     """Return where the keys among `arguments` may be, in the notation of `KEY_SPECS`.  `first` is the first position."""
     fixed = list(takewhile(Argument.is_one_word, arguments))
     positions = [str(at) for at, argument in enumerate(fixed, first) if argument.has_key()]
-    rest, start = arguments[len(fixed) :], first + len(fixed)
+    rest = arguments[len(fixed) :]
+    start = first + len(fixed)
     if not any(map(Argument.has_key, rest)):
         return positions
     # The other keys may simply repeat, as in `key [key ...] timeout` or `key value [key value ...]`.
@@ -343,6 +344,7 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     named = [(request[position], found[position]) for position in sorted(found)]
     if row.find_keys is None or all(spec.index is not None or spec.keyword for spec in specs):
         return named
+
     # Only the command itself can find the remaining keys.  They get the flags of the last specification.
     rest = list(row.keys(request))
     for key, _ in named:

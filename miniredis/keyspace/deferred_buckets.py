@@ -56,7 +56,8 @@ class DeferredBuckets(Buckets):
         if self.count < DEFERRED_MIN or self._removed:
             super().add_all(keys)
             return
-        backlogs, seed = self._backlogs, self._seed
+        backlogs = self._backlogs
+        seed = self._seed
         for key in keys:  # The last byte of the digest is the hash % BACKLOGS, without the cost of a large int.
             backlogs[xxh3_64_digest(key, seed)[7]].append(key)
         self._waiting += len(keys)
@@ -94,10 +95,12 @@ class DeferredBuckets(Buckets):
         """Return a random key.  The buckets and the backlogs have equally many places, and a try looks at one of them."""
         if not self._waiting:
             return super().pick(random)
-        draw, places = random.random, 3 * self.count + 4 * len(self._buckets)
+        draw = random.random
+        places = 3 * self.count + 4 * len(self._buckets)
         while True:
             lists = self._buckets if draw() < 0.5 else self._backlogs
-            keys, place = lists[floor(draw() * len(lists))], floor(draw() * places / len(lists))
+            keys = lists[floor(draw() * len(lists))]
+            place = floor(draw() * places / len(lists))
             if place < len(keys) and keys[place] not in self._removed:
                 return keys[place]
 

@@ -112,10 +112,12 @@ class Eviction:
 
     def _fill_pool(self, database: Database, candidates: Buckets) -> None:
         """Sort a few random keys into the pool, and keep only its POOL_SIZE worst keys."""
-        engine, settings = self.engine, self.engine.settings
+        engine = self.engine
+        settings = self.engine.settings
         for _ in range(min(settings.maxmemory_samples, len(candidates))):
             key = candidates.pick(engine.random)
-            stamp, deadline_ms = database.touched.get(key, 0), database.expires.get(key, 0)
+            stamp = database.touched.get(key, 0)
+            deadline_ms = database.expires.get(key, 0)
             score = rules.badness(self.policy, stamp, deadline_ms, engine.now_ms, settings.lfu_decay_time)
             entry = (score, database.index, key)
             if entry not in self.pool:
@@ -200,7 +202,8 @@ class Eviction:
 
     def stamp(self, old: int) -> int:
         """Return the new LFU stamp for a key that is used now and had the stamp `old`."""
-        engine, settings = self.engine, self.engine.settings
+        engine = self.engine
+        settings = self.engine.settings
         counter = rules.use_counter(old, engine.now_ms, settings.lfu_decay_time)
         return rules.lfu_stamp(rules.after_a_use(counter, settings.lfu_log_factor, engine.random), engine.now_ms)
 

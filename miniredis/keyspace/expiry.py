@@ -83,7 +83,8 @@ class ExpiryCycle:
 
         They have limits of their own, so that many expired keys cannot keep them waiting.
         """
-        engine, removed = self.engine, 0
+        engine = self.engine
+        removed = 0
         deadline = engine.clock.spent_us() + CPU_PERCENT * period_ms * 10
         for _ in engine.databases:
             database = engine.databases[self.next_for_fields % len(engine.databases)]

@@ -42,7 +42,8 @@ class CompiledPatterns(dict[bytes, re.Pattern[bytes]]):
 def _translate(pattern: bytes) -> list[bytes]:
     """Return the parts between the stars, each as a regular expression."""
     parts = [bytearray()]  # adding to bytes would copy the whole part each time
-    at, end = 0, len(pattern)
+    at = 0
+    end = len(pattern)
     while at < end:
         byte = pattern[at : at + 1]
         if byte == b"*":

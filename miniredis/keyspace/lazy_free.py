@@ -43,7 +43,8 @@ class LazyFree:
     """The one queue of all that is freed later.  Its timer runs whenever it has a job."""
 
     def __init__(self, call_later: Callable[[float, Callable[[], None]], object], stats: Stats) -> None:
-        self.call_later, self.stats = call_later, stats
+        self.call_later = call_later
+        self.stats = stats
         self._jobs: deque[Job] = deque()
         self._weight = 0
 

@@ -97,7 +97,8 @@ def sparkline(values: Sequence[int], labels: Sequence[str], start: int, end: int
 
     The labels are written vertically below, after an empty line.
     """
-    low, spread = min(values), (max(values) - min(values)) or 1
+    low = min(values)
+    spread = (max(values) - min(values)) or 1
     steps = 3 * GRAPH_ROWS
     heights = [min((value - low) * steps // spread, steps - 1) for value in values[start:end]]
     rows = []

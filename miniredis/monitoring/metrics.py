@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 def metrics_of(server: Server) -> list[Metric]:
     """Return the metrics of `server`."""
     engine = server.engine
-    stats, state = engine.stats, server.persistence.state
+    stats = engine.stats
+    state = server.persistence.state
 
     def per_database(read: str) -> dict[tuple[str, ...], float]:
         return {(str(one.index),): len(getattr(one, read)) for one in engine.databases if one.values}

@@ -230,7 +230,8 @@ class Log:
             on_durable=lambda durable: self._advance_durable(appender, shift + durable),
             on_broken=lambda error: self._mark_broken(appender, error),
         )
-        self._appender, self._shift = appender, shift
+        self._appender = appender
+        self._shift = shift
         self._database = -1
         if not self.incomplete:
             self._advance_durable(appender, self.flushed_offset)

@@ -237,7 +237,8 @@ class LogFolder:
                 increment = self._next_increment()
                 named.append(self.path_of(increment))
                 self.disk.rename(self._waiting_path(), named[1])
-                manifest, kept = manifest.with_increment(increment), 1
+                manifest = manifest.with_increment(increment)
+                kept = 1
             self.disk.fsync_dir(self.path)
             self._replace(manifest.rewritten(base, kept))
         except OSError:

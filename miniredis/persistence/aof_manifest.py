@@ -29,7 +29,9 @@ class ManifestError(Exception):
 
     def __init__(self, reason: str, line: int = 0, text: str = "") -> None:
         super().__init__(f"line {line}, {text!r}: {reason}" if line else reason)
-        self.reason, self.line, self.text = reason, line, text
+        self.reason = reason
+        self.line = line
+        self.text = text
 
 
 class LogFile(NamedTuple):
@@ -139,7 +141,9 @@ def parse_line(line: str) -> LogFile:
     if len(words) < 6 or len(words) % 2:
         raise ValueError(INVALID)
     pairs = {key.lower(): value for key, value in zip(words[::2], words[1::2], strict=True)}
-    name, sequence, kind = pairs.get("file", ""), pairs.get("seq", ""), pairs.get("type", "")
+    name = pairs.get("file", "")
+    sequence = pairs.get("seq", "")
+    kind = pairs.get("type", "")
     if "/" in name or "\\" in name:
         raise ValueError("File can't be a path, just a filename")
     if not name or not kind or not (sequence.isascii() and sequence.isdecimal()) or int(sequence) == 0:

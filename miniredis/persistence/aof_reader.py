@@ -54,7 +54,9 @@ class AofError(Exception):
 
     def __init__(self, path: str, reason: str, position: int) -> None:
         super().__init__(f"{basename(path)}: {reason} (at byte {position})")
-        self.path, self.reason, self.position = path, reason, position
+        self.path = path
+        self.reason = reason
+        self.position = position
 
 
 class Damage(Exception):
@@ -62,7 +64,8 @@ class Damage(Exception):
 
     def __init__(self, reason: str, position: int) -> None:
         super().__init__(reason)
-        self.reason, self.position = reason, position
+        self.reason = reason
+        self.position = position
 
 
 class Replay:
@@ -108,7 +111,9 @@ class Replay:
         self.position = loading.position
 
     def _load_commands(self, file: File, size: int) -> Iterator[None]:
-        start, held, missing = self.position, b"", CHUNK
+        start = self.position
+        held = b""
+        missing = CHUNK
         while missing != NEVER and (data := file.pread(max(missing, CHUNK, len(held)), start + len(held))):
             held += data
             requests, used, missing = cut(held, start, size)
@@ -201,7 +206,11 @@ def ends_whole(disk: Disk, path: str) -> bool:
     """Return whether the file can be appended to: it holds only whole commands, and each MULTI has its EXEC."""
     file = disk.open(path)
     try:
-        size, start, held, missing, in_unit = file.size(), 0, b"", CHUNK, False
+        size = file.size()
+        start = 0
+        held = b""
+        missing = CHUNK
+        in_unit = False
         while missing != NEVER and (data := file.pread(max(missing, CHUNK, len(held)), start + len(held))):
             held += data
             requests, used, missing = cut(held, start, size)
@@ -227,6 +236,7 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
     short.
     """
     requests: list[tuple[Request, int]] = []
+
     # The fast path splits at every CRLF.  It stops at the first command whose lengths do not match the pieces.
     tokens = data.split(b"\r\n") if len(data) <= SPLIT_MAX else [data]
     sums = list(accumulate(map(len, tokens)))  # so finding a command's end takes one look-up
@@ -248,6 +258,7 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
             break
         requests.append((request, start + sums[end - 1] + 2 * end))
         index = end
+
     # The plain path parses the rest, such as arguments that contain CRLF.
     at = sums[index - 1] + 2 * index if index else 0
     while at < len(data):

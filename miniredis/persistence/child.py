@@ -47,7 +47,8 @@ class Child:
         self, kind: str, path: str, done: Callable[[str | None], None], parts: Collection[bytes] | None = None
     ) -> bool:
         """Start a child that writes all data to `path`, and return whether it started.  `done` must call `ended`."""
-        state, engine = self.state, self.engine
+        state = self.state
+        engine = self.engine
         chunks = partial(snapshot_bytes, engine, base=kind == "aof", parts=parts)
         started_us = engine.clock.monotonic_us()
         try:

@@ -102,7 +102,8 @@ def why_refused(payload: bytes, limits: Limits) -> str | None:
 def load_libraries(payload: bytes) -> list[bytes]:
     """Return the texts of the libraries in an intact payload.  Raises RedisError if it holds anything else."""
     size = len(payload) - FOOTER
-    source, codes = Source(BytesIO(payload[:size]).read, size), []
+    source = Source(BytesIO(payload[:size]).read, size)
+    codes = []
     while source.position < size:
         kind = source.byte()
         if kind == rdb.FUNCTION_OLD:

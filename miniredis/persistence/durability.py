@@ -11,7 +11,8 @@ LOSS = {
 
 def kept_by(settings: RedisSettings) -> str:
     """Return a line for the log that says what a crash would lose."""
-    where, policy = settings.dir, settings.appendfsync
+    where = settings.dir
+    policy = settings.appendfsync
     if settings.appendonly:
         return f"Every write is kept in {where}; with appendfsync {policy} a power failure loses {LOSS[policy]}"
     if settings.save:

@@ -126,7 +126,8 @@ class FilePersistence:
         If reading fails or is cancelled, `engine.loading` stays true until the process has ended.  So no client is told OK,
         and a stop does not save the part that was read over the file that holds all of it.
         """
-        engine, settings = self.engine, self.settings
+        engine = self.engine
+        settings = self.settings
         restore = Restore(engine, self.disk, self.state)
         self.begin_loading()
         try:
@@ -261,7 +262,8 @@ class FilePersistence:
 
     def _update_write_error(self) -> None:
         """Refuse writes while a failure keeps them from being saved, and allow them again afterwards."""
-        engine, settings = self.engine, self.settings
+        engine = self.engine
+        settings = self.settings
         error = None
         if settings.save and settings.stop_writes_on_bgsave_error and not self.state.last_save_ok:
             error = SNAPSHOT_FAILED
@@ -301,7 +303,9 @@ class FilePersistence:
         self._update_log_size()
 
     def _start_what_is_due(self, now_ms: int) -> None:
-        state, settings, dirty = self.state, self.settings, self.engine.dirty
+        state = self.state
+        settings = self.settings
+        dirty = self.engine.dirty
         rewrite_allowed = self._rewriter.may_try(now_ms)
         if (state.rewrite_scheduled and rewrite_allowed) or (self.log.is_open and self._rewriter.can_free_room()):
             self.begin_rewrite()

@@ -48,6 +48,7 @@ class ForkSnapshotter:
         loop = asyncio.get_running_loop()
         reading, writing = os.pipe()
         parent = os.getpid()
+
         # Block signals, or the child could run one of the parent's handlers before it has reset them.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
@@ -98,7 +99,8 @@ def close_all_but(kept: int) -> None:
 
 def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
     """Write and sync the file in the child, and send the progress to the pipe `report`.  Raises OSError."""
-    progress, parent = Progress(), os.getppid()
+    progress = Progress()
+    parent = os.getppid()
     reported = 0
     os.set_blocking(report, False)
     file: File = disk.open(path, "w")
@@ -144,7 +146,8 @@ class ForkedCopy:
             for line in lines:
                 self._handle_report(line)
             return
-        done, self._done = self._done, None
+        done = self._done
+        self._done = None
         status = self._collect()
         error = self._error
         if error is None and not (self._finished and status == 0):

@@ -181,6 +181,7 @@ def decode(data: bytes) -> list[bytes]:
             if after + len(back) > end or data[after : after + len(back)] != back:
                 raise Damaged("a listpack entry that does not end in its length", at)
             at = after + len(back)
+
     # The count in the header must match, unless it is COUNT_UNKNOWN.
     stated = int.from_bytes(data[4:6], "little")
     if stated not in (COUNT_UNKNOWN, len(values)):

@@ -68,6 +68,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
             else:
                 out += bytes((0xE0 | distance >> 8, length - 9, distance & 0xFF))
             start = at + length
+
     # The rest goes out as literals, if the result is still short enough.
     literals = max(last - start, 0)
     reckoned = len(out) + 1 + literals + literals // LITERAL_MAX  # as liblzf does before it writes the last bytes
@@ -86,7 +87,8 @@ def _slots(data: bytes) -> list[int]:
     the same amount.
     """
     count = len(data) - 2
-    first, others = _lanes(data), _lanes(data.translate(_COMPLEMENT))
+    first = _lanes(data)
+    others = _lanes(data.translate(_COMPLEMENT))
     total = first * 256 + (others >> 32) * 1279 + (others >> 64) * 5
     lanes = memoryview(total.to_bytes(4 * len(data) + 4, "little")).cast("H")
     return lanes[: 2 * count : 2].tolist()
@@ -141,7 +143,8 @@ def decompress(data: bytes, size: int) -> bytes:
     if size > len(data) * EXPANSION_MAX:
         raise Damaged(f"{len(data)} compressed bytes cannot expand to {size}", 0)
     out = bytearray()
-    at, end = 0, len(data)
+    at = 0
+    end = len(data)
     while at < end:
         control = data[at]
         if control < 32:

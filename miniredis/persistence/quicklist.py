@@ -47,14 +47,16 @@ def nodes(
         if len(value) >= packed_threshold or len(value) in listpack.UNPORTABLE_LENGTHS:
             if entries:
                 yield PACKED, listpack.join(entries)
-                entries, size = [], listpack.EMPTY_SIZE
+                entries = []
+                size = listpack.EMPTY_SIZE
             yield PLAIN, value
             continue
         if entries and (
             size + len(value) + ESTIMATED_OVERHEAD > size_max or (count_max is not None and len(entries) >= count_max)
         ):
             yield PACKED, listpack.join(entries)
-            entries, size = [], listpack.EMPTY_SIZE
+            entries = []
+            size = listpack.EMPTY_SIZE
         entry = listpack.encode_entry(value)
         entries.append(entry)
         size += len(entry)

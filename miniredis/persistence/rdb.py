@@ -68,7 +68,8 @@ def snapshot(
 
 def _keyspace(database: Database, progress: Progress) -> Keyspace:
     """Describe `database` for the writer, with idle times or frequencies if the eviction policy uses them."""
-    eviction, policy = database.engine.eviction, database.engine.settings.maxmemory_policy
+    eviction = database.engine.eviction
+    policy = database.engine.settings.maxmemory_policy
     return Keyspace(
         database.index,
         len(database.values),
@@ -134,7 +135,8 @@ class Loading:
 
     def steps(self) -> Iterator[None]:
         """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
-        databases, now_ms = self._databases, self.engine.now_ms
+        databases = self._databases
+        now_ms = self.engine.now_ms
         runs = not (self.replace or self._is_merging)
         for event in self.reader.events(runs):
             if type(event) is Entry:
@@ -191,7 +193,8 @@ class Loading:
 
     def _put(self, database: Database, pairs: Sequence[Any]) -> None:
         """Put alternating keys and values into `database`.  Raises RdbError if one of the keys is there already."""
-        count, before = len(pairs) // 2, database.keys.count
+        count = len(pairs) // 2
+        before = database.keys.count
         database.put_quietly(pairs)
         if database.keys.count != before + count:
             which = "the key" if count == 1 else "one of the keys after"

@@ -37,7 +37,8 @@ from mini_former import keep_former_names
 
 MAGIC = b"REDIS"
 VALKEY_MAGIC = b"VALKEY"
-VERSION_OLDEST, VERSION_NEWEST = 1, 14
+VERSION_OLDEST = 1
+VERSION_NEWEST = 14
 VERSION_FIELD_EXPIRY = 12
 """The first version that can hold the deadline of a hash's field."""
 VERSION_CHECKSUM = 5
@@ -101,12 +102,18 @@ END = 255
 
 # -- encoded strings -----------------------------------------------------------------------------------
 
-INT8, INT16, INT32, LZF = 0xC0, 0xC1, 0xC2, 0xC3
-LENGTH32, LENGTH64 = 0x80, 0x81
+INT8 = 0xC0
+INT16 = 0xC1
+INT32 = 0xC2
+LZF = 0xC3
+LENGTH32 = 0x80
+LENGTH64 = 0x81
 
 # -- scores as text -----------------------------------------------------------------------------------
 
-TEXT_NAN, TEXT_PLUS_INFINITY, TEXT_MINUS_INFINITY = 253, 254, 255
+TEXT_NAN = 253
+TEXT_PLUS_INFINITY = 254
+TEXT_MINUS_INFINITY = 255
 
 # -- modules -----------------------------------------------------------------------------------
 

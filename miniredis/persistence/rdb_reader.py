@@ -164,7 +164,8 @@ class RdbReader:
             kind = source.byte()
             # Strings are the most common values, so they take a fast path.
             if kind == rdb.STRING:
-                key, value = source.string(), source.string()
+                key = source.string()
+                value = source.string()
                 yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 expires_at_ms = idle_seconds = frequency = None
                 while runs and (pairs := source.plain_strings(RUN_BYTES)):
@@ -336,7 +337,8 @@ def _hash(source: Source, limits: Limits) -> Steps:
 
 
 def _expiring_hash(source: Source, limits: Limits) -> Steps:
-    earliest_ms, count = int.from_bytes(source.take(8), "little"), source.length()
+    earliest_ms = int.from_bytes(source.take(8), "little")
+    count = source.length()
 
     def read(size: int) -> tuple[list[bytes], list[int]]:
         items: list[bytes] = []
@@ -374,7 +376,8 @@ def _sorted_set(source: Source, limits: Limits, read_score: Callable[[Source], f
     count = source.length()
     if count <= max(STEP, limits.zset_max_listpack_entries):
         return make_sorted_set(read(count), limits)
-    value, parts = SortedSet(), []
+    value = SortedSet()
+    parts = []
     for size in _step_sizes(count):
         parts.append(read(size))
         yield
@@ -405,7 +408,8 @@ def _quicklist(source: Source, limits: Limits) -> Steps:
     elements: list[bytes] = []
     count = source.length()
     for _ in range(count):
-        container, node = source.length(), source.string()
+        container = source.length()
+        node = source.string()
         if container == quicklist.PACKED:
             elements += listpack.decode(node)
         elif container == quicklist.PLAIN and node:

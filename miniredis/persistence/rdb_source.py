@@ -58,7 +58,8 @@ class Source:
         position = self.position
         if self._size is not None and count > self._size - position:
             raise RdbError(f"{count} bytes are announced, only {max(self._size - position, 0)} are left", position)
-        pieces, missing = [self._data[self._at :]], end - len(self._data)
+        pieces = [self._data[self._at :]]
+        missing = end - len(self._data)
         while True:
             self._at = len(self._data)
             self.checksum()
@@ -103,7 +104,8 @@ class Source:
         Most keys of a large file are of this kind.  This loop reads them several times faster than `string` would.
         """
         found: list[bytes] = []
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         end = min(at + most_bytes, len(data) - 2 * SHORT_MAX - 3)
         while at < end and data[at] == rdb.STRING and (size := data[at + 1]) <= SHORT_MAX:
             middle = at + 2 + size
@@ -122,7 +124,8 @@ class Source:
 
     def string(self) -> bytes:
         """Read a string in any of its encodings.  Raises RdbError."""
-        data, at = self._data, self._at
+        data = self._data
+        at = self._at
         if at + SHORT_MAX < len(data) and (size := data[at]) <= SHORT_MAX:  # the usual case, without further calls
             self._at = end = at + 1 + size
             return data[at + 1 : end]
@@ -135,7 +138,8 @@ class Source:
             return b"%d" % int.from_bytes(number, "little", signed=True)
         if first != rdb.LZF:
             raise RdbError(f"a string of unknown encoding {first:#04x}", self.position - 1)
-        packed_size, size = self.length(), self.length()
+        packed_size = self.length()
+        size = self.length()
         position = self.position
         decompress = fast_lzf.decompress if self.fast_paths else lzf.decompress
         try:

@@ -76,7 +76,8 @@ def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool = T
 
 
 def _listpack_of(block: Block) -> bytes:
-    number, text = listpack.encode_integer, listpack.encode_entry
+    number = listpack.encode_integer
+    text = listpack.encode_entry
     names = list(block.names)
     elements = [number(block.length), number(0), number(len(names)), *map(text, names), number(0)]
     for entry_id, entry in zip(*block.read(), strict=True):
@@ -120,7 +121,8 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
             stream.append_block(block)
             newest_id = block.last_id
         yield
-    stated_length, stream.last_id = source.length(), _read_id(source)
+    stated_length = source.length()
+    stream.last_id = _read_id(source)
     if stated_length != stream.length:
         if repairs is None:
             raise Damaged("a stream whose length is not the number of its entries", 0)
@@ -138,7 +140,8 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
         yield from _read_members(kind, source, group)
         stream.groups[group.name] = group
     if kind >= rdb.STREAM_4:
-        settings, producers = (source.length(), source.length()), source.length()
+        settings = (source.length(), source.length())
+        producers = source.length()
         if producers or settings != IDMP_DEFAULTS:
             raise _refused("idempotent producers or their settings (XADD IDMP, XCFGSET)", source)
         source.length(), source.length()  # only statistics
@@ -160,7 +163,8 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
         _require(0 <= count <= len(data), "with an impossible number of fields")
         return tuple(islice(elements, count))
 
-    live, deleted = number(), number()
+    live = number()
+    deleted = number()
     block = Block(int.from_bytes(id_bytes), texts(number()))
     _require(number() == 0 and deleted >= 0, "with a block whose header is corrupt")
     _require(block.first_id > previous_id or not live, "whose blocks are not in order")

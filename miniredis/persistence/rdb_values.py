@@ -118,7 +118,8 @@ def _longest(texts: list[bytes]) -> int:
 
 def grow_set(value: Set, members: list[bytes]) -> None:
     """Add some members to a set that is too large for a packed encoding."""
-    wanted, value.encoding = len(value) + len(members), "hashtable"
+    wanted = len(value) + len(members)
+    value.encoding = "hashtable"
     value.update(dict.fromkeys(members))
     if len(value) != wanted:
         raise Damaged("a set with the same member twice", 0)
@@ -126,7 +127,8 @@ def grow_set(value: Set, members: list[bytes]) -> None:
 
 def grow_hash(value: Hash, items: list[bytes], deadlines: Sequence[int] = ()) -> None:
     """Add some fields to a hash that is too large for a listpack.  The arguments are those of `make_expiring_hash`."""
-    wanted, value.encoding = len(value) + len(items) // 2, "hashtable"
+    wanted = len(value) + len(items) // 2
+    value.encoding = "hashtable"
     value.update(zip(items[::2], items[1::2], strict=True))
     if len(value) != wanted:
         raise Damaged("a hash with the same field twice", 0)

@@ -67,8 +67,10 @@ class Restore:
         """Read an RDB file, if there is one.  `replace` overwrites existing keys.  Raises UNREADABLE."""
         if not self.disk.exists(path):
             return
-        self.found, self.reading = True, path
-        settings, state = self.engine.settings, self.state
+        self.found = True
+        self.reading = path
+        settings = self.engine.settings
+        state = self.state
         file = self.disk.open(path)
         try:
             self._begin(file.size())
@@ -91,7 +93,8 @@ class Restore:
     def _begin(self, size: int) -> None:
         state = self.state
         state.loading_started_ms = self.engine.clock.now_ms()
-        state.loading_total_bytes, state.loading_done_bytes = size, 0
+        state.loading_total_bytes = size
+        state.loading_done_bytes = 0
         state.keys_loaded = state.keys_expired = 0
 
 

@@ -52,7 +52,8 @@ class Rewriter:
 
     def log_has_grown(self) -> bool:
         """Return whether the log has grown by `auto-aof-rewrite-percentage` since the last rewrite."""
-        state, percentage = self.state, self.settings.auto_aof_rewrite_percentage
+        state = self.state
+        percentage = self.settings.auto_aof_rewrite_percentage
         if not percentage or state.log_size <= self.settings.auto_aof_rewrite_min_size:
             return False
         growth = state.log_size * 100 // (state.log_base_size or 1) - 100
@@ -107,7 +108,8 @@ class Rewriter:
 
     def _ended(self, is_open: bool, incomplete: bool, error: str | None) -> None:
         """Put the new base in place.  `is_open` and `incomplete` describe the log when the rewrite began."""
-        state, path = self.state, self._child.path
+        state = self.state
+        path = self._child.path
         state.last_rewrite_seconds = self._child.ended()
         if error is None:
             try:

@@ -68,7 +68,8 @@ class Saver:
 
     def save(self) -> bool:
         """Write a snapshot now, while everyone waits."""
-        state, engine = self.state, self.engine
+        state = self.state
+        engine = self.engine
         self._child.cancel("rdb")  # it writes to a file of the same name, and its older copy would replace this one
         aside = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
         state.saves += 1
@@ -129,7 +130,8 @@ class Saver:
         return True
 
     def _ended(self, error: str | None) -> None:
-        state, path = self.state, self._child.path
+        state = self.state
+        path = self._child.path
         state.last_save_seconds = self._child.ended()
         if error is None:
             try:

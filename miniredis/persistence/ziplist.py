@@ -40,9 +40,11 @@ def decode(data: bytes) -> list[bytes]:
     while at < end:
         # Each entry must begin with the size of the previous one.
         tail = at
-        stated, after = data[at], at + 1
+        stated = data[at]
+        after = at + 1
         if stated == 0xFE:
-            stated, after = int.from_bytes(data[at + 1 : at + 5], "little"), at + 5
+            stated = int.from_bytes(data[at + 1 : at + 5], "little")
+            after = at + 5
         if stated != previous or after >= end:
             raise Damaged(f"a ziplist entry that states {stated} bytes before it, not {previous}", at)
         # Decode the value by its first byte (see the table at the top).
@@ -50,11 +52,14 @@ def decode(data: bytes) -> list[bytes]:
         width = _INTEGER_WIDTHS.get(kind)
         if kind < 0xC0:
             if kind < 0x40:
-                begin, size = after + 1, kind
+                begin = after + 1
+                size = kind
             elif kind < 0x80:
-                begin, size = after + 2, (kind & 0x3F) << 8 | data[after + 1]
+                begin = after + 2
+                size = (kind & 0x3F) << 8 | data[after + 1]
             else:
-                begin, size = after + 5, int.from_bytes(data[after + 1 : after + 5], "big")
+                begin = after + 5
+                size = int.from_bytes(data[after + 1 : after + 5], "big")
             at = begin + size
             value = data[begin:at]
         elif width is not None:
@@ -69,6 +74,7 @@ def decode(data: bytes) -> list[bytes]:
             raise Damaged("a ziplist entry that goes past the end", tail)
         values.append(value)
         previous = at - tail
+
     # The header must agree with the entries that were found.
     if int.from_bytes(data[4:8], "little") != tail:
         raise Damaged("a ziplist whose tail is not where it states", 4)

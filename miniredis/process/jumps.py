@@ -20,12 +20,15 @@ class Follower:
     """
 
     def __init__(self, engine: Engine, after_work: Callable[[], None], jumps: Jumps) -> None:
-        self._engine, self._after_work, self._jumps = engine, after_work, jumps
+        self._engine = engine
+        self._after_work = after_work
+        self._jumps = jumps
         self._ahead_ms = jumps.ahead_ms()
 
     async def catch_up(self) -> CaughtUp:
         """Do all that is due.  An expiry has no later effects, so Redis needs no steps."""
-        engine, began_ms = self._engine, self._engine.clock.now_ms()
+        engine = self._engine
+        began_ms = self._engine.clock.now_ms()
         # A key lives through the millisecond of its deadline, and a jump may end exactly there.
         while engine.loading or engine.clock.now_ms() == began_ms:  # noqa: ASYNC110  no event tells of a millisecond
             await asyncio.sleep(0.001)
@@ -56,8 +59,10 @@ class Follower:
 
     def _keep_ages(self) -> None:
         """Leave the last jump out of the age and the idle time of each connection."""
-        before_ms, self._ahead_ms = self._ahead_ms, self._jumps.ahead_ms()
-        jump_ms, now_ms = self._ahead_ms - before_ms, self._engine.now_ms
+        before_ms = self._ahead_ms
+        self._ahead_ms = self._jumps.ahead_ms()
+        jump_ms = self._ahead_ms - before_ms
+        now_ms = self._engine.now_ms
         for session in self._engine.sessions.values():
             session.created_ms = min(session.created_ms + jump_ms, now_ms)
             session.last_used_ms = min(session.last_used_ms + jump_ms, now_ms)

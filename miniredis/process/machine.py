@@ -52,7 +52,8 @@ class Machine:
         overrides: Sequence[Given] = (),
     ) -> None:
         self.settings = settings
-        self._start_folder, self._overrides = start_folder, overrides
+        self._start_folder = start_folder
+        self._overrides = overrides
         self._shut_down = shut_down
         self._written_users = settings.user  # the `user` lines stay as their owner wrote them until a user changes
         self.facts = ProcessFacts(

@@ -38,7 +38,8 @@ class MasterConnection(Client):
 
     def __init__(self, server: Server, replica: Replica) -> None:
         super().__init__(server)
-        self.connections, self.limits = OpenConnections(), Limits()
+        self.connections = OpenConnections()
+        self.limits = Limits()
         self.replica = replica
 
     def made(self) -> None:

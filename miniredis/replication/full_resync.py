@@ -83,7 +83,8 @@ class FullResync:
         engine.replication.own_keys.clear()
         engine.functions = self._functions
         engine.tracking.invalidate_all()
-        old, new = sum(map(len, self._databases)), sum(map(len, engine.databases))
+        old = sum(map(len, self._databases))
+        new = sum(map(len, engine.databases))
         self.discard()
         engine.eviction.memory.weigh_all()
         port = engine.settings.port

@@ -39,7 +39,8 @@ class History:
         self._random = random
         self.active = False
         self.id = self.new_id()
-        self.second_id, self.second_until = NO_ID, -1
+        self.second_id = NO_ID
+        self.second_until = -1
         self.start = 0  # the offset at which the backlog begins
         self.backlog = bytearray()
         self.database = -1  # the number in the stream's last SELECT; after -1 the next command gets a SELECT
@@ -54,8 +55,12 @@ class History:
 
     def begin(self, replication_id: str, offset: int, database: int = -1) -> None:
         """Forget the past, and record a stream that has reached `offset`."""
-        self.active, self.id, self.start, self.database = True, replication_id, offset, database
-        self.second_id, self.second_until = NO_ID, -1
+        self.active = True
+        self.id = replication_id
+        self.start = offset
+        self.database = database
+        self.second_id = NO_ID
+        self.second_until = -1
         self.backlog.clear()
 
     def end(self) -> None:

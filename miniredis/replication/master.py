@@ -32,7 +32,10 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-WAITING, SAVING, SENDING, ONLINE = "waiting", "saving", "sending", "online"
+WAITING = "waiting"
+SAVING = "saving"
+SENDING = "sending"
+ONLINE = "online"
 CHUNK = 256 * 1024  # bytes of a snapshot that are sent in one turn
 FULL_SOCKET_S = 0.002  # how long sending rests if the replica has not taken the last chunk
 
@@ -96,7 +99,8 @@ class Master:
     def feed(self, unit: Unit) -> None:
         """Append the commands of `unit` to the stream.  If there are several, they form a transaction."""
         history = self.history
-        backlog, several = history.backlog, len(unit) > 1
+        backlog = history.backlog
+        several = len(unit) > 1
         if several:
             backlog += MULTI
         for database, request in unit:
@@ -172,11 +176,13 @@ class Master:
 
     def _begin_full_resync(self) -> None:
         """Start a child that writes one snapshot for all waiting replicas, unless it is too early or a child runs."""
-        engine, history = self.engine, self.history
+        engine = self.engine
+        history = self.history
         waiting = [replica for replica in self.replicas if replica.state == WAITING]
         if not waiting or engine.persistence.state.child is not None or self._waits_for_more(waiting):
             return
         served = [replica for replica in waiting if replica.parts == waiting[0].parts]
+
         # The snapshot and the offset must describe the same moment.  So no command runs between these lines.
         engine.end_unit()
         if engine.replication.is_master:
@@ -327,7 +333,8 @@ class Master:
 
     def tick(self) -> None:
         """Drop silent and slow replicas, show the others that this server is alive, and start a copy that is due."""
-        settings, now_s = self.settings, self._now_s()
+        settings = self.settings
+        now_s = self._now_s()
         is_master = self.engine.replication.is_master
         for replica in list(self.replicas):
             if reason := self._reason_to_drop(replica, self.engine.replication.running_s()):

@@ -49,7 +49,11 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-CONNECT, CONNECTING, HANDSHAKE, SYNC, CONNECTED = "connect", "connecting", "handshake", "sync", "connected"
+CONNECT = "connect"
+CONNECTING = "connecting"
+HANDSHAKE = "handshake"
+SYNC = "sync"
+CONNECTED = "connected"
 LINE_MAX = 64 * 1024  # bytes of a reply in the handshake
 SLICE_BYTES = 32 * 1024  # of the stream in one turn, after the link has ended
 REFUSAL_WAIT_S = 60  # each attempt after a refusal costs the master a snapshot
@@ -70,7 +74,8 @@ class Replica:
         self.engine = engine
         self.settings = engine.settings
         self.history = engine.replication.history
-        self.host, self.port = host, port
+        self.host = host
+        self.port = port
         self.state = CONNECT
         self.session: Session | None = None  # the master as a client; its output goes to the master
         self.copy: FullResync | None = None  # while a snapshot arrives or is loaded
@@ -101,7 +106,8 @@ class Replica:
 
     def tick(self) -> None:
         """Connect if it is time, give up on a silent master, and acknowledge once a second."""
-        engine, now_s = self.engine, self.now_s()
+        engine = self.engine
+        now_s = self.now_s()
         if engine.write_error is not None and not self.settings.replica_ignore_disk_write_errors:
             self.lose("this replica cannot write to its disk")
         elif self.state == CONNECT:
@@ -124,7 +130,10 @@ class Replica:
 
     def connected(self, session: Session, files: ReplicaStorage) -> None:
         """Begin the conversation on a new connection."""
-        self.state, self.session, self.files, self._connecting = HANDSHAKE, session, files, None
+        self.state = HANDSHAKE
+        self.session = session
+        self.files = files
+        self._connecting = None
         self._conversation = self._sync_with_master(session)
         self.receive(b"")
 
@@ -250,7 +259,8 @@ class Replica:
         copy.replace_data(f"{self.host}:{self.port}")
         self.history.begin(replication_id, offset, copy.stream_database)
         engine.replication.master.drop_all("its data is outdated by a full resync")
-        self.copy, self._fsynced = None, -1
+        self.copy = None
+        self._fsynced = -1
         self._unsynced.clear()
 
     def _next_turn(self, session: Session) -> Steps:
@@ -374,7 +384,8 @@ class Replica:
 
     def acknowledge(self) -> None:
         """Tell the master up to which offset the stream is applied, and up to which it is in the durable log."""
-        self._acknowledged_s, self.is_asked = self.now_s(), False
+        self._acknowledged_s = self.now_s()
+        self.is_asked = False
         words = [b"REPLCONF", b"ACK", b"%d" % self.history.offset]
         if self.settings.appendonly:
             if not self._unsynced or self._unsynced[-1][1] < self.history.offset:
@@ -385,7 +396,8 @@ class Replica:
 
     def _advance_fsynced(self) -> bool:
         """Advance the offset that is durable, and return whether it has moved."""
-        before, log = self._fsynced, self.files.log
+        before = self._fsynced
+        log = self.files.log
         while self._unsynced and self._unsynced[0][0] <= log.durable_offset and log.is_open and not log.incomplete:
             _, self._fsynced = self._unsynced.popleft()
         return self._fsynced > before

@@ -130,7 +130,8 @@ class Replication:
 
     def position(self) -> Position | None:
         """Return the place in the history that a snapshot of this moment has.  In the middle of a unit it has none."""
-        engine, history = self.engine, self.history
+        engine = self.engine
+        history = self.history
         if not history.active or engine.pending or engine.obeying:
             return None
         return Position(history.id, history.offset, max(history.database, 0))

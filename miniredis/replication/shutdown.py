@@ -48,7 +48,8 @@ class Shutdown:
 
         If a shutdown is waiting already, it keeps its deadline and its `end_server`.
         """
-        engine, seconds = self.engine, self.engine.settings.shutdown_timeout
+        engine = self.engine
+        seconds = self.engine.settings.shutdown_timeout
         if not self.is_waiting and seconds and (awaited := self._awaited()):
             logger.info("Writes are paused, and the shutdown waits up to %d s for %s", seconds, ", ".join(awaited))
             self._deadline_s = engine.replication.running_s() + seconds

@@ -22,7 +22,8 @@ class BusyScript:
 
     def serve_others(self) -> None:
         """Serve other clients while a script runs too long.  They get BUSY, or they kill the script."""
-        server, engine = self.server, self.server.engine
+        server = self.server
+        engine = self.server.engine
         if server.ending or server.failed:
             engine.stop_scripts()  # a transaction may hold several scripts
             return

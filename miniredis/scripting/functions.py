@@ -114,7 +114,10 @@ class Functions:
 
     def flush(self) -> None:
         """Remove all libraries, and everything that they have left in Lua."""
-        self.libraries, self.by_name, self.weight, self._sandbox = {}, {}, 0, None
+        self.libraries = {}
+        self.by_name = {}
+        self.weight = 0
+        self._sandbox = None
 
     def load_is_overdue(self) -> bool:
         """Return whether the text of a library is being run, and has used up its time."""
@@ -153,6 +156,7 @@ class Functions:
             return None
 
         sandbox = self.sandbox
+
         # A library in a file was accepted once.  It must load again, however slow the machine is now.
         self._deadline_us = None if self.engine.replaying else self.engine.clock.monotonic_us() + LOAD_TIMEOUT_US
         try:

@@ -5,7 +5,9 @@ script to script.  Here its first state comes from the server's random generator
 tokens.  Source: Redis `rand.c` (pysam's drand48).
 """
 
-MULTIPLIER, INCREMENT, MASK = 0x5DEECE66D, 0xB, (1 << 48) - 1
+MULTIPLIER = 0x5DEECE66D
+INCREMENT = 0xB
+MASK = (1 << 48) - 1
 INT32_MAX = 2**31 - 1
 
 

@@ -117,6 +117,7 @@ class Sandbox:
             found = self._of_resp3(value)
             if found is not None:
                 return found
+
         # RESP2 has only strings and arrays for the remaining types.
         if isinstance(value, float):
             return value.printed() if isinstance(value, LongDouble) else format_float(value)
@@ -187,6 +188,7 @@ class Sandbox:
             reply = self._of_named_field(fields, protocol, depth + 1)
             if reply is not None:
                 return reply
+
         # Any other table is an array, which ends at the first nil.
         values: list[Any] = []
         for index in range(1, len(fields) + 1):
@@ -212,7 +214,8 @@ class Sandbox:
             return BigNumber(digits.replace(b"\r", b" ").replace(b"\n", b" "))
         if _is_table(table := fields.get(b"verbatim_string")):
             parts = _fields(table)
-            kind, text = parts.get(b"format"), parts.get(b"string")
+            kind = parts.get(b"format")
+            text = parts.get(b"string")
             if isinstance(kind, bytes) and isinstance(text, bytes):
                 verbatim = Verbatim(text.decode("utf-8", "surrogateescape"))
                 verbatim.kind = kind.decode("latin-1")[:3]

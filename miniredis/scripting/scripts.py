@@ -45,7 +45,8 @@ logger = logging.getLogger("miniredis.lua")
 
 KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 LOG_LEVELS = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
-REPLICATE_AOF, REPLICATE_ALL = 1, 3
+REPLICATE_AOF = 1
+REPLICATE_ALL = 3
 
 LONGEST_CODE = 31
 """An error whose first space comes later than after so many bytes has no code."""
@@ -186,6 +187,7 @@ class Scripts:
             start = sandbox.run
             body = script.chunk
         self.running_in = sandbox
+
         # Refuse the script if the server's state forbids it.
         self.read_only = read_only
         self.memory_full = "maxmemory" in engine.guards and engine.eviction.full
@@ -193,6 +195,7 @@ class Scripts:
             self._check_declared(script.declared, read_only)
         elif engine.replication.may_refuse and not engine.replaying:
             engine.replication.check(Flag(0))
+
         # Reset the state that the script's calls use.
         self.caller = caller
         self.slot = key_slot(keys[0]) if keys and engine.cluster else None
@@ -211,6 +214,7 @@ class Scripts:
         if not caller.in_exec:
             engine.told_time_us = None
         self.fast.begin()
+
         # Run the Lua code.  Each `redis.call` in it comes back to `self.call`.
         try:
             result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))

@@ -12,8 +12,11 @@ from miniredis.errors import RedisError
 FLAGS = (b"no-writes", b"allow-oom", b"allow-stale", b"no-cluster", b"allow-cross-slot-keys")
 """What a function or a script may declare about itself, in the order of FUNCTION LIST."""
 
-NO_WRITES, ALLOW_OOM, ALLOW_STALE = b"no-writes", b"allow-oom", b"allow-stale"
-NO_CLUSTER, ALLOW_CROSS_SLOT = b"no-cluster", b"allow-cross-slot-keys"
+NO_WRITES = b"no-writes"
+ALLOW_OOM = b"allow-oom"
+ALLOW_STALE = b"allow-stale"
+NO_CLUSTER = b"no-cluster"
+ALLOW_CROSS_SLOT = b"allow-cross-slot-keys"
 DECLARABLE = set(FLAGS)
 
 

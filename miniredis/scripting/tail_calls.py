@@ -17,7 +17,10 @@ from mini_former import keep_former_names
 
 HEADER = 12  # bytes: signature, version, format, byte order, sizes of int, size_t, instruction, number, integral
 OPCODE = 0x3F
-GETGLOBAL, GETTABLE, CALL, TAILCALL = 5, 6, 28, 29
+GETGLOBAL = 5
+GETTABLE = 6
+CALL = 28
+TAILCALL = 29
 CONSTANT_SIZES = {0: 0, 1: 1, 3: 8}  # nil, boolean, number; a string (4) begins with its size
 
 
@@ -46,6 +49,7 @@ class _Walker:
             if self.code[offset] & OPCODE == TAILCALL and (whole or self._of_a_library(at, offset)):
                 self.code[offset] = self.code[offset] & ~OPCODE | CALL
         at += 4 * instructions
+
         # Skip the constants, change the nested functions, and skip the debug information.
         constants = self._count(at)
         at += 4

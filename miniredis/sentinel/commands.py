@@ -56,7 +56,9 @@ def sentinels(session: Session, name: str) -> list[dict[str, str]]:
 
 def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str, str]:
     """Return the fields of an instance.  Times are shown as milliseconds ago."""
-    settings, kind, under_way = group.settings, instance.kind, group.failover
+    settings = group.settings
+    kind = instance.kind
+    under_way = group.failover
 
     def ago(time: int | None) -> int | None:
         return None if time is None else 0 if time == NEVER else sentinel.now - time
@@ -70,6 +72,7 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
         "failover_in_progress": kind == MASTER and under_way,
         "promoted": kind == REPLICA and under_way and under_way.chosen is instance,
     }
+
     # A field whose value is None is left out.
     fields: dict[str, object] = {
         "name": group.name if kind == MASTER else instance.name,
@@ -196,7 +199,10 @@ def reset(session: Session, pattern: str) -> int:
         for instance in group.instances:
             instance.disconnect()
         group.master = Instance(MASTER, group.master.address, session.sentinel.now)
-        group.replicas, group.sentinels, group.failover, group.attempt_at = {}, {}, None, NEVER
+        group.replicas = {}
+        group.sentinels = {}
+        group.failover = None
+        group.attempt_at = NEVER
         session.sentinel.publish_about("+reset-master", group, group.master)
     session.save()
     return len(groups)
@@ -204,7 +210,8 @@ def reset(session: Session, pattern: str) -> int:
 
 @command("SENTINEL SET master option value [option value ...]")
 def set_options(session: Session, name: str, option: str, value: str, *more: str) -> Status:
-    group, (changes, renames) = session.group(name), _split_changes((option, value, *more))
+    group = session.group(name)
+    (changes, renames) = _split_changes((option, value, *more))
     try:
         group.settings.set(changes)
     except UnknownOption as error:
@@ -229,7 +236,9 @@ def set_options(session: Session, name: str, option: str, value: str, *more: str
 
 def _split_changes(words: tuple[str, ...]) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
     """Return the options of SENTINEL SET with their values, and the two names of each `rename-command`."""
-    changes, renames, at = [], [], 0
+    changes = []
+    renames = []
+    at = 0
     while at < len(words):
         match words[at].lower() == "rename-command", words[at + 1 : at + 3]:
             case True, (old, new):

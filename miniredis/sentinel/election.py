@@ -88,6 +88,7 @@ def vote(sentinel: Sentinel, group: Group, epoch: int, candidate: str) -> None:
     enter_epoch(sentinel, epoch)
     if not rules.may_vote(epoch, sentinel.current_epoch, group.vote_epoch):
         return
+
     # The vote counts only when its epoch is durable.  Otherwise the sentinel could vote again after a restart.
     group.vote_epoch = epoch
     group.voted_for = ""

@@ -90,6 +90,7 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     periods = sentinel.periods
     down_since = group.master.down_since
     info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
+
     # A replica that has lost its master long before we did has old data.
     link_down_max = 10 * group.settings.down_after_milliseconds
     if down_since is not None:
@@ -125,11 +126,13 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
     """Tell the other replicas to follow the new master, a few at a time, and then end the failover."""
     now = sentinel.now
     master = group.master
+
     # A replica that has restarted or was loading must be told again.
     unfinished = [each for each in failover.told_at if each not in failover.done]
     for replica in unfinished:
         if not replica.commands.is_open or _must_resend_replicaof(sentinel, group, replica):
             del failover.told_at[replica]
+
     # Note which replicas have arrived.  One that does not react must not hold up the others.
     busy = 0
     for replica, told_at in failover.told_at.items():
@@ -141,8 +144,10 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
             sentinel.publish_about("+slave-reconf-done" if follows else "-slave-reconf-sent-timeout", group, replica)
         else:
             busy += 1
+
     # Tell the next ones.  A replica may serve nothing while it loads its master's snapshot, so they take turns.
     late = now - failover.step_since > group.settings.failover_timeout
+
     # One that is not connected is waited for, until it is down.
     others = [each for each in group.replicas.values() if not _is_the_master(group, each)]
     untold = [replica for replica in others if not replica.is_down and replica not in failover.told_at]
@@ -213,11 +218,16 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
 
     This sentinel may be the one that is out of date.  So it first waits long enough for the hellos of a later failover.
     """
-    now, master = sentinel.now, group.master
+    now = sentinel.now
+    master = group.master
     if replica.role == MASTER:
-        event, wrong_since, grace_ms = "+convert-to-slave", replica.role_since, 4 * sentinel.periods.publish_period
+        event = "+convert-to-slave"
+        wrong_since = replica.role_since
+        grace_ms = 4 * sentinel.periods.publish_period
     else:
-        event, wrong_since, grace_ms = "+fix-slave-config", replica.follows_since, group.settings.failover_timeout
+        event = "+fix-slave-config"
+        wrong_since = replica.follows_since
+        grace_ms = group.settings.failover_timeout
     master_is_well = (
         master.role == MASTER and not master.is_down and now - master.info_at < 2 * sentinel.periods.info_period
     )

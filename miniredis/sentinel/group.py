@@ -52,8 +52,12 @@ class Instance:
     """
 
     def __init__(self, kind: str, address: Address, now: int, run_id: str = "") -> None:
-        self.kind, self.address, self.run_id = kind, address, run_id
-        self.commands, self.subscription = Link(), Link()
+        self.kind = kind
+        self.address = address
+        self.run_id = run_id
+        self.commands = Link()
+        self.subscription = Link()
+
         # PING
         self.pinged_at = NEVER
         self.unanswered_since: int | None = now  # the oldest PING without a valid reply
@@ -62,21 +66,30 @@ class Instance:
         self.was_down_at = NEVER
         self.rebooted_at: int | None = None
         self.login_is_refused = False
+
         # INFO, from a master or a replica
         self.info_at = NEVER
-        self.role, self.role_since = kind, now
+        self.role = kind
+        self.role_since = now
         self.follows: Address | None = None
         self.follows_since = now
         self.link_is_up, self.link_down_ms = False, 0  # a replica's link to its master
-        self.priority, self.offset, self.announced = 100, 0, True
+        self.priority = 100
+        self.offset = 0
+        self.announced = True
+
         # REPLICAOF
         self.unconfirmed_since: int | None = None  # when the last one was sent, until the server has accepted it
+
         # Hello
-        self.hello_sent_at, self.hello_heard_at = NEVER, now
+        self.hello_sent_at = NEVER
+        self.hello_heard_at = now
+
         # What another sentinel has answered about the master
         self.answered_at = NEVER
         self.says_down = False
-        self.voted_for, self.vote_epoch = "", 0
+        self.voted_for = ""
+        self.vote_epoch = 0
 
     @property
     def name(self) -> str:

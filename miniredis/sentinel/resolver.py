@@ -23,7 +23,8 @@ class Resolver:
     """
 
     def __init__(self, ask: Callable[[str], str | None], background: Background) -> None:
-        self.ask, self.background = ask, background
+        self.ask = ask
+        self.background = background
         self.answers: dict[str, tuple[str | None, float]] = {}  # each with its time; the oldest comes first
         self.under_way: dict[str, asyncio.Task[None]] = {}
         self.is_running = False

@@ -77,8 +77,12 @@ class Sentinel:
     """The state of one sentinel, which begins as the `sentinel` lines in `settings` say.  Raises SettingError."""
 
     def __init__(self, settings: SentinelSettings, outside: Outside, clock: Clock, random: Random) -> None:
-        self.settings, self.outside, self.clock, self.random = settings, outside, clock, random
-        self.own_settings, self.periods = OwnSettings(OWN_OPTIONS), Periods()
+        self.settings = settings
+        self.outside = outside
+        self.clock = clock
+        self.random = random
+        self.own_settings = OwnSettings(OWN_OPTIONS)
+        self.periods = Periods()
         self.id = random.randbytes(20).hex()
         self.current_epoch = 0  # the highest epoch that this sentinel has heard of
         self.groups: dict[str, Group] = {}
@@ -116,7 +120,8 @@ class Sentinel:
 
     def _discount_own_pause(self) -> None:
         """Do not count a pause that is too short for TILT as the silence of others.  Their replies may be waiting."""
-        now, gap = self.now, self.now - self.ticked_at
+        now = self.now
+        gap = self.now - self.ticked_at
         for group in self.groups.values():
             if max(TICK_MS_MAX, group.settings.down_after_milliseconds / 4) < gap <= self.periods.tilt_trigger:
                 for instance in group.instances:
@@ -125,7 +130,8 @@ class Sentinel:
 
     def _check_tilt(self) -> None:
         """Enter or leave TILT.  To a sentinel that has stood still everybody looks silent, so it only watches for a while."""
-        now, before = self.now, self.ticked_at
+        now = self.now
+        before = self.ticked_at
         self.ticked_at = now
         if now - before > self.periods.tilt_trigger:
             self.tilt_since = now
@@ -175,7 +181,8 @@ class Sentinel:
 
     def follow_names(self) -> None:
         """Bring all addresses up to date.  An IP address that is announced stays as long as its link is open."""
-        by_name, must_save = self._announces_names, False
+        by_name = self._announces_names
+        must_save = False
         for group in self.groups.values():
             for instance in group.instances:
                 old = instance.address

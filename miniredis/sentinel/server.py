@@ -71,10 +71,15 @@ class Server:
         request_stop: Callable[[], None],
         overwrite: Callable[[str, bytes], None] | None = None,
     ) -> None:
-        self.settings, self.path, self.disk, self.resolver = settings, path, disk, Resolver(resolve, background)
-        self.overwrite, self.has_overwritten = overwrite, False
+        self.settings = settings
+        self.path = path
+        self.disk = disk
+        self.resolver = Resolver(resolve, background)
+        self.overwrite = overwrite
+        self.has_overwritten = False
         self.has_started = False
-        self.background, self.request_stop = background, request_stop
+        self.background = background
+        self.request_stop = request_stop
         self.connections = OpenConnections(
             settings.maxclients, b"-ERR max number of clients reached\r\n", settings.timeout, LIMITS
         )
@@ -175,7 +180,8 @@ class Client(Connection):
 
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections)
-        self.server, self.reader = server, RequestReader(MEGABYTE)
+        self.server = server
+        self.reader = RequestReader(MEGABYTE)
         self.session = Session(server.sentinel, server.connections.accepted + 1, server.users, server.request_stop)
         self.requests: deque[Request] = deque()
         self.looked_up_for: Request | None = None

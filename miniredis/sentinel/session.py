@@ -25,7 +25,8 @@ COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
 CONTAINERS = (b"sentinel", b"client")
 BEFORE_LOGIN = ("auth", "hello", "quit")
 WHILE_SUBSCRIBED = ("subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit")
-SUBSCRIPTIONS_MAX, NAME_MAX = 200, 200
+SUBSCRIPTIONS_MAX = 200
+NAME_MAX = 200
 
 
 def command(usage: str) -> Callable[[Handler], Handler]:
@@ -50,9 +51,14 @@ class Session:
     def __init__(
         self, sentinel: Sentinel, number: int, users: dict[str, set[str] | None], shut_down: Callable[[], None]
     ) -> None:
-        self.sentinel, self.number, self.users, self.shut_down = sentinel, number, users, shut_down
-        self.authenticated, self.closing = users["default"] is None, False
-        self.protocol, self.name = 2, ""
+        self.sentinel = sentinel
+        self.number = number
+        self.users = users
+        self.shut_down = shut_down
+        self.authenticated = users["default"] is None
+        self.closing = False
+        self.protocol = 2
+        self.name = ""
         self.reply_mode = "on"  # see CLIENT REPLY
         self.channels: dict[str, None] = {}
         self.patterns: dict[str, None] = {}
@@ -245,7 +251,8 @@ def punsubscribe(session: Session, *names: str) -> Encoded:
 
 def _change_subscriptions(session: Session, verb: str, subscribed: dict[str, None], names: list[str]) -> Encoded:
     """Add or remove names, and return a confirmation for each."""
-    adding, replies = "un" not in verb, []
+    adding = "un" not in verb
+    replies = []
     if adding and (len(subscribed.keys() | names) > SUBSCRIPTIONS_MAX or max(map(len, names)) > NAME_MAX):
         raise RedisError(f"ERR a client may have {SUBSCRIPTIONS_MAX} subscriptions of up to {NAME_MAX} characters")
     for name in names:

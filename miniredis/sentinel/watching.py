@@ -49,6 +49,7 @@ def keep_in_touch(sentinel: Sentinel, group: Group, instance: Instance) -> None:
         return
     no_hellos = now - instance.hello_heard_at > 3 * periods.publish_period  # not even our own
     _keep_open(sentinel, group, instance, instance.subscription, silent=no_hellos)
+
     # A failover needs fresh offsets, and must see soon what its commands have done.
     urgent = instance.kind == REPLICA and (group.master.is_down or group.failover or instance.link_down_ms)
     if now - instance.info_at >= (1000 if urgent else periods.info_period) and link.is_free_for(group.command("INFO")):
@@ -105,7 +106,8 @@ def _handle_pong(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     if instance.login_is_refused:
         instance.disconnect()  # to authenticate again, since the instance may get the password that we have
     elif str(reply).startswith(SIGNS_OF_LIFE):
-        instance.alive_at, instance.unanswered_since = sentinel.now, None
+        instance.alive_at = sentinel.now
+        instance.unanswered_since = None
         if reply == "PONG":
             instance.rebooted_at = None
     elif str(reply).startswith("BUSY") and instance.is_down:  # ending a script costs less than a failover
@@ -168,11 +170,15 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     instance.run_id = fields.get("run_id", "")
     role = REPLICA if fields.get("role") == REPLICA else MASTER
     if role != instance.role:
-        instance.role, instance.role_since, instance.follows_since = role, now, now
+        instance.role = role
+        instance.role_since = now
+        instance.follows_since = now
         sign = "+" if role == instance.kind else "-"
         sentinel.publish_about(f"{sign}role-change", group, instance, f" new reported role is {role}")
+
     # Whom does it follow, and how far has it come?
-    host, port = fields.get("master_host", ""), number("master_port", 0)
+    host = fields.get("master_host", "")
+    port = number("master_port", 0)
     follows = (sentinel.address(host, str(port)) or Address("", port, host, host)) if host else None
     if follows != instance.follows:
         instance.follows_since = now
@@ -221,7 +227,9 @@ def _must_wait_for_ip(sentinel: Sentinel, group: Group, address: Address) -> boo
 
 
 def _send_hello(sentinel: Sentinel, group: Group, instance: Instance) -> None:
-    link, own, master = instance.commands, sentinel.own_settings, group.master.address
+    link = instance.commands
+    own = sentinel.own_settings
+    master = group.master.address
     if link.is_free_for(group.command("PUBLISH")):
         instance.hello_sent_at = sentinel.now
         sender = own.announce_ip or link.local_ip, own.announce_port or sentinel.settings.port, sentinel.id
@@ -250,6 +258,7 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
     sender = group.sentinels.get(sender_id)
     if address is None or master is None or (sender is None and len(group.sentinels) >= KNOWN_MAX):
         return
+
     # One sentinel must not count twice, if it has moved or has come back with a new id.
     there = [each for each in group.sentinels.values() if _is_at(sentinel, each, address)]
     if sender is None or there != [sender]:

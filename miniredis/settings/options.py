@@ -60,7 +60,9 @@ from serving.kinds import (
 )
 from serving.our_options import OUR_OPTIONS
 
-INT_MAX, LONG_MAX, UINT_MAX = 2**31 - 1, 2**63 - 1, 2**32 - 1
+INT_MAX = 2**31 - 1
+LONG_MAX = 2**63 - 1
+UINT_MAX = 2**32 - 1
 
 
 # Short forms for the usual cases.

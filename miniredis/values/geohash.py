@@ -24,7 +24,8 @@ from typing import NamedTuple
 
 STEPS = 26
 SIDE = float(1 << STEPS)  # the smallest cells along one axis
-LONGITUDE_MAX, LATITUDE_MAX = 180.0, 85.05112878
+LONGITUDE_MAX = 180.0
+LATITUDE_MAX = 85.05112878
 EARTH_RADIUS_M = 6372797.560856
 MERCATOR_MAX_M = 20037726.37
 RADIANS = pi / 180.0
@@ -144,7 +145,8 @@ def distance_m(longitude1: float, latitude1: float, longitude2: float, latitude2
     v = sin((longitude2 * RADIANS - longitude1 * RADIANS) / 2)
     if v == 0.0:
         return latitude_distance_m(latitude1, latitude2)
-    latitude1, latitude2 = latitude1 * RADIANS, latitude2 * RADIANS
+    latitude1 = latitude1 * RADIANS
+    latitude2 = latitude2 * RADIANS
     u = sin((latitude2 - latitude1) / 2)
     a = u * u + cos(latitude1) * cos(latitude2) * v * v
     return 2.0 * EARTH_RADIUS_M * asin(sqrt(a))

@@ -44,7 +44,8 @@ class Hash(IndexedDict[bytes]):
             self._make_room(words, settings)
         if self.element_bytes is not None:
             for at in range(0, len(words), 2):
-                field, value = words[at], words[at + 1]
+                field = words[at]
+                value = words[at + 1]
                 self.element_bytes += len(value) - len(self[field]) if field in self else len(field) + len(value)
                 self[field] = value
         elif len(words) == 2:

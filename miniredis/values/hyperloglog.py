@@ -41,11 +41,14 @@ ALPHA_INFINITY = 0.721347520444481703680  # 1 / (2 ln 2)
 
 MAGIC = b"HYLL"
 HEADER = 16  # bytes
-DENSE, SPARSE = 0, 1
+DENSE = 0
+SPARSE = 1
 DENSE_SIZE = HEADER + REGISTERS * 6 // 8
 STALE = 0x80  # in byte 15
 
-ZERO_MAX, VALUE_RUN_MAX, VALUE_MAX = 64, 4, 32
+ZERO_MAX = 64
+VALUE_RUN_MAX = 4
+VALUE_MAX = 32
 MERGE_REACH = 5  # after a change, this many runs are checked for neighbours to join
 JUMP_SHARE = 0.8  # a search for a run jumps over this much of the estimated way
 JUMP_MIN = 24  # bytes; a shorter way is walked
@@ -146,7 +149,9 @@ def _histogram(registers: bytes) -> list[int]:
 def _tau(x: float) -> float:
     if x in (0.0, 1.0):
         return 0.0
-    y, z, before = 1.0, 1 - x, -1.0
+    y = 1.0
+    z = 1 - x
+    before = -1.0
     while z != before:
         x = math.sqrt(x)
         before = z
@@ -158,7 +163,9 @@ def _tau(x: float) -> float:
 def _sigma(x: float) -> float:
     if x == 1.0:
         return math.inf
-    y, z, before = 1.0, x, -1.0
+    y = 1.0
+    z = x
+    before = -1.0
     while z != before:
         x *= x
         before = z
@@ -177,7 +184,8 @@ def union(registers: bytes, others: bytes) -> bytes:
     bit of each byte is free to hold the outcome.  That bit is then spread over its byte, as a mask that selects one
     register or the other.  This is 60 times as fast as max().
     """
-    one, other = int.from_bytes(registers, "little"), int.from_bytes(others, "little")
+    one = int.from_bytes(registers, "little")
+    other = int.from_bytes(others, "little")
     not_less = ((one | _HIGH_BITS) - other) & _HIGH_BITS
     select = (not_less << 1) - (not_less >> 7)
     return (other ^ ((one ^ other) & select)).to_bytes(REGISTERS, "little")
@@ -188,7 +196,8 @@ def union(registers: bytes, others: bytes) -> bytes:
 
 def set_dense(data: bytearray, register: int, run: int) -> bool:
     """Raise a register to `run`.  Return False if it is at least that high already."""
-    at, shift = HEADER + register * 6 // 8, register * 6 % 8
+    at = HEADER + register * 6 // 8
+    shift = register * 6 % 8
     both = data[at : at + 2]  # only one byte for the last register
     word = int.from_bytes(both, "little")
     if word >> shift & 63 >= run:
@@ -217,7 +226,9 @@ def _bitwise_or(one: bytes, other: bytes) -> bytes:
 
 def unpack(packed: bytes) -> bytes:
     """Unpack registers of 6 bits into one byte each."""
-    first, second, third = packed[0::3], packed[1::3], packed[2::3]
+    first = packed[0::3]
+    second = packed[1::3]
+    third = packed[2::3]
     registers = bytearray(len(packed) // 3 * 4)
     registers[0::4] = first.translate(_LOW6)
     registers[1::4] = _bitwise_or(first.translate(_HIGH2), second.translate(_LOW4_UP2))
@@ -340,8 +351,11 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
     """Raise a register to `run`, and return whether it was lower.  May make `data` dense.  Raises Corrupted."""
     if run > VALUE_MAX:
         return _set_by_promotion(data, register, run)
+
     # Find the run that covers the register, and the run before it.
-    at, first, before = walk.at, walk.first, None
+    at = walk.at
+    first = walk.first
+    before = None
     size_now = len(data)
     count = value = size = 0
     while at < size_now:
@@ -352,21 +366,26 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
         if register < first + count:
             value = read_run(data, at)[1]
             break
-        before, first_before = at, first
+        before = at
+        first_before = first
         at += size
         first += count
     else:
         raise Corrupted
     if before is None and at != HEADER:  # the previous run was joined to this one, so search again from the start
-        walk.at, walk.first = HEADER, 0
+        walk.at = HEADER
+        walk.first = 0
         return set_sparse(data, register, run, sparse_max, walk)
     if before is not None:
-        walk.at, walk.first = before, first_before
+        walk.at = before
+        walk.first = first_before
 
     if value >= run:
         return False
+
     # Split the run into up to three: the registers on the left, the changed one, and those on the right.
-    left, right = register - first, first + count - 1 - register
+    left = register - first
+    right = first + count - 1 - register
     fill = zeros if not value else lambda length: values(value, length)
     replacement = b"".join((fill(left) if left else b"", values(run, 1), fill(right) if right else b""))
     grown = len(replacement) - size

@@ -57,6 +57,7 @@ class List(deque[bytes]):
         added = list(added)
         bytes_max, count_max = quicklist.limits(settings.list_max_listpack_size)
         size = self._size()
+
         # Redis counts the bytes of the new elements without their headers.
         too_large = size + sum(map(len, added)) > bytes_max
         if too_large or (count_max is not None and len(self) + len(added) > count_max):

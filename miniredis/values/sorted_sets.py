@@ -59,7 +59,8 @@ class LexRange(NamedTuple):
 
     @property
     def empty(self) -> bool:
-        low, high = self.low, self.high
+        low = self.low
+        high = self.high
         if low[:2] == high[:2]:
             return low.open or high.open
         return low[:2] > high[:2]
@@ -149,7 +150,8 @@ class SortedSet:
         """Take out, and return, the pairs from position `start` up to `stop`."""
         pairs: list[Pair] = self.order[start:stop]
         del self.order[start:stop]
-        scores, index = self.scores, self.index
+        scores = self.scores
+        index = self.index
         for _, member in pairs:
             del scores[member]
             if index is not None:
@@ -225,7 +227,8 @@ class SortedSet:
 
     def _equal_scores_slice(self, score: float, wanted: LexRange) -> tuple[int, int]:
         low, high = wanted
-        start, stop = 0, len(self.scores)
+        start = 0
+        stop = len(self.scores)
         if low.place == 0:  # in byte order, the successor of a member is that member plus a zero byte
             start = self._position((score, low.member + b"\0" if low.open else low.member))
         if high.place == 0:

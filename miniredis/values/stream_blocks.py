@@ -140,7 +140,8 @@ class Block:
         if added >= 128:
             self.listpack_bytes += integer_size(length) + integer_size(added - length)
             self.listpack_bytes -= integer_size(self.length) + integer_size(self.added - self.length)
-        self.length, self.added = length, added
+        self.length = length
+        self.added = added
 
     def pack(self) -> None:
         """Compress the entries, unless they are compressed already or too large."""

@@ -46,7 +46,8 @@ def parse_id(text: bytes, default_sequence: int = 0) -> StreamId:
     match = _LENIENT.fullmatch(text)
     if match is None or len(text) > TEXT_MAX:
         raise InvalidId
-    ms, sequence = int(match[1]), int(match[2] or default_sequence)
+    ms = int(match[1])
+    sequence = int(match[2] or default_sequence)
     if ms > PART_MAX or sequence > PART_MAX:
         raise InvalidId
     return ms << SEQUENCE_BITS | sequence

@@ -29,7 +29,8 @@ ALL = 2**63 - 1
 LISTPACK_MAX = 2**30  # bytes of one block, and so of one entry
 STREAM_BYTES = 300  # of memory, for an empty stream
 
-_FIRST_ID, _LAST_ID = attrgetter("first_id"), attrgetter("last_id")
+_FIRST_ID = attrgetter("first_id")
+_LAST_ID = attrgetter("last_id")
 
 
 class BlockLimits(Protocol):
@@ -88,7 +89,8 @@ class Stream:
                 group.counted_weight = group.weight
             self._groups_weight = sum(group.counted_weight for group in self.groups.values())
         else:
-            before, changed.counted_weight = changed.counted_weight, changed.weight
+            before = changed.counted_weight
+            changed.counted_weight = changed.weight
             self._groups_weight += changed.counted_weight - before
         return self._groups_weight
 

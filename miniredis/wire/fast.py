@@ -57,14 +57,17 @@ def _read_rows(tokens: list[bytes], first_count: int) -> tuple[list[Request], in
     width = 2 * first_count + 1
     rows = whole // width
     position = 0
+
     # If all requests have the same width, check them all at once.
     if rows > 2 and tokens[0 : rows * width : width].count(tokens[0]) == rows:
         table = tokens[: rows * width]
         del table[::width]  # the counts
-        headers, words = table[::2], table[1::2]
+        headers = table[::2]
+        words = table[1::2]
         if _lengths_match(headers, words):
             requests.extend(zip(*[iter(words)] * first_count, strict=True))
             position = rows * width
+
     # Check the remaining requests one by one.
     while position < whole:
         count = COUNTS.get(tokens[position])

@@ -84,7 +84,8 @@ class Attributed:
     """A value with attributes about it, which RESP2 leaves out."""
 
     def __init__(self, attributes: dict[Any, Any], value: Any) -> None:
-        self.attributes, self.value = attributes, value
+        self.attributes = attributes
+        self.value = value
 
 
 class Encoded(bytes):

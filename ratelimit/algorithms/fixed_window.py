@@ -29,7 +29,8 @@ class FixedWindow(Algorithm):
         self.horizon_ms = limit.per_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
-        capacity, per = self.capacity, self._per
+        capacity = self.capacity
+        per = self._per
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
         if state is not None:
@@ -41,6 +42,7 @@ class FixedWindow(Algorithm):
                 if left >= 0:
                     return state + cost, make(Decision, (True, left, 0, ends_in, 0))
                 return state, make(Decision, (False, left + cost, ends_in, ends_in, 0))
+
         # Open a new window, whose count is only this hit's cost.  The old count is forgotten.
         elapsed = now_ms % per if self._aligned else 0
         state = now_ms - elapsed << self._bits | cost

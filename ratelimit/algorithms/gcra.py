@@ -45,7 +45,8 @@ class GCRA(Algorithm):
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
-        rate, per = self._rate, self._per
+        rate = self._rate
+        per = self._per
         now = now_ms * rate
         if state is None:
             spent = self._at_first

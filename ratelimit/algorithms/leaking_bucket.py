@@ -41,7 +41,9 @@ class LeakingBucket(Algorithm):
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
-        rate, per, full = self._rate, self._per, self._full
+        rate = self._rate
+        per = self._per
+        full = self._full
         if state is None:
             level = self._at_first
             state = now_ms << self._bits | level if level else None
@@ -59,6 +61,7 @@ class LeakingBucket(Algorithm):
                     state = now_ms << self._bits | level if level else None
                 else:
                     now_ms -= elapsed
+
         # Pour the hit in if it fits.  `-(-a // b)` divides and rounds up.
         after = level + cost * per
         if after <= full:

@@ -24,7 +24,8 @@ class TokenBucket:
     def __init__(self, rate: int, per_ms: int, burst: int) -> None:
         self.tokens_per_ms: Any = Fraction(rate, per_ms)  # it computes as a float does, but never rounds
         self.tokens: float = burst
-        self.burst, self.last_ms = burst, 0
+        self.burst = burst
+        self.last_ms = 0
 
     def admits(self, now_ms: int) -> bool:
         admitted, self.tokens = take_token(self.tokens, now_ms - self.last_ms, self.tokens_per_ms, self.burst)
@@ -36,13 +37,15 @@ class FixedWindow:
     """Time is cut into windows of one period, and each window admits `rate` hits."""
 
     def __init__(self, rate: int, per_ms: int) -> None:
-        self.rate, self.per_ms = rate, per_ms
+        self.rate = rate
+        self.per_ms = per_ms
         self.window = self.count = 0
 
     def admits(self, now_ms: int) -> bool:
         window = now_ms // self.per_ms
         if window != self.window:
-            self.window, self.count = window, 0
+            self.window = window
+            self.count = 0
         if self.count >= self.rate:
             return False
         self.count += 1
@@ -53,7 +56,8 @@ class SlidingWindowLog:
     """A hit is admitted if fewer than `rate` hits were admitted in the last period."""
 
     def __init__(self, rate: int, per_ms: int) -> None:
-        self.rate, self.per_ms = rate, per_ms
+        self.rate = rate
+        self.per_ms = per_ms
         self.log: list[int] = []
 
     def admits(self, now_ms: int) -> bool:
@@ -68,7 +72,8 @@ def count_hit(previous: int, current: int, last_ms: int, now_ms: int, rate: int,
     """Decide a hit by the counts that the hit at `last_ms` has left.  Return whether it is admitted, and both counts."""
     windows_passed = now_ms // per_ms - last_ms // per_ms
     if windows_passed:
-        previous, current = (current if windows_passed == 1 else 0), 0
+        previous = current if windows_passed == 1 else 0
+        current = 0
     weighted = previous * (per_ms - now_ms % per_ms) / per_ms
     if weighted + current + 1 > rate:
         return False, previous, current
@@ -79,7 +84,8 @@ class SlidingWindowCounter:
     """The hits of the last period are estimated from the counts of two fixed windows."""
 
     def __init__(self, rate: int, per_ms: int) -> None:
-        self.rate, self.per_ms = rate, per_ms
+        self.rate = rate
+        self.per_ms = per_ms
         self.previous = self.current = self.last_ms = 0
 
     def admits(self, now_ms: int) -> bool:
@@ -94,7 +100,8 @@ class LeakingBucket:
     """A bucket holds up to `burst` hits, and `rate` of them leak out in each period.  A hit that does not fit is denied."""
 
     def __init__(self, rate: int, per_ms: int, burst: int) -> None:
-        self.hits_per_ms, self.burst = Fraction(rate, per_ms), burst
+        self.hits_per_ms = Fraction(rate, per_ms)
+        self.burst = burst
         self.level = Fraction(0)
         self.delay_ms = Fraction(0)  # how long the last admitted hit waits, if the bucket is used as a queue
         self.last_ms = 0
@@ -114,7 +121,8 @@ class GCRA:
     """A token bucket in one number: the time at which the bucket will be full again."""
 
     def __init__(self, rate: int, per_ms: int, burst: int) -> None:
-        self.ms_per_token, self.burst = Fraction(per_ms, rate), burst
+        self.ms_per_token = Fraction(per_ms, rate)
+        self.burst = burst
         self.full_at_ms = Fraction(0)
 
     def admits(self, now_ms: int) -> bool:

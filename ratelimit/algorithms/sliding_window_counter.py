@@ -35,21 +35,27 @@ class SlidingWindowCounter(Algorithm):
         self.horizon_ms = 2 * limit.per_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
-        capacity, per, bits = self.capacity, self._per, self._bits
+        capacity = self.capacity
+        per = self._per
+        bits = self._bits
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
+
         # Find the current window and both counts.  A clock that went back a little is held at the window's start.
         elapsed = 2 * per if state is None else now_ms - (state >> 2 * bits)
         if -per <= elapsed < 2 * per:
             assert state is not None
-            current, previous = state & self._mask, state >> bits & self._mask
+            current = state & self._mask
+            previous = state >> bits & self._mask
             if elapsed >= per:
                 current, previous, elapsed = 0, current, elapsed - per
             elif elapsed < 0:
-                now_ms, elapsed = now_ms - elapsed, 0
+                now_ms = now_ms - elapsed
+                elapsed = 0
         else:
             current = previous = 0
             elapsed = now_ms % per if self._aligned else 0
+
         # The room that is left, in units of 1/`per` of a hit.  `_spare` is 0 unless the limit rounds down.
         room = (capacity - current) * per + self._spare - previous * (per - elapsed)
         left = room - cost * per

@@ -35,18 +35,22 @@ class SlidingWindowLog(Algorithm):
         self.horizon_ms = limit.per_ms
 
     def take(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> "tuple[array[int] | None, Decision]":
-        capacity, per = self.capacity, self._per
+        capacity = self.capacity
+        per = self._per
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
         log = array("q") if state is None else state
+
         # A clock that went back is held at the newest entry, or the log is forgotten.
         if log and now_ms < log[-1]:
             if log[-1] - now_ms > per:
                 del log[:]
             else:
                 now_ms = log[-1]
+
         # Entries that have left the window no longer count.
-        free, since = capacity - len(log), now_ms - per
+        free = capacity - len(log)
+        since = now_ms - per
         if log and log[0] <= since:
             old = bisect_right(log, since)
             free += old
@@ -57,6 +61,7 @@ class SlidingWindowLog(Algorithm):
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
             return log, make(Decision, (True, free - cost, 0, per, 0))
+
         # The hit is denied.  It can pass once the entry `in_the_way` has left the window.
         if self._log_denied:
             log.extend([now_ms] * cost)

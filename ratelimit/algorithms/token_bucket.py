@@ -47,7 +47,9 @@ class TokenBucket(Algorithm):
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
-        rate, per, full = self._rate, self._per, self._full
+        rate = self._rate
+        per = self._per
+        full = self._full
         if state is None:
             credit = self._at_first
             state = None if credit else now_ms << self._bits
@@ -65,12 +67,16 @@ class TokenBucket(Algorithm):
                     state = None if credit else now_ms << self._bits
                 else:
                     now_ms -= elapsed
+
         # Take the cost if there is enough credit.  `-(-a // b)` divides and rounds up.
         left = credit - cost * per
         if left >= 0:
-            remaining, reset_ms = left // per, -((left - full) // rate)
+            remaining = left // per
+            reset_ms = -((left - full) // rate)
             return now_ms << self._bits | left, make(Decision, (True, remaining, 0, reset_ms, 0))
-        remaining, retry_after_ms, reset_ms = credit // per, -(left // rate), -((credit - full) // rate)
+        remaining = credit // per
+        retry_after_ms = -(left // rate)
+        reset_ms = -((credit - full) // rate)
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:

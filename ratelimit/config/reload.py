@@ -53,7 +53,8 @@ class RulesFile(WatchedFile):
         super().__init__(path, now_ms, sign)
         self._read = read
         self.rules: RuleSet = self._read_rules()
-        self.loaded, self.refused = 1, 0
+        self.loaded = 1
+        self.refused = 0
         self.trouble: str | None = None
         self._listeners: list[Callable[[RuleSet, RuleSet], None]] = []
         if not self.rules.rules:
@@ -90,7 +91,10 @@ class RulesFile(WatchedFile):
                 logger.error("The old rules stay, since the new ones cannot be used:\n%s", reason)
             self.trouble = reason
             return False
-        before, self.rules, self.trouble, self._unread = self.rules, rules, None, False
+        before = self.rules
+        self.rules = rules
+        self.trouble = None
+        self._unread = False
         self.loaded += 1
         for listener in self._listeners:
             listener(before, rules)

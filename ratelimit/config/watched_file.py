@@ -31,7 +31,8 @@ def read_text(path: str) -> str:
     try:
         return data.decode().replace("\r\n", "\n").replace("\r", "\n")
     except UnicodeDecodeError as error:
-        line, wrong = data.count(b"\n", 0, error.start) + 1, data[error.start]
+        line = data.count(b"\n", 0, error.start) + 1
+        wrong = data[error.start]
         raise ValueError(f"line {line} holds the byte {wrong:#04x}, which is not UTF-8: save it as UTF-8") from None
 
 
@@ -48,7 +49,9 @@ class WatchedFile(ABC):
     """Decides when a file is to be read again.  A subclass reads it, in `reload`."""
 
     def __init__(self, path: str, now_ms: Callable[[], int], sign: Callable[[str], Any]) -> None:
-        self.path, self._now_ms, self._sign = path, now_ms, sign
+        self.path = path
+        self._now_ms = now_ms
+        self._sign = sign
         self._signature = self._seen = sign(path)
         self._unread = False  # the last change could not be read at all
         self._check_at_ms = now_ms() + LOOK_MS
@@ -60,7 +63,8 @@ class WatchedFile(ABC):
 
     def follow(self) -> bool:
         """Reload if the file has changed and then settled.  Returns whether new content was taken."""
-        now_ms, found = self._now_ms(), self._sign(self.path)
+        now_ms = self._now_ms()
+        found = self._sign(self.path)
         self._check_at_ms = now_ms + LOOK_MS
         if found == self._signature and not self._unread:
             return False
@@ -79,7 +83,8 @@ class WatchedFile(ABC):
 
         `reload` calls this before it reads, so that a change during the reading is noticed later.
         """
-        known, self._signature = self._signature, self._sign(self.path)
+        known = self._signature
+        self._signature = self._sign(self.path)
         return bool(known != self._signature)
 
     @abstractmethod

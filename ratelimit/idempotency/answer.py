@@ -105,7 +105,8 @@ def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: in
     documentation   a URL where the operator explains the keys; it becomes the problem's type and a Link
     retry_after_s   0 omits Retry-After, for cases in which a retry would not help
     """
-    title, detail = kind.title, detail or kind.detail
+    title = kind.title
+    detail = detail or kind.detail
     if documentation == "about:blank":  # RFC 9457 §4.2.1: then the title is the status's own
         title, detail = HTTPStatus(kind.status).phrase, f"{title}. {detail}"
     members = {"type": documentation, "title": title, "status": kind.status, "detail": detail}

@@ -98,7 +98,9 @@ class Answering:
     """The application's side of one execution: its `receive` and `send`."""
 
     def __init__(self, execution: Execution, send: Send, policy: Policy) -> None:
-        self._execution, self._send, self._policy = execution, send, policy
+        self._execution = execution
+        self._send = send
+        self._policy = policy
         self._start: Message = {}
         self._pieces: list[bytes] = []
         self._size = 0
@@ -108,9 +110,11 @@ class Answering:
     async def run(self, app: Application, scope: Scope, body: bytes) -> None:
         """Call the application.  Depending on how it ends, complete, release or abandon the key."""
         execution = self._execution
+
         # The scope is not copied, since an outer middleware may read what the application adds to it, such as the route.
         extensions = scope.get("extensions", {})
-        scope[SCOPE_KEY], scope["extensions"] = execution, {}
+        scope[SCOPE_KEY] = execution
+        scope["extensions"] = {}
         try:
             await app(scope, once(body, self._until_over), self._take)
         except Exception:
@@ -216,7 +220,8 @@ def user_of(scope: Scope) -> str:
 
 async def whole_body(receive: Receive, bytes_max: int) -> bytes | Gone | None:
     """Read and return the body.  Return None if it exceeds `bytes_max`, or Gone if the client hangs up."""
-    pieces, size = [], 0
+    pieces = []
+    size = 0
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":

@@ -62,7 +62,9 @@ class Handler:
             raise TypeError(f"store {store!r}: expected a MemoryStore or RedisStore of ratelimit.idempotency")
         if not callable(who):
             raise TypeError(f"who {who!r}: expected a function of the request, such as header('authorization')")
-        self.store, self.who, self.policy = store, who, policy or Policy()
+        self.store = store
+        self.who = who
+        self.policy = policy or Policy()
         meanwhile = "requests run unprotected" if self.policy.fail_open else "requests with a key are answered 503"
         self.outage = Outage(logger, meanwhile, lambda: int(asyncio.get_running_loop().time() * 1000))
         self.counts: Counter[str] = Counter()
@@ -200,8 +202,13 @@ class Execution:
     """
 
     def __init__(self, handler: Handler, name: str, key: bytes, claim: Claim, target: bytes = b"") -> None:
-        self.name, self.key, self.fence, self.attempt = name, key, 0, 0
-        self._handler, self._claim, self._target = handler, claim, target
+        self.name = name
+        self.key = key
+        self.fence = 0
+        self.attempt = 0
+        self._handler = handler
+        self._claim = claim
+        self._target = target
         self._loop = asyncio.get_running_loop()
         self._asked, now = uptime_s(), self._loop.time()
         self._held_until = now + handler.policy.hold_ms / 1000

@@ -30,7 +30,10 @@ class MemoryStore:
         keys: int = 100_000,
         bytes: int = 2**28,
     ) -> None:
-        self.now_ms, self.ttl_ms, self.keys_max, self.bytes_max = now_ms, ttl_ms, keys, bytes
+        self.now_ms = now_ms
+        self.ttl_ms = ttl_ms
+        self.keys_max = keys
+        self.bytes_max = bytes
         self.bytes_held = 0  # by responses
         self._held: OrderedDict[str, tuple[Record, int]] = OrderedDict()  # acquired: record, when it expires
         self._finished: OrderedDict[str, tuple[Record, int]] = OrderedDict()  # consumed or released
@@ -101,7 +104,8 @@ class MemoryStore:
         record, expires_ms = self._held[oldest]
         if expires_ms > now_ms and (not takeover or record.until_ms > now_ms):
             full = StoreUnavailable(f"{self.keys_max} keys are held, and no more fit")
-            full.sent, full.cause = False, "own limit"
+            full.sent = False
+            full.cause = "own limit"
             raise full
         self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 

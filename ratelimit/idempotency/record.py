@@ -102,13 +102,15 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
             return record, Outcome(Verdict.IN_PROGRESS, wait_ms=record.until_ms - now_ms)
         if not takeover:
             return record, ABANDONED
+
     # The key was released, or its holder's lease has run out.
     return _acquired(claim, record.fence, record.attempt, now_ms)
 
 
 def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> tuple[Record, Outcome]:
     """Return the record of a new holder, with a new lease and a higher fence, and the outcome that tells it so."""
-    fence, attempt = max(last_fence + 1, now_ms), last_attempt + 1
+    fence = max(last_fence + 1, now_ms)
+    attempt = last_attempt + 1
     until_ms = now_ms + claim.lease_ms
     record = Record(State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms)
     return record, Outcome(Verdict.ACQUIRED, fence, attempt)

@@ -46,7 +46,9 @@ class RedisStore:
         """Check the link.  Raises TypeError if it has no `call` method."""
         if not callable(getattr(link, "call", None)):
             raise TypeError(f"an idempotency RedisStore asks through a RedisLink, not {link!r}")
-        self._link, self._prefix, self._now_ms = link, prefix, now_ms
+        self._link = link
+        self._prefix = prefix
+        self._now_ms = now_ms
         self._nodes = Nodes(link, prefix) if isinstance(link, RedisLink) else None
         self._ttl_ms = b"%d" % ttl_ms
 
@@ -69,7 +71,8 @@ class RedisStore:
         return await self._call(key, b"DEL", key) == 1
 
     async def _run_script(self, operation: bytes, name: str, claim: Claim, *rest: bytes) -> Outcome:
-        key, lease_ms = self._prefix.encode() + name.encode(), b"%d" % claim.lease_ms
+        key = self._prefix.encode() + name.encode()
+        lease_ms = b"%d" % claim.lease_ms
         now_ms = b"" if self._now_ms is None else b"%d" % self._now_ms()
         arguments = (b"1", key, operation, now_ms, self._ttl_ms, claim.holder, claim.fingerprint, lease_ms, *rest)
         try:

@@ -79,7 +79,9 @@ class WhoIsCounted:
         address_header: str = "",
     ) -> None:
         """Prepare a reader for each name.  Raises ValueError for an unknown name."""
-        self.names, self.absent, self.prefixes = tuple(names), absent, prefixes
+        self.names = tuple(names)
+        self.absent = absent
+        self.prefixes = prefixes
         self.reads = frozenset(
             header
             for name in names

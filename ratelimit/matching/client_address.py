@@ -82,7 +82,8 @@ class Network:
         bits = len(packed) * 8
         if slash and (not length.isdecimal() or int(length) > bits):
             raise AddressError(f"{text!r}: the prefix length must be 0 to {bits}")
-        self._size, self._shift = len(packed), bits - (int(length) if slash else bits)
+        self._size = len(packed)
+        self._shift = bits - (int(length) if slash else bits)
         self._prefix = int.from_bytes(packed, "big") >> self._shift
         if int.from_bytes(packed, "big") != self._prefix << self._shift:
             cut = unpack((self._prefix << self._shift).to_bytes(self._size, "big"))
@@ -110,7 +111,8 @@ class Prefixes:
         for family, length, most in (("IPv4", ipv4, 32), ("IPv6", ipv6, 128)):
             if not 0 <= length <= most:
                 raise AddressError(f"an {family} prefix has 0 to {most} bits, not {length}")
-        self.ipv4, self.ipv6 = ipv4, ipv6
+        self.ipv4 = ipv4
+        self.ipv6 = ipv6
         self._known: dict[str, str] = {}
 
     def of(self, address: str) -> str:

@@ -46,7 +46,8 @@ class Where:
 
     def __init__(self, paths: Iterable[str] = (), methods: Iterable[str] = ()) -> None:
         """Compile the paths.  Raises ValueError for a path that does not begin with a slash or two stars."""
-        self.paths, self.methods = tuple(paths), frozenset(method.upper() for method in methods)
+        self.paths = tuple(paths)
+        self.methods = frozenset(method.upper() for method in methods)
         self._patterns = [_parts_of(path) for path in self.paths]
         self._groups = []  # the patterns with equally many choices, their expression, and the longest path for it
         for choices, group in groupby(sorted(self._patterns, key=_choices_in), key=_choices_in):
@@ -148,11 +149,13 @@ def readings(path: str, root: str = "", target: str = "") -> list[Sequence[str]]
     """
     if not target and "/." not in path:
         return [spellings(path, root)]
+
     # An escaped slash may end a segment or not, and a fragment may be cut off or not.
     splits = [path.partition("?")[0].split("/")]
     for sent in {target, target.partition("#")[0]} - {""}:
         splits.append(unquote(sent).split("/"))
         splits.append([unquote(segment).replace("/", "%2F") for segment in sent.split("/")])
+
     # Segments of dots may be resolved or kept.
     pages = {_resolved(segments) for segments in splits}
     pages |= {"/" + "/".join(filter(None, segments)) for segments in splits}

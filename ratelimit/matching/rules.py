@@ -48,8 +48,11 @@ class Policy:
 
     def __init__(self, name: str, limit: Limit, rule: Rule) -> None:
         """Prepare the policy's header items.  Raises ValueError if a header field cannot carry the name."""
-        self.name, self.limit, self.rule = name, limit, rule
-        self.item, self.prefix = policy_item(name, limit), limit_prefix(name)
+        self.name = name
+        self.limit = limit
+        self.rule = rule
+        self.item = policy_item(name, limit)
+        self.prefix = limit_prefix(name)
         self._store: MemoryStore | None = None
         self._table: Table
 
@@ -142,7 +145,8 @@ class RuleSet:
         self.rules = tuple(rules)
         self.given = frozenset(given)
         """The sections of the file and the keys of its [client], since not every program can use them all."""
-        self.allow, self.proxies = allow, proxies or Proxies()
+        self.allow = allow
+        self.proxies = proxies or Proxies()
         self.headers = headers or HeaderWriter()
         allows = [one for one in (allow, *(rule.allow for rule in rules)) if one is not None]
         reads = frozenset[str]().union(*(rule.who.reads for rule in rules), *(one.reads for one in allows))

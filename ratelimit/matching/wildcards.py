@@ -17,7 +17,8 @@ EXPRESSIONS = {"*": "[^/]+", "**": ".*", "/**": "(?:/.*)?"}
 
 def fits(parts: Iterable[str], path: str) -> bool:
     """Return whether the whole of `path` matches a pattern.  Each of its `parts` is a wildcard or one character."""
-    end, slashes = 1 << len(path), _positions_of("/", path)
+    end = 1 << len(path)
+    slashes = _positions_of("/", path)
     in_segment = end - 1 - slashes
 
     def from_the_first(positions: int) -> int:

@@ -117,7 +117,9 @@ class HeaderWriter:
     """
 
     def __init__(self, when: When = "always", legacy: Legacy = "none", draft: Draft = 11) -> None:
-        self.when, self.legacy, self.draft = when, legacy, draft
+        self.when = when
+        self.legacy = legacy
+        self.draft = draft
         self._policies: dict[tuple[str, ...], bytes] = {}  # caches the field for each combination of policies
 
     def fields(self, spoken: Sequence[Spoken], strictest: Spoken | None, epoch_ms: int = 0) -> list[Field]:
@@ -158,11 +160,13 @@ class HeaderWriter:
         return f"{prefix}{available};t={window}"
 
     def _legacy_fields(self, strictest: Spoken, epoch_ms: int) -> list[Field]:
-        decision, limit = strictest.decision, strictest.limit
+        decision = strictest.decision
+        limit = strictest.limit
         reset = seconds(decision.reset_ms)
         prefix = b""
         if self.legacy == "x-ratelimit":
-            prefix, reset = b"x-", seconds(epoch_ms + decision.reset_ms)
+            prefix = b"x-"
+            reset = seconds(epoch_ms + decision.reset_ms)
         return [
             (prefix + b"ratelimit-limit", b"%d" % limit.rate),
             (prefix + b"ratelimit-remaining", b"%d" % decision.remaining),

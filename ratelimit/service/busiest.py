@@ -67,9 +67,11 @@ class Busiest:
     """
 
     def __init__(self, now_ms: int, most: int = 1024, interval_ms: int = 10_000) -> None:
-        self.most, self.interval_ms = most, interval_ms
+        self.most = most
+        self.interval_ms = interval_ms
         self._began_ms = now_ms
-        self._now, self._before = Counters(most), Counters(most)
+        self._now = Counters(most)
+        self._before = Counters(most)
         self._whole_before = False
 
     def count(self, key: str, allowed: bool, now_ms: int) -> None:

@@ -41,7 +41,8 @@ from .protobuf import Bytes, DecodeError, Integer, Message, Text
 from .questions import BadQuestion, asked_by_request
 
 METHOD = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit"
-OK, OVER_LIMIT = 1, 2
+OK = 1
+OVER_LIMIT = 2
 UNITS = {SECOND_MS: 1, MINUTE_MS: 2, HOUR_MS: 3, DAY_MS: 4}
 UINT32_MOST = 2**32 - 1
 DESCRIPTORS_MOST = 100
@@ -105,7 +106,10 @@ class RateLimitService:
     def __init__(
         self, rules: Callable[[], RuleSet], decide: Decide, now_ms: Callable[[], int], store: Refunding | None = None
     ) -> None:
-        self._rules, self._decide, self._now_ms, self._store = rules, decide, now_ms, store
+        self._rules = rules
+        self._decide = decide
+        self._now_ms = now_ms
+        self._store = store
 
     def __mapping__(self) -> Mapping[str, Handler]:
         return {METHOD: Handler(self.should_rate_limit, Cardinality.UNARY_UNARY, REQUEST, RESPONSE)}
@@ -141,6 +145,7 @@ class RateLimitService:
                 asked = NOTHING
             askeds.append(asked)
             (counted if hits else looking).append(asked)
+
         # Decide all together, and report a status for each descriptor.
         verdict, decided = await self._decided(rules, together(counted), together(looking))
         statuses = [
@@ -183,8 +188,10 @@ def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], co
     """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
     values = {entry["key"]: entry["value"] for entry in entries}
     client = values.pop("remote_address", "") or values.pop("masked_remote_address", "").partition("/")[0]
-    method, path = values.pop("method", "GET"), values.pop("path", "/")
-    user, rule = values.pop("user", None), values.pop("rule", "")
+    method = values.pop("method", "GET")
+    path = values.pop("path", "/")
+    user = values.pop("user", None)
+    rule = values.pop("rule", "")
     headers = {name.lower(): value for name, value in values.items()}
     request = Request(method.upper(), path_of(path), client, headers, user, target=if_ambiguous(path))
     return asked_by_request(rules, request, rule, cost)
@@ -210,7 +217,8 @@ def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
     status: dict[str, Any] = {"code": OK if verdict.allowed else OVER_LIMIT}
     if verdict.policy is None or verdict.decision is None:
         return status
-    limit, decision = verdict.policy.limit, verdict.decision
+    limit = verdict.policy.limit
+    decision = verdict.decision
     if unit := UNITS.get(limit.per_ms):
         rate = min(limit.rate, UINT32_MOST)
         status["current_limit"] = {"requests_per_unit": rate, "unit": unit, "name": verdict.policy.name}

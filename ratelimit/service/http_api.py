@@ -63,7 +63,8 @@ class HttpApi:
     """The handlers of the routes.  Hits go through `server.decide`, and peeks and resets go directly to `store`."""
 
     def __init__(self, server: Server, store: Awaited | GuardedStore) -> None:
-        self._server, self._store = server, store
+        self._server = server
+        self._store = store
         self._batched = count(1)  # one count for all batches, since many small ones may be pipelined
 
     def site(self) -> Site:
@@ -118,7 +119,8 @@ class HttpApi:
 
     async def _read_chunks(self, request: web.Request) -> bytes:
         """Return a chunked body.  Its chunks may be tiny, so the other connections are served between its pieces."""
-        body, bytes_max = bytearray(), self._server.settings.max_body
+        body = bytearray()
+        bytes_max = self._server.settings.max_body
         while piece := await request.content.readany():
             body += piece
             if len(body) > bytes_max:
@@ -178,7 +180,8 @@ class HttpApi:
 
     def _key_and_policies(self, request: web.Request) -> tuple[str, list[tuple[Policy, Any]]]:
         """Return the key in the URL's path, and the policies that may have counted it.  Raises BadQuestion."""
-        key, rule = questions.named_key("key", request.match_info["key"]), request.query.get("rule", "")
+        key = questions.named_key("key", request.match_info["key"])
+        rule = request.query.get("rule", "")
         about = self._server.rules_file.rules.asks_about(key, rule)
         if not about:
             of_rule = f" of rule {rule!r}" if rule else ""
@@ -220,7 +223,8 @@ class HttpApi:
         )
 
     async def _get_status(self, request: web.Request) -> web.Response:
-        server, store = self._server, self._store
+        server = self._server
+        store = self._store
         policies = [
             {"name": policy.name, "limit": str(policy.limit), "algorithm": policy.limit.algorithm}
             | {result: server.decided.get((policy.name, result), 0) for result in ("allowed", "denied")}

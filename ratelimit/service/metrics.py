@@ -20,7 +20,8 @@ BREAKER_STATES = ("closed", "half-open", "open")
 
 def metrics_of(server: Server) -> list[Metric]:
     """Return the metrics of `server`."""
-    file, store = server.rules_file, server.store
+    file = server.rules_file
+    store = server.store
 
     def decided() -> Mapping[Labels, Figure]:
         return {labels: count for labels, count in server.decided.items()}

@@ -41,7 +41,10 @@ class CircuitBreaker:
     def __init__(self, failures: int = 5, open_ms: int = 1000, *, open_ms_max: int = 30_000, probes: int = 1) -> None:
         if failures < 1 or open_ms < 1 or probes < 1 or open_ms_max < open_ms:
             raise ValueError("a breaker needs 1 or more failures, milliseconds and probes")
-        self.failures, self.open_ms, self.open_ms_max, self.probes = failures, open_ms, open_ms_max, probes
+        self.failures = failures
+        self.open_ms = open_ms
+        self.open_ms_max = open_ms_max
+        self.probes = probes
         self.state = State.CLOSED
         self.opened = 0  # how often it has opened
         self._epoch = 0  # the ticket of calls that begin now; it grows with each change of state

@@ -85,7 +85,9 @@ class Substitute:
     """
 
     def __init__(self, on_failure: OnFailure, nodes: int, memory: MemoryStore) -> None:
-        self.on_failure, self.nodes, self.memory = on_failure, nodes, memory
+        self.on_failure = on_failure
+        self.nodes = nodes
+        self.memory = memory
 
     def hit(
         self, asks: Sequence[Ask], now_ms: int | None, policies: Sequence[OnFailure] | None, retry_after_ms: int
@@ -154,7 +156,9 @@ class Guard:
             raise ValueError(f"on_failure {on_failure!r}: expected one of {', '.join(get_args(OnFailure))}")
         if nodes < 1:
             raise ValueError(f"nodes {nodes}: expected 1 or more")
-        self.breaker, self.failures, self.on_failure = breaker, 0, on_failure
+        self.breaker = breaker
+        self.failures = 0
+        self.on_failure = on_failure
         self.outage = Outage(logger, "on_failure decides; if that is not set, everybody passes", now_ms)
         self.last_error: OSError | None = None
         self._now_ms = now_ms

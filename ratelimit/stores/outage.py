@@ -33,9 +33,12 @@ class Outage:
     """
 
     def __init__(self, logger: logging.Logger, meanwhile: str, now_ms: Callable[[], int]) -> None:
-        self.lasts, self.decided = False, 0
+        self.lasts = False
+        self.decided = 0
         self.last_call_failed = False
-        self._logger, self._meanwhile, self._now_ms = logger, meanwhile, now_ms
+        self._logger = logger
+        self._meanwhile = meanwhile
+        self._now_ms = now_ms
         self._failed_at_ms = 0
         self.answers = 0
         self._logged_ms: dict[str, int] = {}  # by the text of the line

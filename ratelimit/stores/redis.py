@@ -315,7 +315,8 @@ class RedisStore:
 
     def refused(self, error: ReplyError, link: RedisLink | None = None) -> StoreUnavailable:
         """Return the exception for an error reply that came over `link`.  After READONLY, also reconnect."""
-        text, link = str(error), link or self.link
+        text = str(error)
+        link = link or self.link
         self.nodes.refused(link, text)
         kind = SlotsDiffer if text.startswith("CROSSSLOT") else StoreUnavailable
         return kind(f"Redis at {link.address}: {text}")
@@ -332,8 +333,13 @@ class Evaluation:
     def __init__(
         self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None = None
     ) -> None:
-        self._store, self._command, self._callers, self._link = store, command, callers, link or store.link
-        self._by_name, self._over, self._redirections = True, False, 0
+        self._store = store
+        self._command = command
+        self._callers = callers
+        self._link = link or store.link
+        self._by_name = True
+        self._over = False
+        self._redirections = 0
         store.asking += len(callers)
         self._link.here().send_for(self, command.packed(whole=False))
 

@@ -49,8 +49,10 @@ from .redis_address import RedisAddress
 from .redis_connection import Connection, ReplyError, pack
 
 BACKOFF_S = 0.02, 1.0  # the wait before connecting again: first, and at most
-SILENCE_TIMES, SILENCE_S_MIN = 4, 1.0
-TICK_S, ROUNDING_S = 0.001, 1e-6
+SILENCE_TIMES = 4
+SILENCE_S_MIN = 1.0
+TICK_S = 0.001
+ROUNDING_S = 1e-6
 FIRST_S = 1.0
 """How long hits wait for the first connection of a loop."""
 
@@ -63,7 +65,8 @@ class StoreUnavailable(ConnectionError):
 
     def __init__(self, text: str, *, sent: bool = False, cause: Cause = "store") -> None:
         super().__init__(text)
-        self.sent, self.cause = sent, cause
+        self.sent = sent
+        self.cause = cause
 
 
 class Waiter(Protocol):
@@ -97,14 +100,16 @@ class RedisLink:
             raise ValueError("a link needs 1 or more for timeout_ms and waiting_max")
         self.address = RedisAddress.parse(address) if isinstance(address, str) else address
         self.address.check()
-        self.timeout_ms, self.waiting_max = timeout_ms, waiting_max
+        self.timeout_ms = timeout_ms
+        self.waiting_max = waiting_max
         self.dials = 0  # connections that were opened and greeted
         self.last_error = "not dialled yet"
         self.probes: list[tuple[str, ...]] = []  # they are sent with each greeting; see redis_cluster.py
         self.redirections: list[str] = []  # what a cluster has last answered to them
         self._timeout_s = timeout_ms / 1000
         self._silence_s = max(SILENCE_S_MIN, SILENCE_TIMES * self._timeout_s)
-        self._random, self._create_connection = random or Random(), dial
+        self._random = random or Random()
+        self._create_connection = dial
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None  # the one in which that loop has got this link
         self._connection: Connection | None = None
@@ -114,12 +119,14 @@ class RedisLink:
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
         self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # the copies for other loops
+
         # Oldest first; the last len(_unsent) of them have not left yet.
         self._waiting: deque[tuple[Waiter, float]] = deque()
         self._unsent: list[bytes] = []
         self._before_write: list[Callable[[], None]] = []
         self._due_write: asyncio.Handle | None = None
-        self._heard_at, self._backoff_s = 0.0, BACKOFF_S[0]
+        self._heard_at = 0.0
+        self._backoff_s = BACKOFF_S[0]
         self._step_ends_at = inf  # the timer fires by this time of the loop, unless the process pauses
         self._paused_s = 0.0  # the sum of all pauses
 
@@ -171,6 +178,7 @@ class RedisLink:
     def _detach_from_loop(self) -> None:
         """End all that this link does on a loop that has stopped.  If that loop runs again, its calls have failed."""
         loop = self._event_loop()
+
         # A closed loop refuses to schedule anything, with a RuntimeError.  Its socket closes when it is collected.
         for scheduled in (self._timer, self._dialling, self._due_write):
             if scheduled is not None:
@@ -330,7 +338,8 @@ class RedisLink:
 
     def _write(self) -> None:
         if self._before_write:
-            called, self._before_write = self._before_write, []
+            called = self._before_write
+            self._before_write = []
             for callback in called:
                 callback()
         self._due_write = None
@@ -339,7 +348,8 @@ class RedisLink:
     def flush(self) -> None:
         """Send the queued commands now, and not at the end of the turn."""
         if self._connection is not None and self._unsent:
-            unsent, self._unsent = self._unsent, []
+            unsent = self._unsent
+            self._unsent = []
             self._connection.transport.write(unsent[0] if len(unsent) == 1 else b"".join(unsent))
 
     def _flush_pending(self) -> None:
@@ -361,6 +371,7 @@ class RedisLink:
         waiting = self._waiting
         if len(replies) > len(waiting) - len(self._unsent):
             return False
+
         # Remove all waiters first, because a waiter may send or reconnect when it gets its reply.
         answered = [waiting.popleft()[0] for _ in replies]
         for waiter, reply in zip(answered, replies, strict=True):
@@ -471,7 +482,8 @@ class RedisLink:
 
     async def _connected(self) -> Connection:
         """Open a connection, greet the server, and return the connection.  Raises OSError, TimeoutError, ReplyError."""
-        loop, address = asyncio.get_running_loop(), self.address
+        loop = asyncio.get_running_loop()
+        address = self.address
         made = partial(Connection, self)
         opening: Awaitable[tuple[asyncio.Transport, Connection]]
         if address.path is not None:
@@ -492,7 +504,8 @@ class RedisLink:
         """Handle the loss of `connection`.  Commands in flight fail, and unsent ones wait for the next connection."""
         if connection is None or connection is not self._connection:
             return
-        self._connection, self.last_error = None, reason
+        self._connection = None
+        self.last_error = reason
         self._fail(len(self._waiting) - len(self._unsent), f"the connection was lost: {reason}", sent=True)
         self._begin_dialling()
 

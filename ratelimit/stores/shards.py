@@ -104,7 +104,9 @@ class Cleaner:
         for tries in count(1):
             # Take the first candidate: a key that is due, or else one of the lowest rank and the earliest tick.
             if shard.due:
-                key, listed_rank, listed_tick = shard.due.pop(), 0, now_ms // self._tick_ms
+                key = shard.due.pop()
+                listed_rank = 0
+                listed_tick = now_ms // self._tick_ms
             else:
                 lowest = next(rank for rank, size in enumerate(shard.rank_sizes) if size > self._reserved)
                 listed_rank, listed_tick = slot = min([slot for slot in shard.wheel if slot[0] == lowest])

@@ -88,7 +88,8 @@ class SyncRedisStore:
             raise TypeError(
                 f"a SyncRedisStore asks through redis.Redis, not {client!r}; on an event loop use RedisStore"
             )
-        self.client, self.prefix = client, prefix
+        self.client = client
+        self.prefix = prefix
         self._has_nodes = isinstance(client, redis.RedisCluster | LazyCluster)
         self.cluster = cluster or self._has_nodes
         self._now_ms = now_ms
@@ -121,7 +122,8 @@ class SyncRedisStore:
 
         from .lazy_cluster import cluster_client
 
-        seconds, url = timeout_ms / 1000, _url_for_redis_py(url)
+        seconds = timeout_ms / 1000
+        url = _url_for_redis_py(url)
         kind: Any = redis.RedisCluster if cluster else redis.Redis
         connect = partial(
             kind.from_url, url, socket_timeout=seconds, socket_connect_timeout=seconds, retry=Retry(NoBackoff(), 0)
@@ -132,6 +134,7 @@ class SyncRedisStore:
         store = cls(client, **options)
         if not cluster and "max_connections=" not in url:
             store._queue.limit = IN_FLIGHT_MAX
+
         # A URL's query may change how keys are encoded.  Before 5.3, the pool has another interface.
         if not cluster and "?" not in url and redis.VERSION >= (5, 3):
             store._plain_client = client

@@ -8,7 +8,8 @@ from pathlib import Path
 from lab.bench.compiler import compiled, output_of
 
 HERE = Path(__file__).parent
-SOURCE, HEADER = HERE / "driver.c", HERE / "wire.h"
+SOURCE = HERE / "driver.c"
+HEADER = HERE / "wire.h"
 DEADLINE_S = 120
 
 

@@ -34,8 +34,12 @@ from serving.open_files import allow_many_files
 SMALLEST_BUFFER = 256 * 1024
 FRAME_MAX = 100 * 1024 * 1024
 JOINED_MAX = 64 * 1024  # below this size, joining a response is cheaper than sending its pieces
-EARLIEST, LATEST = -2, -1
-CORRUPT_MESSAGE, OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, TOPIC_ALREADY_EXISTS = 2, 1, 3, 36
+EARLIEST = -2
+LATEST = -1
+CORRUPT_MESSAGE = 2
+OFFSET_OUT_OF_RANGE = 1
+UNKNOWN_TOPIC_OR_PARTITION = 3
+TOPIC_ALREADY_EXISTS = 36
 
 REQUEST_HEAD = Struct(">hhih")  # api key, version, correlation id, length of the client id
 BATCH_HEAD = Struct(">qiiBIhi")  # base offset, length, leader epoch, magic, CRC, attributes, last offset delta
@@ -44,7 +48,9 @@ PRODUCED = Struct(">ihqqq")  # partition, error, base offset, log append time, l
 FETCH_HEAD = Struct(">iiiibii")  # replica, wait, bytes at least, bytes at most, isolation, session, its epoch
 ASKED = Struct(">iiqiqi")  # partition, leader epoch, offset, last fetched epoch, log start offset, bytes at most
 FETCHED = Struct(">ihqqq")  # partition, error, high watermark, last stable offset, log start offset
-INT16, INT32, INT64 = Struct(">h"), Struct(">i"), Struct(">q")
+INT16 = Struct(">h")
+INT32 = Struct(">i")
+INT64 = Struct(">q")
 
 VERSIONS = {0: (3, 9), 1: (4, 12), 2: (1, 2), 3: (1, 4), 18: (0, 3), 19: (2, 4), 20: (1, 1), 22: (0, 1)}
 
@@ -64,8 +70,11 @@ class Partition:
 
     def append(self, batches: memoryview) -> tuple[int, int]:
         """Stamp the batches with offsets and write them.  Returns (error, base offset of the first)."""
-        first, end, at = self.end, self.end, 0
-        bases, places = [], []
+        first = self.end
+        end = self.end
+        at = 0
+        bases = []
+        places = []
         while at < len(batches):
             _, length, _, magic, crc, _, last_delta = BATCH_HEAD.unpack_from(batches, at)
             after = at + 12 + length
@@ -98,7 +107,8 @@ class WaitingFetch:
     """A fetch that found nothing.  It calls `answer` to respond once: when a partition grows, or when its time is over."""
 
     def __init__(self, partitions: list[Partition], answer: Callable[[], None], wait_ms: int) -> None:
-        self.partitions, self.answer = partitions, answer
+        self.partitions = partitions
+        self.answer = answer
         for partition in partitions:
             partition.waiting.add(self)
         self.timer = asyncio.get_running_loop().call_later(wait_ms / 1000, self.finish)
@@ -114,7 +124,8 @@ class Broker:
     """The topics, and a response for each request."""
 
     def __init__(self, port: int, folder: Path) -> None:
-        self.port, self.folder = port, folder
+        self.port = port
+        self.folder = folder
         self.topics: dict[str, list[Partition]] = {}
         self.producers = 0
 
@@ -141,7 +152,9 @@ class Reader:
     __slots__ = ("at", "data", "flexible")
 
     def __init__(self, data: memoryview, at: int, flexible: bool) -> None:
-        self.data, self.at, self.flexible = data, at, flexible
+        self.data = data
+        self.at = at
+        self.flexible = flexible
 
     def take(self, layout: Struct) -> tuple[int, ...]:
         at = self.at
@@ -149,9 +162,11 @@ class Reader:
         return layout.unpack_from(self.data, at)
 
     def uvarint(self) -> int:
-        data, at = self.data, self.at
+        data = self.data
+        at = self.at
         byte = data[at]
-        value, shift = byte & 127, 7
+        value = byte & 127
+        shift = 7
         while byte > 127:
             at += 1
             byte = data[at]
@@ -238,7 +253,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def answer_frames(self) -> None:
         """Answer every whole frame in the buffer."""
-        memory, start, filled = self.memory, 0, self.filled
+        memory = self.memory
+        start = 0
+        filled = self.filled
         while filled - start >= 4:
             size = INT32.unpack_from(memory, start)[0]
             if not 0 < size <= FRAME_MAX:
@@ -254,6 +271,7 @@ class Connection(asyncio.BufferedProtocol):
                 return
             self.handlers[key](memory[:end], start + 14 + max(client, 0), version, INT32.pack(correlation))
             start = end
+
         # Send all responses at once.
         if self.replies:
             if len(self.replies) == 1:
@@ -261,6 +279,7 @@ class Connection(asyncio.BufferedProtocol):
             else:
                 self.transport.writelines(self.replies)
             self.replies = []
+
         # Move the unread bytes to the front, and grow the buffer if the next frame needs it.
         left = filled - start
         room = SMALLEST_BUFFER
@@ -319,7 +338,8 @@ class Connection(asyncio.BufferedProtocol):
         layout = ASKED_BEFORE[version] if version < 12 else ASKED
         asked: list[tuple[str, list[tuple[int, int, int]]]] = []
         for _ in range(reader.count()):
-            topic, partitions = reader.string(), []
+            topic = reader.string()
+            partitions = []
             for _ in range(reader.count()):
                 fields = reader.take(layout)
                 reader.end_of_structure()
@@ -386,7 +406,8 @@ class Connection(asyncio.BufferedProtocol):
         count = reader.count()
         reply = [correlation, b"\0\0\0\0" if version >= 2 else b"", INT32.pack(count)]
         for _ in range(count):
-            topic, count = reader.string(), reader.count()
+            topic = reader.string()
+            count = reader.count()
             reply.append(text(topic) + INT32.pack(count))
             for _ in range(count):
                 index, timestamp = reader.take(LIST_OFFSET)
@@ -467,7 +488,9 @@ LISTED_OFFSET = Struct(">ihqq")  # partition, error, timestamp, offset
 LED_PARTITION = Struct(">hiiiiii")  # error, partition, leader, one replica: broker 1, one in sync: broker 1
 API = Struct(">hhh")
 NEW_TOPIC = Struct(">ih")  # partitions, replicas
-ASKED_4, ASKED_5, ASKED_9 = Struct(">iqi"), Struct(">iqqi"), Struct(">iiqqi")
+ASKED_4 = Struct(">iqi")
+ASKED_5 = Struct(">iqqi")
+ASKED_9 = Struct(">iiqqi")
 ASKED_BEFORE = {4: ASKED_4, **dict.fromkeys(range(5, 9), ASKED_5), **dict.fromkeys(range(9, 12), ASKED_9)}
 OFFSET_FIELD = {version: 1 if version < 9 else 2 for version in range(4, 13)}
 

@@ -147,7 +147,8 @@ def run(
 ) -> Results:
     """Measure everything.  Raises PeerMissing without a C compiler."""
     driver.binary()
-    rows, contestants = tuple(rows), tuple(contestants)
+    rows = tuple(rows)
+    contestants = tuple(contestants)
     results = Results(size.rounds, size.seconds, warms_jvm=size.warms_jvm)
     for brokers in BROKERS:
         able = [contestant for contestant in contestants if brokers in contestant.sizes]
@@ -381,7 +382,8 @@ def brokers_text(brokers: int) -> str:
 def aims(row: Row) -> tuple[Aim, ...]:
     """Return the aims of a row."""
     one = row.brokers == 1
-    faster, cheaper = Aim("rates", 1.5 if one else 1.3, True, REAL.name), Aim("cpu_ms", 0.5, False, REAL.name)
+    faster = Aim("rates", 1.5 if one else 1.3, True, REAL.name)
+    cheaper = Aim("cpu_ms", 0.5, False, REAL.name)
     return {
         "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
         "client": (Aim("cpu_us", 1.3, False, REAL.name),) if row.compacted else (),

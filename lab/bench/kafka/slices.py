@@ -75,7 +75,8 @@ class Probe:
     @contextmanager
     def watching(self) -> Iterator[None]:
         """Time every callback during a block.  asyncio's debug mode could do that, but its other checks are slow."""
-        run, probe = asyncio.events.Handle._run, self
+        run = asyncio.events.Handle._run
+        probe = self
 
         def timed(handle: asyncio.events.Handle) -> None:
             what = name_of(handle)
@@ -92,7 +93,8 @@ class Probe:
 
     def worst(self) -> list[Slice]:
         """Return the longest callbacks since the last call."""
-        slices, self.slices = self.slices, []
+        slices = self.slices
+        self.slices = []
         return sorted(slices, key=lambda each: -each.milliseconds)[:SHOWN]
 
 
@@ -213,14 +215,16 @@ def fill(node: Node) -> None:
     records = [Record(None, bytes(100))] * 10
     for partition in node.broker.partitions.values():
         for _ in range(20):
-            now_ms, wall_ms = node.broker.now_ms(), node.broker.wall_ms()
+            now_ms = node.broker.now_ms()
+            wall_ms = node.broker.wall_ms()
             partition.append(build_batch(records, timestamp_ms=wall_ms), -1, now_ms, wall_ms)
 
 
 async def described(node: Node) -> None:
     """Ask for all topics, with a client in another thread."""
     received: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    loop, port = asyncio.get_running_loop(), node.port_of("PLAINTEXT")
+    loop = asyncio.get_running_loop()
+    port = node.port_of("PLAINTEXT")
 
     def ask() -> None:
         with create_connection(("127.0.0.1", port)) as connection:

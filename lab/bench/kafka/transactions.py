@@ -29,8 +29,10 @@ from lab.faults.kafka.transactions.wire import Request, Session
 from lab.processes.kafka import MEASURING, Kafka, kafka_cluster
 
 SETTINGS = (*OVERRIDES, "log.cleaner.backoff.ms=100", "log.segment.bytes=67108864")
-TOPIC, PARTITIONS = "transactions", 8
-RECORDS, VALUE = 100, bytes(100)
+TOPIC = "transactions"
+PARTITIONS = 8
+RECORDS = 100
+VALUE = bytes(100)
 COMPACTED_RECORDS = 400_000
 PATIENCE_S = 60.0
 
@@ -53,7 +55,8 @@ def with_librdkafka(kafka: Kafka, producers: int, seconds: float) -> float:
         return producer
 
     def rate(producer: Any, partition: int) -> float:
-        since, done = time.perf_counter(), 0
+        since = time.perf_counter()
+        done = 0
         while (elapsed := time.perf_counter() - since) < seconds:
             commit(producer, partition)
             done += 1
@@ -83,11 +86,13 @@ def with_bare_client(kafka: Kafka, producers: int, seconds: float) -> float:
     """Return the transactions a second of some connections that send Produce and EndTxn in turn."""
 
     async def rate(partition: int) -> float:
-        name, pairs = f"bare-{partition}", [(b"", VALUE)] * RECORDS
+        name = f"bare-{partition}"
+        pairs = [(b"", VALUE)] * RECORDS
         with closing(await connect(kafka)) as connection:
             await connection.ask(wire.FIND_COORDINATOR, wire.string(name) + TRANSACTION, PATIENCE_S)
             session = Session(name, 2, *await ask(connection, Session(name, 2).init(60_000)))
-            since, done = time.perf_counter(), 0
+            since = time.perf_counter()
+            done = 0
             while (elapsed := time.perf_counter() - since) < seconds:
                 await ask(connection, session.produce((TOPIC, partition), pairs, 0, int(time.time() * 1000)))
                 session = Session(name, 2, *await ask(connection, session.end(commit=True)))
@@ -117,7 +122,8 @@ async def produce_p90_ms(kafka: Kafka, ended: Callable[[], object]) -> float:
 def compaction(kafka: Kafka, topic: str) -> dict[str, float]:
     """Fill a new topic, have it compacted, and return the figures by their titles."""
     create_topic(kafka.bootstrap, topic, 1)
-    producer, random = confluent().Producer({"bootstrap.servers": kafka.bootstrap, "batch.size": 65536}), Random(1)
+    producer = confluent().Producer({"bootstrap.servers": kafka.bootstrap, "batch.size": 65536})
+    random = Random(1)
     value = random.randbytes(1000)
     for number in range(1, COMPACTED_RECORDS + 1):
         producer.produce(topic, value, b"key %d" % random.randrange(COMPACTED_RECORDS * 5 // 8))

@@ -8,7 +8,8 @@ from math import isclose
 from statistics import median
 
 SECONDS = 4.0  # of one run
-RUNS_MIN, RUNS_MAX = 9, 45
+RUNS_MIN = 9
+RUNS_MAX = 45
 TOLERANCE = 0.05
 WARM = (
     f"Before that, Apache Kafka repeats each row at least {RUNS_MIN} times, until its median rate in the last third of these "
@@ -24,7 +25,8 @@ def becomes_steady(rate: Callable[[float], float]) -> bool:
     while len(rates) < RUNS_MAX:
         rates.append(rate(SECONDS))
         third = len(rates) // 3  # the windows grow, so that a slow rise is noticed too
-        last, before = rates[-third:], rates[-2 * third : -third]
+        last = rates[-third:]
+        before = rates[-2 * third : -third]
         if len(rates) >= RUNS_MIN and isclose(median(last), median(before), rel_tol=TOLERANCE):
             return True
     return False

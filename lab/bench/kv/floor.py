@@ -18,7 +18,8 @@ from zlib import crc32
 import msgpack
 import uvloop
 
-N, QUORUM = 3, 2
+N = 3
+QUORUM = 2
 
 
 class Floor:
@@ -26,7 +27,8 @@ class Floor:
 
     def __init__(self, kind: str, index: int, path: str) -> None:
         self.is_batching = kind == "batching"
-        self.index, self._file = index, os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        self.index = index
+        self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self.peers: list[Peer] = []
         self._values: dict[bytes, bytes] = {}
         self._waiting: dict[int, list[Any]] = {}
@@ -42,7 +44,8 @@ class Floor:
         return b"+OK\r\n"
 
     def coordinate(self, client: asyncio.Transport, key: bytes, value: bytes | None) -> None:
-        number, first = next(self._numbers), crc32(key)
+        number = next(self._numbers)
+        first = crc32(key)
         self._waiting[number] = [client, QUORUM]
         for step in range(N):
             if (index := (first + step) % len(self.peers)) == self.index:
@@ -74,7 +77,9 @@ class Peer(Client):
 
     def __init__(self, floor: Floor) -> None:
         super().__init__(floor)
-        self._frames, self._pack, self._loop = msgpack.Unpacker(), msgpack.Packer().pack, asyncio.get_running_loop()
+        self._frames = msgpack.Unpacker()
+        self._pack = msgpack.Packer().pack
+        self._loop = asyncio.get_running_loop()
         self._batch: list[tuple[Any, ...]] = []
 
     def data_received(self, data: bytes) -> None:

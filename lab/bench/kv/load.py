@@ -26,7 +26,8 @@ class Connection(asyncio.Protocol):
     """Has one request under way at a time.  A reply is so small that it arrives in one read."""
 
     def __init__(self, load: "Load") -> None:
-        self._load, self._due = load, 0.0
+        self._load = load
+        self._due = 0.0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -36,7 +37,8 @@ class Connection(asyncio.Protocol):
         self.transport.write(self._load.next_request())
 
     def data_received(self, data: bytes) -> None:
-        load, now = self._load, time.monotonic()
+        load = self._load
+        now = time.monotonic()
         load.latencies.append(inf if data[:1] == b"-" else now - self._due)
         if load.backlog:
             self.send(load.backlog.popleft())
@@ -50,8 +52,10 @@ class Load:
     """One measurement.  In `latencies`, a request that failed or got no reply is infinite."""
 
     def __init__(self, ports: Sequence[int], connections: int) -> None:
-        self._ports, self._count = ports, connections
-        requests, random = _requests(), Random().random
+        self._ports = ports
+        self._count = connections
+        requests = _requests()
+        random = Random().random
         self.next_request: Callable[[], bytes] = lambda: requests[int(random() * len(requests))]
         self.latencies: list[float] = []
         self.idle: deque[Connection] = deque()
@@ -78,7 +82,8 @@ class Load:
     async def at_rate(self, rate: float, seconds: float) -> None:
         """Send `rate` requests a second, whatever the replies.  A latency counts from when its request was due."""
         await self._connect()
-        began, sent = time.monotonic(), 0
+        began = time.monotonic()
+        sent = 0
         while (elapsed := time.monotonic() - began) < seconds:
             self.backlog.extend(began + number / rate for number in range(sent, int(elapsed * rate)))
             sent = int(elapsed * rate)
@@ -108,7 +113,9 @@ class Load:
 
 async def versions_seen(ports: Sequence[int], clients: int, seconds: float) -> list[int]:
     """Let clients read random keys and write them back with the context.  Return how many siblings each read saw."""
-    seen, random, until = list[int](), Random(), time.monotonic() + seconds
+    seen = list[int]()
+    random = Random()
+    until = time.monotonic() + seconds
 
     async def shop(port: int) -> None:
         client = Client(await asyncio.open_connection("127.0.0.1", port))

@@ -61,7 +61,8 @@ def _lines(found: Mapping[str, Measured], *rivals: str) -> dict[str, Line]:
 
 def one_node(folder: Path, rounds: int, seconds: float, note: Note) -> Iterator[str]:
     """Yield the table of one node with N=1, beside miniredis with its append-only file."""
-    port, requests = free_port(), int(30_000 * seconds)
+    port = free_port()
+    requests = int(30_000 * seconds)
     command = mini_redis_command("--port", str(port), "--dir", str(folder), "--appendonly", "yes", "--save", "")
     with running("miniredis", command, folder, port) as redis, Cluster(folder / "one", 1, ["--n-val", "1"]) as cluster:
         servers = {MINI: ([cluster.ports["n1"].resp], [cluster.children["n1"]]), "miniredis": ([port], [redis])}
@@ -71,7 +72,8 @@ def one_node(folder: Path, rounds: int, seconds: float, note: Note) -> Iterator[
 
 
 def _start_floor(stack: ExitStack, folder: Path, kind: str) -> Servers:
-    ports, children = distinct_ports(2 * NODES), []
+    ports = distinct_ports(2 * NODES)
+    children = []
     for index in range(NODES):
         arguments = map(str, (kind, index, folder / f"{kind}-{index}", ports[index], *ports[NODES:]))
         children.append(Child("floor", our_program("lab.bench.kv.floor", *arguments), folder / "floor.log"))
@@ -113,7 +115,8 @@ def _with_a_frozen_node(cluster: Cluster, ports: list[int], seconds: float) -> l
     The fifth node gets SIGSTOP after a tenth of the time.  Afterwards it is resumed, and receives its hints.
     """
     rate = 0.8 * _flat_out((ports, cluster.children.values()), 250, seconds).per_second
-    load, frozen = Load(ports[:-1], 500), cluster.children[f"n{NODES}"]
+    load = Load(ports[:-1], 500)
+    frozen = cluster.children[f"n{NODES}"]
 
     async def freeze_under_load() -> None:
         asyncio.get_running_loop().call_later(seconds / 2, frozen.pause)
@@ -131,7 +134,8 @@ def _with_a_frozen_node(cluster: Cluster, ports: list[int], seconds: float) -> l
 
 def _tail_lines(tails: list[list[float]]) -> list[str]:
     """Return the percentiles of each round's sorted latencies, and how many requests have failed."""
-    failed, total = sum(tail.count(inf) for tail in tails), sum(map(len, tails))
+    failed = sum(tail.count(inf) for tail in tails)
+    total = sum(map(len, tails))
     found: dict[str, Line] = {}
     for part in (0.5, 0.99, 0.999):
         times = [1000 * tail[int(part * len(tail))] for tail in tails]

@@ -81,7 +81,8 @@ async def _crowd(outcome: Outcome, balancer: Child, port: int, admin: int, new_b
             outcome.visits += 1
 
     # Each idle connection has served one request.
-    outcome.start_mb, waiting = peak_mb(balancer), []
+    outcome.start_mb = peak_mb(balancer)
+    waiting = []
     for _ in range(outcome.idle):
         waiting.append(await asyncio.open_connection("127.0.0.1", port))
         await expect(waiting[-1], GET, "hello")

@@ -22,7 +22,8 @@ class Side(asyncio.Protocol):
     """One connection, which writes what it reads to the other one."""
 
     def __init__(self, parser: Any, other: Side | None = None) -> None:
-        self.other, self.early = other, b""
+        self.other = other
+        self.early = b""
         self.fields: list[tuple[bytes, bytes]] = []
         self.on_message_complete = self.fields.clear
         self.parser = parser and parser(self)
@@ -48,7 +49,9 @@ class Side(asyncio.Protocol):
 
 async def serve(mode: str, certificate: str, port: str, *backend_ports: str) -> None:
     """Relay forever."""
-    loop, backends, context = asyncio.get_running_loop(), cycle(map(int, backend_ports)), None
+    loop = asyncio.get_running_loop()
+    backends = cycle(map(int, backend_ports))
+    context = None
     if certificate != "-":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate)

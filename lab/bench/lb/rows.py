@@ -191,7 +191,8 @@ async def latencies(port: int, connections: int, seconds: int) -> list[float]:
 def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterator[str]:
     """Measure the `wanted` rows, and yield the lines of the report.  Raises ChildError and PeerMissing."""
     with tempfile.TemporaryDirectory(prefix="mini-lb-") as name:
-        folder, backends = Path(name), distinct_ports(4)
+        folder = Path(name)
+        backends = distinct_ports(4)
         _write_files(folder)
         self_signed(folder, "localhost")
         origin = ORIGIN.format(listen=" ".join(f"listen 127.0.0.1:{port};" for port in backends))
@@ -228,7 +229,8 @@ def _write_files(folder: Path) -> None:
 
 def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> Line:
     """Start the proxies for one row, measure them, and return the line of the table."""
-    load, options = h2load if row.http2 else wrk, [each.replace("{folder}", str(folder)) for each in row.options]
+    load = h2load if row.http2 else wrk
+    options = [each.replace("{folder}", str(folder)) for each in row.options]
 
     def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
         url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
@@ -248,7 +250,8 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
 
 def _with_a_slow_backend(folder: Path, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> list[str]:
     """Measure each algorithm in a new balancer for each round, and return the table."""
-    slow, title = free_port(), "a slow backend"
+    slow = free_port()
+    title = "a slow backend"
     algorithms = ("round_robin", "least_connections", "least_response_time", "two_choices", "peak_ewma")
 
     def measure(algorithm: str, row: Row) -> dict[str, float]:

@@ -115,7 +115,8 @@ def measure_idle(size: Size) -> dict[str, float]:
 def measure_backlog(limit: int, body_bytes: int) -> dict[str, float]:
     """Fill a new cluster up to `limit`, and restart a follower.  Raises ChildError if it lacks a confirmed message."""
     with ours("--cluster-backlog-limit", str(limit)) as nodes:
-        leader, follower = nodes[0], nodes[-1]
+        leader = nodes[0]
+        follower = nodes[-1]
         first_term = last_term_led(leader)
         with Preparing(leader.port) as client:
             client.queue("q0", durable=True, arguments=QUORUM)
@@ -150,7 +151,8 @@ def run(size: Size, names: Sequence[str], note: Note = lambda _: None) -> list[s
         title: compared(measured, "rates", REAL.name) | medians(measured, "cpu_us", "µs") | judged(measured, *AIMS)
         for title, measured in found.items()
     }
-    idle, backlogs = {}, {}
+    idle = {}
+    backlogs = {}
     if MINI in clusters:
         # Each of these measurements starts a cluster of its own, so `collect` gets no running server.
         idling = collect(size.rounds, {"idle queues": size}, {MINI: None}, lambda _, row: measure_idle(row), note)

@@ -29,7 +29,9 @@ from serving.open_files import allow_many_files
 HEAD = Struct(">BHI")
 DELIVER = Struct(">BHIHH")
 TAG = Struct(">QB")
-PUBLISH, ACK, DURABLE = b"\x00\x3c\x00\x28", b"\x00\x3c\x00\x50", b"\x10\x00\x02"
+PUBLISH = b"\x00\x3c\x00\x28"
+ACK = b"\x00\x3c\x00\x50"
+DURABLE = b"\x10\x00\x02"
 
 
 class Queue:
@@ -60,7 +62,9 @@ class Consumer:
     """A consumer of a queue, and how many more deliveries it may get without an ack."""
 
     def __init__(self, client: Client, tag: str, queue: Queue, room: int) -> None:
-        self.client, self.queue, self.room = client, queue, room
+        self.client = client
+        self.queue = queue
+        self.room = room
         self.tag = bytes([len(tag)]) + tag.encode()
         self.counts = room < sys.maxsize
 
@@ -91,7 +95,8 @@ class Floor:
 
     def route(self, payload: bytes) -> tuple[bytes, list[Queue]]:
         reader = Octets(payload[6:])
-        exchange, key = reader.value("s"), reader.value("s")
+        exchange = reader.value("s")
+        key = reader.value("s")
         found = [queue for name, pattern, queue in self.bindings if name == exchange and pattern.fullmatch(key)]
         queues = list(dict.fromkeys(found)) if exchange else [self.queues[key]]
         self.routes[payload] = payload[6:-1], queues
@@ -104,7 +109,8 @@ class Floor:
             self.pieces.clear()
         if self.unsure and not self.syncing:
             self.syncing = True
-            waiting, self.unsure = self.unsure, {}
+            waiting = self.unsure
+            self.unsure = {}
             done = asyncio.get_running_loop().run_in_executor(None, os.fsync, self.log)
             done.add_done_callback(lambda _: self.synced(waiting))
         for client in self.to_flush:
@@ -142,10 +148,15 @@ class Client(asyncio.Protocol):
         if data.startswith(b"AMQP"):
             self.transport.write(frame(1, 0, method("connection.start", 0, 9, {}, "PLAIN", "en_US")))
             return
+
         # Handle every whole frame.  A publish waits until its content is there too.
         data = self.rest + data
-        at, size, routes, floor = 0, len(data), self.floor.routes, self.floor
-        on_disk, before = False, self.published
+        at = 0
+        size = len(data)
+        routes = self.floor.routes
+        floor = self.floor
+        on_disk = False
+        before = self.published
         while size - at >= 8:
             end = at + HEAD.unpack_from(data, at)[2] + 8
             if end > size:
@@ -171,6 +182,7 @@ class Client(asyncio.Protocol):
                 self.other(data[at + 7 : end - 1], data[at + 2])
             at = end
         self.rest = data[at:]
+
         # Confirm all publishes together: after the next fsync if one went to the log, and otherwise now.
         if self.confirms and self.published > before:
             if on_disk or self in floor.unsure:
@@ -195,6 +207,7 @@ class Client(asyncio.Protocol):
         """Handle every method except publish and ack."""
         reader = Octets(payload)
         name = NAMES[reader.number("H"), reader.number("H")]
+
         # The usual reply is the method's "-ok" without arguments.  The handshake needs more.
         floor = self.floor
         reply: tuple[str, *tuple[str | int, ...]] = (f"{name}-ok",)
@@ -224,7 +237,8 @@ class Client(asyncio.Protocol):
             self.prefetch = reader.number("H")
         elif name == "basic.consume":
             reader.number("H")
-            queue, tag = reader.value("s"), reader.value("s")
+            queue = reader.value("s")
+            tag = reader.value("s")
             room = sys.maxsize if reader.number("B") & 2 or not self.prefetch else self.prefetch
             consumer = Consumer(self, tag, floor.queues[queue], room)
             self.consumers.append(consumer)

@@ -61,10 +61,13 @@ def through_pika(port: int, queue: str, seconds: float) -> Measured:
     except ImportError:
         raise PeerMissing("this row needs the Python package pika") from None
     with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port)) as connection:
-        channel, persistent = connection.channel(), pika.BasicProperties(delivery_mode=2)
+        channel = connection.channel()
+        persistent = pika.BasicProperties(delivery_mode=2)
         channel.confirm_delivery()
         channel.basic_qos(prefetch_count=100)
-        began, cpu_s, count = time.perf_counter(), time.process_time(), 0
+        began = time.perf_counter()
+        cpu_s = time.process_time()
+        count = 0
         while not count or time.perf_counter() - began < seconds:
             channel.basic_publish("", queue, bytes(1000), persistent)
             count += 1
@@ -126,9 +129,12 @@ class Preparing:
         """
         self._ask("confirm.select", False, reply="confirm.select-ok")
         message = frame(1, 1, method("basic.publish", 0, "", queue, False, False)) + content(bytes(body_bytes), {})
-        count, confirmed, longest_s = max(1, BATCH_BYTES // len(message)), 0, 0.0
+        count = max(1, BATCH_BYTES // len(message))
+        confirmed = 0
+        longest_s = 0.0
         while True:
-            since, last = time.perf_counter(), confirmed + count
+            since = time.perf_counter()
+            last = confirmed + count
             self.socket.sendall(message * count)
             while confirmed < last:
                 first, *_ = self._expect("basic.ack", "connection.blocked")

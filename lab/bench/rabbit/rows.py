@@ -172,7 +172,9 @@ def run(
 ) -> Results:
     """Measure everything.  Raises PeerMissing without a C compiler."""
     binary()
-    rows, contestants, results = tuple(rows), tuple(contestants), Results(size)
+    rows = tuple(rows)
+    contestants = tuple(contestants)
+    results = Results(size)
     loads = [row for row in rows if row.kind not in ("start", "restart")]
     if loads:
         measure_loads(results, loads, contestants, note)
@@ -322,7 +324,9 @@ def start_seconds(broker: Broker, messages: int) -> float:
 
 def lines(results: Results) -> list[str]:
     """Return the whole report."""
-    size, rates, others = results.size, {}, dict[str, Line]()
+    size = results.size
+    rates = {}
+    others = dict[str, Line]()
     for row in ROWS:
         measured = of_row(results.figures, NAMES, row.key)
         if row.kind == "latency":

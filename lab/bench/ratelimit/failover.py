@@ -31,7 +31,9 @@ from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
 LIMIT = Limit(10_000_000, 3_600_000, algorithm="fixed_window", aligned=False)
 ASKS = [Ask(LIMIT, "everybody")]
 CALLERS = 64
-WARM_S, SPLIT_S, BEHIND_S = 0.5, 1.0, 1.0
+WARM_S = 0.5
+SPLIT_S = 1.0
+BEHIND_S = 1.0
 DEADLINE_S = 20.0
 
 
@@ -87,7 +89,8 @@ async def failover(failure: Failure, master: Peer, replica: Peer, relay: Relay) 
     await admin.call("REPLICAOF", "127.0.0.1", relay.port)
     await until(lambda: replicates(admin))
     relay.delay_s = failure.delay_ms / 1000
-    crowd, began = Crowd(master.port), now()
+    crowd = Crowd(master.port)
+    began = now()
     await asyncio.sleep(WARM_S)
     if failure.behind_s:
         relay.hold()
@@ -136,7 +139,8 @@ def run(trials: int, note: Note) -> list[str]:
     measured = collect(trials, rows, {"redis": trial}, lambda once, failure: asyncio.run(once(failure)), note)
     found: dict[str, Line] = {}
     for name in rows:
-        lost, rates = measured[name]["redis"].of("lost"), measured[name]["redis"].of("rates")
+        lost = measured[name]["redis"].of("lost")
+        rates = measured[name]["redis"].of("rates")
         found[name] = {"hits/s": median(rates), "lost, median": round(median(lost)), "lost, most": max(lost)}
         found[name]["median as ms of traffic"] = round(1000 * median(lost) / median(rates))
     method = f"{trials} interleaved rounds, each failure with two new redis-servers and {CALLERS} callers."

@@ -328,7 +328,8 @@ def lines(results: Results) -> list[str]:
 
 def in_process(results: Results, section: str, aim: float) -> list[str]:
     """Return the table of one section.  `aim` is a multiple of the fastest other library that has the algorithm."""
-    found, many = {}, section == "many keys"
+    found = {}
+    many = section == "many keys"
     for algorithm in ALGORITHMS:
         measured = _with_fastest(results, section, algorithm)
         most = BYTES_MAX.get(algorithm, BYTES_MAX_ELSE)
@@ -344,7 +345,8 @@ def in_process(results: Results, section: str, aim: float) -> list[str]:
 
 def over_redis(results: Results, server: str) -> list[str]:
     """Return the table of one server.  A line compares one algorithm, with one kind of caller, in all libraries."""
-    aims, found = {"blocking": 1, "one at a time": 1, "64 callers": 6, "batches of 64": None}, {}
+    aims = {"blocking": 1, "one at a time": 1, "64 callers": 6, "batches of 64": None}
+    found = {}
     for (kind, aim), algorithm in product(aims.items(), IN_REDIS):
         measured = _with_fastest(results, f"{server}, {kind}", algorithm)
         line = compared(measured, "rates", "fastest") | {"fastest": None}
@@ -375,9 +377,11 @@ def middleware(results: Results) -> list[str]:
     """Return the table of the time that the two ASGI middlewares add to a request."""
     found = dict[str, Line]()
     for section, name, case in results.rates:
-        rate, bare = results.rate(section, name, case), results.rate(section, "bare", "")
+        rate = results.rate(section, name, case)
+        bare = results.rate(section, "bare", "")
         if name == MINI and rate and bare:
-            added, aims = 1e6 / rate - 1e6 / bare, [Aim("added_us", MIDDLEWARE_MAX_US)] * (section == "middleware")
+            added = 1e6 / rate - 1e6 / bare
+            aims = [Aim("added_us", MIDDLEWARE_MAX_US)] * (section == "middleware")
             found[f"{section}, {case}"] = {"bare application": 1e6 / bare, "added": added}
             found[f"{section}, {case}"] |= judged({MINI: Samples(added_us=[added])}, *aims)
     return table("Microseconds for an ASGI request. A round has five runs, and the fastest counts.", found)

@@ -25,7 +25,8 @@ Row = tuple[str, int]
 @contextmanager
 def cluster_of(start: Start, masters: int) -> Iterator[list[Peer]]:
     with ExitStack() as running:
-        peers, ports = [], []
+        peers = []
+        ports = []
         for _ in range(masters):
             bus = free_port()
             directives = ("--cluster-enabled", "yes", "--cluster-announce-ip", HOST, "--cluster-port", str(bus))

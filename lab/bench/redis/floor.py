@@ -31,7 +31,10 @@ TABLE_ROWS_MIN = 2
 BULK_LENGTH_MAX = 512 * 1024 * 1024
 ARGUMENTS_MAX = 1024 * 1024
 
-OK, PONG, NULL, EMPTY = b"+OK\r\n", b"+PONG\r\n", b"$-1\r\n", b"*0\r\n"
+OK = b"+OK\r\n"
+PONG = b"+PONG\r\n"
+NULL = b"$-1\r\n"
+EMPTY = b"*0\r\n"
 WRONGTYPE = b"-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"
 
 Row = Sequence[bytes]
@@ -87,7 +90,8 @@ class Reader:
                 return requests
             requests.append(request)
             tokens = rest[size:].split(b"\r\n")
-            start, whole = 0, len(tokens) - 1
+            start = 0
+            whole = len(tokens) - 1
         if tokens[-1] or start < whole:
             self._keep(b"\r\n".join(tokens[start:]), missing=1)
         return requests
@@ -109,7 +113,8 @@ class Reader:
                 raise ProtocolError(f"expected '$', got '{token[:1].decode('latin-1')}'")
             if not token[1:].isdigit() or int(token[1:]) > BULK_LENGTH_MAX:
                 raise ProtocolError("invalid bulk length")
-            start, end = line_end + 2, line_end + 2 + int(token[1:])
+            start = line_end + 2
+            end = line_end + 2 + int(token[1:])
             if len(data) < end + 2:
                 return self._keep(data, missing=end + 2 - len(data))
             arguments.append(data[start:end])
@@ -117,7 +122,8 @@ class Reader:
         return arguments, position
 
     def _keep(self, data: bytes, missing: int) -> tuple[None, int]:
-        self._pieces, self._missing = [data], missing
+        self._pieces = [data]
+        self._missing = missing
         return None, 0
 
 
@@ -288,7 +294,8 @@ class Connection(asyncio.Protocol):
             self._transport.write(b"-ERR Protocol error: %b\r\n" % str(error).encode())
             self._transport.close()
             return
-        handlers, execute = self._store.handlers, self._store.execute
+        handlers = self._store.handlers
+        execute = self._store.execute
         replies = []
         for request in requests:
             try:

@@ -26,7 +26,8 @@ from lab.processes.peer import Peer
 
 REAL = "redis-server"
 DEADLINE_S = 300
-MEMBERS, BATCH = 300_000, 1000
+MEMBERS = 300_000
+BATCH = 1000
 NODE_MODULES = Path(__file__).parents[3] / "tests/java/redis/node_modules"  # `make test-redis-node` fills it
 PUSH_NUMBERS = """
 local numbers = {}
@@ -71,7 +72,8 @@ def moving_window(client: Redis, port: int, count: int, cost: int) -> Work:
     """Prepare hits that are all allowed.  The script pushes the time of a hit once for each unit of its `cost`."""
     limits = import_module("limits")
     storage = limits.storage.RedisStorage("redis://", connection_pool=client.connection_pool)
-    limiter, limit = limits.strategies.MovingWindowRateLimiter(storage), limits.RateLimitItemPerHour(count * cost)
+    limiter = limits.strategies.MovingWindowRateLimiter(storage)
+    limit = limits.RateLimitItemPerHour(count * cost)
 
     def work() -> None:
         if not all(limiter.hit(limit, "user", cost=cost) for _ in range(count)):

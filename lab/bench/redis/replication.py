@@ -45,7 +45,8 @@ def cpu_s(client: Redis) -> float:
 
 def longest_wait_until_copied(master: Redis, replica: Redis) -> float:
     """Ask both servers in turn until the replica has its copy.  Return the longest wait for a reply, in seconds."""
-    longest, deadline = 0.0, time.monotonic() + BENCHMARK_DEADLINE_S
+    longest = 0.0
+    deadline = time.monotonic() + BENCHMARK_DEADLINE_S
     while time.monotonic() < deadline:
         for server in (master, replica):
             began = time.monotonic()

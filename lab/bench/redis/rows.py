@@ -249,7 +249,8 @@ def measure_loads(results: Results, contestants: tuple[Contestant, ...], size: S
 def load_once(load: Load, contestant: Contestant, requests: str, keys: int) -> None:
     """Pipe the file `requests` into a new server, and add the figures to `load`."""
     with contestant.started((*OFF, *ALLKEYS_LRU)) as peer, Path(requests).open("rb") as source:
-        command, since = [redis.tool("redis-cli"), "-p", str(peer.port), "--pipe"], time.perf_counter()
+        command = [redis.tool("redis-cli"), "-p", str(peer.port), "--pipe"]
+        since = time.perf_counter()
         finished = subprocess.run(command, stdin=source, capture_output=True, text=True, timeout=BENCHMARK_DEADLINE_S)
         seconds = time.perf_counter() - since
         if f"errors: 0, replies: {keys}" not in finished.stdout:

@@ -222,7 +222,8 @@ def members(n: int, meter: Meter) -> None:
     with measured(meter, partitions=100) as [client]:
         for epoch in (0, -1):  # join, and leave
             for number in range(n):
-                heartbeat.member_id, heartbeat.member_epoch = f"m{number}", epoch
+                heartbeat.member_id = f"m{number}"
+                heartbeat.member_epoch = epoch
                 client.succeed(heartbeat)
 
 

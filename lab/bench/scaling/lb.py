@@ -161,7 +161,8 @@ def matching(n: int, meter: Meter) -> None:
             client.call("GET", f"/api/{n - 1}/{number}")
 
 
-BY_PATH, BY_HOST = 'path = "/api/{0}/**"', 'host = "site{0}.example"'
+BY_PATH = 'path = "/api/{0}/**"'
+BY_HOST = 'host = "site{0}.example"'
 DIMENSIONS = (
     Dimension("parts", "a body of n chunks", 200_000, parts),
     Dimension("value", "a body of n MB in each direction", 10, value),

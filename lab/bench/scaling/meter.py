@@ -48,7 +48,8 @@ class Meter:
     @contextmanager
     def __call__(self, server: Process, probe: Probe | None = None) -> Iterator[None]:
         """Measure the block.  If it restarts the server, the new process is measured from its start; give no probe then."""
-        pid, done = server.pid, Event()
+        pid = server.pid
+        done = Event()
         cpu, resident, peak = (cpu_seconds(server), resident_mb(server), peak_mb(server)) if pid else (0, 0, 0)
         with ThreadPoolExecutor(1) as thread:
             # A fixture asks its launcher for the pid, which only one thread may do.
@@ -67,7 +68,8 @@ class Meter:
 
     def _keep_probing(self, server: Process, probe: Probe, done: Event) -> None:
         while True:
-            began, cpu = time.perf_counter(), cpu_seconds(server)
+            began = time.perf_counter()
+            cpu = cpu_seconds(server)
             probe()
             self.busy_ms = max(self.busy_ms or 0, 1000 * (cpu_seconds(server) - cpu))
             self.wait_ms = max(self.wait_ms or 0, 1000 * (time.perf_counter() - began))

@@ -112,7 +112,8 @@ def clients(command: str, ready: str, then: Requests) -> Job:
 
     def run(n: int, meter: Meter) -> None:
         with started(n) as (server, connect), meter(server, connect().ask):
-            other, many = connect(), [connect() for _ in range(n)]
+            other = connect()
+            many = [connect() for _ in range(n)]
             for client in many:
                 client.socket.sendall(encode(command))
             other.wait_for(ready.replace("#", str(n)))
@@ -140,7 +141,8 @@ def replica(*given: Requests, then: Requests) -> Job:
     def run(n: int, meter: Meter) -> None:
         requests = then(n)
         with started(n, *given) as (master, to_master), started(n) as (server, connect):
-            client, other = connect(), connect()
+            client = connect()
+            other = connect()
             with meter(server, lambda: other.ask("ROLE")):
                 client.ask(f"REPLICAOF {master.host} {master.port}")
                 client.wait_for("master_link_status:up")
@@ -168,8 +170,12 @@ def beside(data: Requests, *lines: str) -> Job:
     return job(each(*lines, times=1000), given=[data])
 
 
-KEYS, LIST, SET = wide("MSET", "# v"), wide("RPUSH k", "#"), wide("SADD k", "m#")
-HASH, SORTED_SET, STREAM = wide("HSET k", "f# v"), wide("ZADD k", "# m#"), each("XADD k 1-# f v")
+KEYS = wide("MSET", "# v")
+LIST = wide("RPUSH k", "#")
+SET = wide("SADD k", "m#")
+HASH = wide("HSET k", "f# v")
+SORTED_SET = wide("ZADD k", "# m#")
+STREAM = each("XADD k 1-# f v")
 LONG_REQUEST = wide("RPUSH k", VALUE, requests=1)
 GROUP = once("XGROUP CREATE k g 0")
 

@@ -51,12 +51,14 @@ def line(dimension: Dimension, small: Meter, large: Meter) -> Line:
 def run(chosen: Mapping[str, Sequence[Dimension]], note: Note) -> tuple[list[str], list[str]]:
     """Measure the dimensions of each server.  Return the report, and the faults of the jobs that have failed."""
     allow_many_files()
-    tables, faults = [], []
+    tables = []
+    faults = []
     for server, dimensions in chosen.items():
         lines: dict[str, Line] = {}
         for number, dimension in enumerate(dimensions, 1):
             note(f"{server} {number}/{len(dimensions)}: {dimension.key}")
-            small, large = Meter(), Meter()
+            small = Meter()
+            large = Meter()
             try:
                 dimension.run(dimension.n, small)
                 dimension.run(10 * dimension.n, large)

@@ -70,7 +70,8 @@ def _of_content(visit: Visit, note: Note) -> Iterator[str]:
 
 
 def _of_age(visit: Visit, note: Note, tiers: int, is_troubled: bool, drift: float) -> Iterator[str]:
-    kind, age = note.page.kind, (visit.began - note.made_at) * (1 - drift)
+    kind = note.page.kind
+    age = (visit.began - note.made_at) * (1 - drift)
     if age <= 0:
         return
     staleness = max(kind.while_revalidating, kind.if_error * is_troubled, 4 * (visit.habit == "frugal"))

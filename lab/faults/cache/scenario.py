@@ -68,9 +68,15 @@ class Run:
     """One run of the scenario."""
 
     def __init__(self, stage: Stage, plan: Plan, site: Site, random: Random, note: Note) -> None:
-        self._stage, self._plan, self._site, self._random, self._note = stage, plan, site, random, note
-        self._now, self._pages = site.now, list(site.pages.values())
-        self._history, self._host = checker.History(moves=[(0, "shop1")]), "shop1"
+        self._stage = stage
+        self._plan = plan
+        self._site = site
+        self._random = random
+        self._note = note
+        self._now = site.now
+        self._pages = list(site.pages.values())
+        self._history = checker.History(moves=[(0, "shop1")])
+        self._host = "shop1"
         self._history.drift = DRIFT_MAX * (plan.clocks == "drift")
         self._tags: dict[str, str] = {}
         self._visiting: list[asyncio.Task[clients.Visit]] = []
@@ -99,7 +105,8 @@ class Run:
     async def _load(self, random: Random) -> None:
         """Send visitors, often several at once to one page."""
         while True:
-            page, count = random.choice(self._pages), random.choice((1, 1, 2, 5))
+            page = random.choice(self._pages)
+            count = random.choice((1, 1, 2, 5))
             for _ in range(count):
                 await asyncio.sleep(random.choice((0, 0.01, 0.1)))
                 self._visiting.append(asyncio.create_task(self._visit(page, random.choice(self._plan.habits))))
@@ -107,7 +114,8 @@ class Run:
 
     async def _visit(self, page: Page, habit: str = "plain", login: dict[str, str] | None = None) -> clients.Visit:
         """Play one visit, and return it.  The fields of `login` replace the credentials that are drawn."""
-        history, random = self._history, fork(self._random)
+        history = self._history
+        random = fork(self._random)
         sent = clients.fields_of(random, len(history.visits), habit)
         if habit == "validates" and page.path in self._tags:
             sent["if-none-match"] = self._tags[page.path]
@@ -155,7 +163,8 @@ class Run:
 
     async def _poll(self, login: dict[str, str]) -> None:
         """Send three long polls to a new page.  The first visitor leaves, so it must take no message."""
-        page, polls = self._new_page(POLL, 30), []
+        page = self._new_page(POLL, 30)
+        polls = []
         self._note(
             f"three visitors {'with' if login else 'without'} a cookie begin a long poll, and the first one leaves"
         )
@@ -173,7 +182,9 @@ class Run:
     # Faults and operations
 
     async def _fault(self, fault: str) -> None:
-        stage, cache, seconds = self._stage, self._random.choice(self._plan.caches), self._random.uniform(2, 5)
+        stage = self._stage
+        cache = self._random.choice(self._plan.caches)
+        seconds = self._random.uniform(2, 5)
         if fault.startswith("kill"):
             victim = SITE if fault == "kill site" else cache
             pages_last = self._plan.size is None and self._plan.clocks not in ("offset", "night")

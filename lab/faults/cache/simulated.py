@@ -29,7 +29,8 @@ class SimulatedStage(Stage):
 
     def __init__(self, world: World, plan: Plan, site: Site) -> None:
         super().__init__(world)
-        self._plan, self._host = plan, "shop1"
+        self._plan = plan
+        self._host = "shop1"
         self.servers: dict[str, Server] = {}
         self._clocks = WrongClocks(world, plan.clocks, lambda: [*plan.caches, SITE], seconds=(2, 4))
         site.now = lambda: world.loop.now + self._clocks.skipped_ms / 1000
@@ -39,7 +40,8 @@ class SimulatedStage(Stage):
 
     def _lb_toml(self, name: str) -> str:
         """Return the configuration of one cache.  The first one has a route, which chooses the site's host."""
-        row, size = [*self._plan.caches, SITE], self._plan.size
+        row = [*self._plan.caches, SITE]
+        size = self._plan.size
         keys = [] if size is None else [f"size = {size}", f"max_object = {size // 2}"]
         cache = "{" + ", ".join(keys + ["guess_lifetimes = true"] * self._plan.guesses) + "}"
         route = f'routes = [{{ path = "/**", pool = "next", backend_host = "{self._host}" }}]' * (name == row[0])
@@ -93,7 +95,8 @@ def check_memory(store: Store, is_idle: bool) -> None:
 
 def draw_shape(world: World) -> Plan:
     """Return the plan of one seed.  It has few kinds of pages and habits, so that they meet often."""
-    random, tiers = world.random("plan"), world.draw("nodes", (1, 1, 2, 2, 3))
+    random = world.random("plan")
+    tiers = world.draw("nodes", (1, 1, 2, 2, 3))
     is_tuned = world.draw("settings", ("defaults", "tuned")) == "tuned"
     guesses = world.draw("lifetimes", ("named", "guessed")) == "guessed"
     kinds = [
@@ -116,6 +119,7 @@ def draw_shape(world: World) -> Plan:
 async def cache_run(world: World, plan: Plan) -> None:
     """Play one seed.  Raises Violated if a promise was broken."""
     world.note(f"plan {plan}")
+
     # The network stays quick, since the checker accepts a failure only where the nemesis has caused one.
     drawn = world.network.options
     world.network.options = replace(

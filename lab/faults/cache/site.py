@@ -94,7 +94,8 @@ class Site:
     """The pages and their versions, which outlive a kill.  `fault` is "slow", "errors", "break_off" or ""."""
 
     def __init__(self, pages: dict[str, Page], random: Random) -> None:
-        self.pages, self._random = pages, random
+        self.pages = pages
+        self._random = random
         self.versions: Counter[tuple[str, str]] = Counter()  # by host and path
         self.notes: list[Note] = []
         self.fault = ""
@@ -114,7 +115,9 @@ class Site:
 
     async def _answer(self, line: list[str], asked: dict[str, str], writer: asyncio.StreamWriter, wall_ms: int) -> bool:
         """Answer one request, and return whether the connection stays open."""
-        page, host, now = self.pages[line[1]], asked["host"], self.now
+        page = self.pages[line[1]]
+        host = asked["host"]
+        now = self.now
         fault = self.fault if self._random.random() < 0.7 else ""
         if fault == "errors":
             self.failed_at.append(now())

@@ -25,7 +25,9 @@ class RealStage(RealNodes[str]):
     def __init__(self, stack: ExitStack, folder: Path, plan: Plan) -> None:
         super().__init__({})
         http, self._admin, redis, *ports = distinct_ports(3 + len(plan.backends))
-        self.http, self.registry_nodes, url = ("127.0.0.1", http), [REGISTRY], f"redis://127.0.0.1:{redis}"
+        self.http = ("127.0.0.1", http)
+        self.registry_nodes = [REGISTRY]
+        url = f"redis://127.0.0.1:{redis}"
         self._ports = dict(zip(plan.backends, ports, strict=True))
         self.addresses: Mapping[str, str] = {name: f"127.0.0.1:{port}" for name, port in self._ports.items()}
 

@@ -111,7 +111,10 @@ class Run:
         self, stage: Stage, plan: Plan, random: Random, note: Note, rounds: Iterable[int] | None = None
     ) -> None:
         self._numbers = range(plan.rounds) if rounds is None else rounds
-        self._stage, self._plan, self._random, self._note = stage, plan, random, note
+        self._stage = stage
+        self._plan = plan
+        self._random = random
+        self._note = note
         self._now = asyncio.get_running_loop().time
         self._listed: set[str] = set()  # the backends in the pool
         self._protected: dict[str, str] = {}  # the backends that must stay in it, each with the reason
@@ -136,7 +139,8 @@ class Run:
     async def _rounds(self) -> None:
         for number in self._numbers:
             await asyncio.sleep(self._random.uniform(0.2, 2.0))
-            kind, victim = self._random.choice(self._plan.faults), self._random.choice(self._plan.backends)
+            kind = self._random.choice(self._plan.faults)
+            victim = self._random.choice(self._plan.backends)
             self._note(f"round {number + 1} of {self._plan.rounds}: {kind}")
             self.report.happened[kind] += 1
             await self._round(kind, victim)
@@ -144,7 +148,9 @@ class Run:
             timeline.reaction("all backends are in the pool again")
 
     async def _round(self, kind: str, victim: str) -> None:
-        act, lease_s, first_node = self._stage.act, self._plan.lease_s, self._stage.registry_nodes[0]
+        act = self._stage.act
+        lease_s = self._plan.lease_s
+        first_node = self._stage.registry_nodes[0]
         if kind in OUTAGES:
             await self._outage(kind, victim)
         elif kind == "kill backend":
@@ -186,6 +192,7 @@ class Run:
         back_at = self._now()
         await asyncio.sleep(returning_at + 2 * self._plan.lease_s * (1 - self._plan.drift) - LOOK_S - back_at)
         del self._protected[victim]
+
         # The nodes of a key-value store return one by one, so it may fail a few more times.
         await self._removed_and_restarted(victim, 2 * self._plan.lease_s + 10 * bool(self._plan.kv_nodes), back_at)
 
@@ -218,7 +225,8 @@ class Run:
     async def _served_for(self, seconds: float, kind: str) -> None:
         """Let `seconds` pass, and then wait for one more request to be answered."""
         await asyncio.sleep(seconds)
-        before, deadline = self.report.answered, self._now() + NOTICE_S + self._plan.lag_s
+        before = self.report.answered
+        deadline = self._now() + NOTICE_S + self._plan.lag_s
         while self._alive and self.report.answered == before:
             if self._now() > deadline:
                 raise Violated(f"no progress during {kind}: no request is answered")

@@ -44,11 +44,14 @@ class SimulatedStage(Stage):
         self._stops: dict[str, asyncio.Event] = {}
         self.addresses: Mapping[str, str] = {name: f"{name}:8000" for name in plan.backends}
         if plan.kv_nodes:
-            self.registry_nodes, self.port = [f"kv{number}" for number in range(plan.kv_nodes)], RESP_PORT
+            self.registry_nodes = [f"kv{number}" for number in range(plan.kv_nodes)]
+            self.port = RESP_PORT
             self._url = "kv://" + ",".join(f"{node}:{self.port}" for node in self.registry_nodes)
             SimulatedCluster(world, self.registry_nodes)
         else:
-            self.registry_nodes, self.port, self._url = [STORE], PORT, f"redis://{STORE}:{PORT}"
+            self.registry_nodes = [STORE]
+            self.port = PORT
+            self._url = f"redis://{STORE}:{PORT}"
             world.start(STORE, partial(miniredis, appendfsync="everysec", more=PERSISTENCE[persistence]))
         for name in plan.backends:
             world.start(name, self._backend)
@@ -106,7 +109,9 @@ class SimulatedRun(Run):
     _stage: SimulatedStage
 
     async def _rounds(self) -> None:
-        plan, world, servers = self._plan, self._stage.world, (BALANCER, *self._stage.registry_nodes)
+        plan = self._plan
+        world = self._stage.world
+        servers = (BALANCER, *self._stage.registry_nodes)
         if plan.clocks == "sleep":  # the rounds measure times, and a backend that sleeps is rightly removed
             await super()._rounds()
             with WrongClocks(world, "sleep", lambda: servers, (0.3, 2 * plan.lease_s)).going_wrong():

@@ -70,7 +70,8 @@ class Stage(RealNodes[str]):
 
     def __init__(self, example: Example, folder: Path, edits: Sequence[Edit], cluster_nodes: int) -> None:
         super().__init__({})
-        self._folder, self.data = folder, folder / f"{example.name}-data"
+        self._folder = folder
+        self.data = folder / f"{example.name}-data"
         self.ports: dict[str, int] = {}
         self.promised: set[int] = set()
         self._answers: dict[str, Callable[[int], bool]] = {}
@@ -100,11 +101,13 @@ class Stage(RealNodes[str]):
 
     def _add(self, name: str, port: int, command: Sequence[str], answers: Callable[[int], bool]) -> None:
         self.children[name] = Child(name, command, self._folder / f"{name}.log")
-        self.ports[name], self._answers[name] = port, answers
+        self.ports[name] = port
+        self._answers[name] = answers
 
     def _add_server(self, name: str, cluster_nodes: int) -> list[int]:
         """Add the nodes of a server as `mini up` would run them without relays, and return their ports."""
-        row, word = ROWS[name], name.replace("-", "_")
+        row = ROWS[name]
+        word = name.replace("-", "_")
         processes = vars(import_module(f"lab.processes.{word}"))
         nodes = cluster_nodes if row.linked else 1
         first = {"port": self._free(nodes * row.ports_each)} | {each: self._free(nodes) for each, _ in row.further}

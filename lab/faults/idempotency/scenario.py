@@ -186,7 +186,9 @@ class Run:
     """One run."""
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.stage, self.plan, self.note = stage, plan, note
+        self.stage = stage
+        self.plan = plan
+        self.note = note
         self.report = Report()
         self.told: dict[str, list[Answer]] = {}  # final responses, in the order in which they came
         self._random = fork(random)
@@ -224,7 +226,8 @@ class Run:
             await self._nemesis(fork(self._random))
 
     async def _nemesis(self, random: Random) -> None:
-        plan, stage = self.plan, self.stage
+        plan = self.plan
+        stage = self.stage
         for turn in range(1, plan.rounds + 1):
             fault = await next_fault(random, plan.faults, plan.calm_s, self.report.faults)
             worker = None if fault in STORE_FAULTS else random.randrange(plan.workers)

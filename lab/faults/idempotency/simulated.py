@@ -32,7 +32,8 @@ from ratelimit.idempotency.store import StoreUnavailable
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Host, Software, World
 
-PORT, STORE_PORT = 80, 6379
+PORT = 80
+STORE_PORT = 6379
 UNTIL_S = 1800.0
 DRAIN_S = 60.0
 """A worker that is shut down gracefully waits up to this long for its requests, which is longer than any of them takes."""
@@ -42,7 +43,8 @@ logging.getLogger("ratelimit.idempotency").addHandler(logging.NullHandler())  # 
 class SimulatedStage(Workers):
     """Implements `lab.faults.idempotency.scenario.Stage` on simulated hosts."""
 
-    port, prefix = PORT, "worker-"
+    port = PORT
+    prefix = "worker-"
 
     def __init__(self, world: World, software: dict[int | None, Software], ledger: Ledger) -> None:
         super().__init__(world, software)
@@ -72,7 +74,8 @@ class TimedStore(RedisStore):
         try:
             return await super()._run_script(operation, name, claim, *rest)
         except StoreUnavailable as error:
-            late, due = error.sent, inf
+            late = error.sent
+            due = inf
             raise
         finally:
             if late or self._ledger.now() > due:
@@ -137,9 +140,12 @@ def draw_shape(world: World) -> scenario.Plan:
 
 async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, dice: Random) -> None:
     """Run one worker, which does not know that it is simulated.  `dice` gives all workers the same random settings."""
-    url, timeout_ms, lease_ms = f"redis://{STORE}:{STORE_PORT}", dice.choice((500, 2000)), round(plan.lease_s * 1000)
+    url = f"redis://{STORE}:{STORE_PORT}"
+    timeout_ms = dice.choice((500, 2000))
+    lease_ms = round(plan.lease_s * 1000)
     if plan.defaults:
-        link, policy = RedisLink(url, random=host.random), Policy()
+        link = RedisLink(url, random=host.random)
+        policy = Policy()
     else:
         link = RedisLink(url, timeout_ms=timeout_ms, random=host.random)
         policy = Policy(lease_ms=lease_ms, hold_ms=20 * lease_ms, takeover=plan.takeover, fail_open=plan.fail_open)
@@ -166,7 +172,8 @@ class SimulatedRun(scenario.Run):
     stage: SimulatedStage
 
     async def _disturb(self) -> None:
-        plan, world = self.plan, self.stage.world
+        plan = self.plan
+        world = self.stage.world
         workers = [name_of(each) for each in range(plan.workers)]
         victims = {"offset": workers, "offset of the store": [STORE]}.get(plan.clocks, [*workers, STORE])
         with WrongClocks(world, plan.clocks.removesuffix(" of the store"), lambda: victims).going_wrong():

@@ -29,9 +29,13 @@ if TYPE_CHECKING:
 
 ACTIONS = ("delete_records", "alter_configs", "add_partitions", "recreate_topic", "elect_preferred")
 OWN_TOPIC = "scratch"
-TIMEOUT_MS, ATTEMPTS = 500, 3
-TOPIC_RESOURCE, SET, DELETE = 2, 0, 1
-PREFERRED, UNCLEAN = 0, 1
+TIMEOUT_MS = 500
+ATTEMPTS = 3
+TOPIC_RESOURCE = 2
+SET = 0
+DELETE = 1
+PREFERRED = 0
+UNCLEAN = 1
 CONFIGS = {
     "compression.type": ("producer", "uncompressed", *CODECS[1:]),
     "segment.index.bytes": ("72", "256", "10485760"),
@@ -66,7 +70,9 @@ class Operator(Client):
         give_up: Callable[[Random], Deletion],
     ) -> None:
         super().__init__("operator", place, pace, random)
-        self.cluster, self.topics, self.give_up = cluster, topics, give_up
+        self.cluster = cluster
+        self.topics = topics
+        self.give_up = give_up
         self.replicas = len(cluster.replicas(topics[0])[0])
         self._written: list[bytes] = []  # the acknowledged records of its own topic
         self._gone: set[bytes] = set()  # those after which the topic was deleted

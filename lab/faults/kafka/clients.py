@@ -34,7 +34,8 @@ IN_FLIGHT_MAX = 5
 """Brokers remember that many batches of a producer; Kafka's clients send no more at once for that reason."""
 
 OUT_OF_RANGE = 1
-OUT_OF_ORDER_SEQUENCE, DUPLICATE_SEQUENCE = 45, 46
+OUT_OF_ORDER_SEQUENCE = 45
+DUPLICATE_SEQUENCE = 46
 MAY_BE_REPEATED = {
     2: "CORRUPT_MESSAGE", 3: "UNKNOWN_TOPIC_OR_PARTITION", 5: "LEADER_NOT_AVAILABLE", 6: "NOT_LEADER_OR_FOLLOWER",
     7: "REQUEST_TIMED_OUT", 13: "NETWORK_EXCEPTION", 14: "COORDINATOR_LOAD_IN_PROGRESS", 15: "COORDINATOR_NOT_AVAILABLE",
@@ -78,7 +79,10 @@ class Client:
     """What all clients do: find the leader, keep a connection to it, and drop connections that fail."""
 
     def __init__(self, name: str, place: Place, pace: Pace, random: Random) -> None:
-        self.name, self.place, self.pace, self.random = name, place, pace, random
+        self.name = name
+        self.place = place
+        self.pace = pace
+        self.random = random
         self.leaders: dict[int, LeaderAndIsr] = {}
         self._connections: dict[int, Connection] = {}
 
@@ -165,7 +169,8 @@ class Producer(Client):
         super().__init__(name, place, pace, random)
         self.history = history
         self.sent: Sent = history.producer(name, partition, idempotent)
-        self.partition, self.idempotent = partition, idempotent
+        self.partition = partition
+        self.idempotent = idempotent
         self.acks = wire.ALL if idempotent else pace.acks
         self.sent.ordered = self.acks == wire.ALL
         self.identity = (-1, -1)
@@ -257,7 +262,8 @@ class Producer(Client):
             return waiting.pop(0)
         if self.place.draining or len(self.window) >= limit:
             return None
-        first, count = len(self.sent.values), self.random.randint(1, self.pace.batch_records)
+        first = len(self.sent.values)
+        count = self.random.randint(1, self.pace.batch_records)
         values = [f"{self.name}:{first + each}:".encode().ljust(self.pace.record_bytes, b".") for each in range(count)]
         self.sent.values += values
         batch = Batch(first, values)
@@ -311,7 +317,8 @@ class Reading(Client):
 
     async def fetch(self, partition: int, led: LeaderAndIsr) -> bool:
         """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
-        offset, before = self.positions[partition], self.history.known_end(partition)
+        offset = self.positions[partition]
+        before = self.history.known_end(partition)
         body = wire.fetch_request(TOPIC, partition, led.epoch, offset, self.pace.fetch_wait_ms, self.pace.fetch_bytes)
         response = await self.ask(led.leader, wire.FETCH, body)
         if response is None:
@@ -403,7 +410,8 @@ class Consumer(Reading):
             self.coordinator = None
 
     async def _commit(self, partition: int, coordinator: int) -> bool:
-        commits, offset = self.commits[partition], self.positions[partition]
+        commits = self.commits[partition]
+        offset = self.positions[partition]
         body = wire.offset_commit_request(self.name, TOPIC, partition, offset)
         new = offset not in commits.uncertain
         commits.uncertain.add(offset)

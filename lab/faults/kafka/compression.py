@@ -8,7 +8,8 @@ import cramjam
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 """The position of a codec is its number in the attributes of a batch."""
 CODEC_MASK = 0x07
-XERIAL_MAGIC, XERIAL_HEADER_SIZE = b"\x82SNAPPY\0", 16
+XERIAL_MAGIC = b"\x82SNAPPY\0"
+XERIAL_HEADER_SIZE = 16
 
 
 def pack(codec: int, data: bytes) -> bytes:
@@ -28,7 +29,8 @@ def unpack(codec: int, data: bytes) -> bytes:
         return bytes(getattr(cramjam, name).decompress(data))
     if not data.startswith(XERIAL_MAGIC):
         return bytes(cramjam.snappy.decompress_raw(data))
-    plain, position = b"", XERIAL_HEADER_SIZE
+    plain = b""
+    position = XERIAL_HEADER_SIZE
     while position < len(data):  # Java's frame: blocks, each with its length in front
         end = position + 4 + int.from_bytes(data[position : position + 4], "big")
         plain += bytes(cramjam.snappy.decompress_raw(data[position + 4 : end]))

@@ -20,7 +20,8 @@ from lab.faults.kafka.scenario import TOPIC_EXISTS
 from lab.faults.kafka.simulated_cluster import NODES, Shape, SimulatedCluster
 from simulation.world import World
 
-TOPIC, PARTITION = "chaos", 0
+TOPIC = "chaos"
+PARTITION = 0
 SETTINGS = {
     "broker.heartbeat.interval.ms": 100,
     "broker.session.timeout.ms": 500,
@@ -28,7 +29,10 @@ SETTINGS = {
     "replica.lag.time.max.ms": 400,
     "leader.imbalance.check.interval.seconds": 2,
 }
-PRODUCE_MS, RESPONSE_S, STEP_S, LOOK_S = 300, 10.0, 30.0, 0.05
+PRODUCE_MS = 300
+RESPONSE_S = 10.0
+STEP_S = 30.0
+LOOK_S = 0.05
 ERRORS = {6: "NOT_LEADER_OR_FOLLOWER", 7: "REQUEST_TIMED_OUT", 19: "NOT_ENOUGH_REPLICAS"}
 
 
@@ -126,7 +130,8 @@ async def judge_course(world: World) -> None:
     cluster = course.cluster
     first = cluster.leader()
     assert first is not None
-    one, other = await course.producer("one"), await course.producer("other")
+    one = await course.producer("one")
+    other = await course.producer("other")
     await course.served(one, 0)
     await course.in_sync()
     for node in NODES:

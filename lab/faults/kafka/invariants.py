@@ -53,7 +53,8 @@ class Invariants:
             self._look_at_image(image, brokers)
 
     def _look_at_leader(self, number: int, node: Node, key: Key, partition: Partition) -> None:
-        epoch, watermark = partition.leader_epoch, partition.log.high_watermark
+        epoch = partition.leader_epoch
+        watermark = partition.log.high_watermark
         first = self._leaders.setdefault((key, epoch), number)
         if first != number:
             raise InvariantViolated(f"one leader: brokers {first} and {number} lead {partition} in the same epoch")

@@ -57,7 +57,8 @@ def _derived(log: PartitionLog) -> Iterator[Found]:
         batches = list(walk(data))
         yield from _sparse_indexes(segment, batches)
         # Follow the epochs and the producers through the segment.
-        markers, aborted = set(), set()
+        markers = set()
+        aborted = set()
         for position, batch in batches:
             if batch.base_offset >= log.log_start_offset:
                 yield "leader epoch checkpoint", log.epochs.epoch_of(batch.base_offset), batch.leader_epoch
@@ -84,7 +85,9 @@ def _derived(log: PartitionLog) -> Iterator[Found]:
 
 
 def _sparse_indexes(segment: Segment, batches: list[tuple[int, Batch]]) -> Iterator[Found]:
-    positions, times, newest = [], [], -1
+    positions = []
+    times = []
+    newest = -1
     for position, batch in batches:
         relative = batch.last_offset - segment.base_offset
         positions.append((relative, position))

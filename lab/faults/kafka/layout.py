@@ -71,7 +71,8 @@ class Layout:
         """Give `shape`, which has short timeouts, the nodes and the settings of this layout."""
         shape.nodes = tuple(range(1, self.nodes + 1))
         shape.voters, shape.spare = shape.nodes[: self.controllers], self.spare
-        shape.slowness, shape.rebuilds_indexes = self.slowness, True
+        shape.slowness = self.slowness
+        shape.rebuilds_indexes = True
         shape.clocks, shape.stops, shape.loses_disk = self.clocks, self.stops, self.loses_disk
         if self.settings == "short":
             shape.settings |= self._internal_topics(self.replicas, self.min_isr) | SEGMENTS[self.segments]

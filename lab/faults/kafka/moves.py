@@ -48,7 +48,8 @@ class Mover(Client):
 
     def __init__(self, place: Place, pace: Pace, random: Random, cluster: Cluster, topics: list[str]) -> None:
         super().__init__("mover", place, pace, random)
-        self.cluster, self.topics = cluster, topics
+        self.cluster = cluster
+        self.topics = topics
         self._may_have_one_copy = False
         self._recent: list[Key] = []
         self._targets: defaultdict[Key, list[tuple[int, ...]]] = defaultdict(list)  # all that were asked for
@@ -99,7 +100,8 @@ class Mover(Client):
 
     async def move(self) -> bool:
         topic = self.random.choice([*self.topics, *self.topics, admin.OWN_TOPIC])
-        before, moving = self.cluster.replicas(topic), self.cluster.moving()
+        before = self.cluster.replicas(topic)
+        moving = self.cluster.moving()
         count = min(len(before), self.random.choice((1, 2, 10)))
         targets = {index: self._target(topic, before[index]) for index in self.random.sample(range(len(before)), count)}
         for index, target in targets.items():
@@ -116,7 +118,8 @@ class Mover(Client):
         return bool(accepted)
 
     async def cancel(self) -> bool:
-        recent, self._recent = dict.fromkeys(self._recent), []
+        recent = dict.fromkeys(self._recent)
+        self._recent = []
         self._cancelled.update(recent)
         accepted = []
         for topic in dict.fromkeys(topic for topic, _ in recent):
@@ -124,7 +127,8 @@ class Mover(Client):
         return bool(accepted)
 
     async def throttle(self) -> bool:
-        prefix, topic = f"{self.random.choice(SIDES)}.replication.throttled", self.random.choice(self.topics)
+        prefix = f"{self.random.choice(SIDES)}.replication.throttled"
+        topic = self.random.choice(self.topics)
         listed = await admin.configure(self, admin.TOPIC_RESOURCE, topic, f"{prefix}.replicas", "*")
         return listed and await admin.configure(self, BROKER_RESOURCE, "", f"{prefix}.rate", self.random.choice(RATES))
 
@@ -156,7 +160,9 @@ class Mover(Client):
         response.raw(len(NO_TAGS) + 9 + len(topic) + 1)  # a time, no error, no message, and the one topic
         accepted = []
         for _ in targets:
-            index, error, length = response.take("i"), response.take("h"), response.take("B")
+            index = response.take("i")
+            error = response.take("h")
+            length = response.take("B")
             if length > 127:  # the length of a long message takes a second byte
                 length += 128 * (response.take("B") - 1)
             response.raw(max(0, length - 1) + len(NO_TAGS))

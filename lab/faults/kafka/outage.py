@@ -56,7 +56,8 @@ class Demand(NamedTuple):
 
 def can_work(cluster: Cluster, down: Collection[int], topic: str, index: int | None = None) -> bool:
     """Return whether a partition must take records while the nodes `down` are away.  None stands for all partitions."""
-    voters, partitions = set(cluster.voters()), cluster.replicas(topic)
+    voters = set(cluster.voters())
+    partitions = cluster.replicas(topic)
     return 2 * len(voters.difference(down)) > len(voters) and all(
         len(set(replicas).difference(down)) >= min(cluster.min_isr(topic), len(replicas))
         for replicas in (partitions if index is None else [partitions[index]])
@@ -84,6 +85,7 @@ async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Rand
     cluster.met("fault", f"outage by {way}")
     if way == "stop":
         await wait_until(f"brokers {down} to stop", lambda: not any(map(cluster.running, down)), patience_s)
+
     # Demand progress, and then end the fault.
     for _ in range(ROUNDS):
         await _progress(allowed(down), f"the outage of brokers {down} by {way}", patience_s)
@@ -107,7 +109,8 @@ def _take_down(cluster: Cluster, node: int, way: str) -> None:
 async def _progress(demands: list[Demand], fault: str, patience_s: float) -> None:
     """Wait until each demand has finished a piece of work that begins after now.  Raises Violated."""
     now = asyncio.get_running_loop().time
-    deadline, begun = now() + patience_s, [each.begun() for each in demands]
+    deadline = now() + patience_s
+    begun = [each.begun() for each in demands]
     while waiting := [each.what for each, count in zip(demands, begun, strict=True) if each.done() <= count]:
         if now() > deadline:
             raise Violated(f"no progress during {fault}: {', '.join(waiting)} waited for {patience_s:g} s")

@@ -97,7 +97,8 @@ async def min_isr_of_one(world: World) -> object:
 
 async def follower_down(world: World) -> object:
     """Run an outage of one of two brokers, with Kafka's defaults.  No invariant is checked, so only clients can tell."""
-    layout, shape = Layout(nodes=2, controllers=1, replicas=2, settings="defaults"), Shape(world.random("shape"), False)
+    layout = Layout(nodes=2, controllers=1, replicas=2, settings="defaults")
+    shape = Shape(world.random("shape"), False)
     layout.apply_to(shape)
     cluster = SimulatedCluster(world, shape)
     for node in cluster.nodes():
@@ -113,7 +114,8 @@ async def large_segments(world: World) -> object:
 
 async def stopped_in_turn(world: World) -> object:
     """Run a seed whose only events are graceful shutdowns.  Some producers use acks=1, and followers fetch little."""
-    plan, shape = drawn_plan(world.random("plan"), flushed=False), Shape(world.random("shape"), flushed=False)
+    plan = drawn_plan(world.random("plan"), flushed=False)
+    shape = Shape(world.random("shape"), flushed=False)
     shape.stops = "each in turn"
     shape.settings |= {"leader.imbalance.check.interval.seconds": 300, "replica.fetch.max.bytes": 200}
     plan = replace(
@@ -124,7 +126,8 @@ async def stopped_in_turn(world: World) -> object:
 
 async def lost_disk(world: World) -> object:
     """Run a seed whose only event is the loss of a disk."""
-    plan, shape = drawn_plan(world.random("plan"), flushed=False), Shape(world.random("shape"), flushed=False)
+    plan = drawn_plan(world.random("plan"), flushed=False)
+    shape = Shape(world.random("shape"), flushed=False)
     shape.loses_disk = True
     return await kafka_run(
         world, replace(plan, weather=replace(plan.weather, strikes=0), group=MemberSettings()), shape
@@ -135,7 +138,8 @@ def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Sce
     """Return the scenario in which partitions move between four brokers under these faults.  No group runs."""
 
     async def judge(world: World) -> object:
-        layout, shape = Layout(replicas=2, moves=True, spare=1), Shape(world.random("shape"), flushed=False)
+        layout = Layout(replicas=2, moves=True, spare=1)
+        shape = Shape(world.random("shape"), flushed=False)
         layout.apply_to(shape)
         plan = replace(
             drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=MemberSettings()
@@ -283,7 +287,7 @@ BUGS = [
                "self._uncommitted.extend(taken)\nself.committed(end_offset)"),
         verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=33),
     Bug("coordinator-loads-too-little", "A new coordinator loads its log only up to its high watermark, which lags.",
-        Change(Coordinating.load, "log.log_start_offset, log.log_end_offset", "log.log_start_offset, log.high_watermark"),
+        Change(Coordinating.load, "end = log.log_end_offset", "end = log.high_watermark"),
         verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=29),
     Bug("assignment-before-replication", "Members get their partitions before the assignment is committed.",
         Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),

@@ -100,7 +100,8 @@ class Writer:
     """One producer."""
 
     def __init__(self, name: str, idempotent: bool, load: Load) -> None:
-        self.name, self.load = name, load
+        self.name = name
+        self.load = load
         self.acknowledged = 0
         self.slowest_s = 0.0
         self.sent = [load.history.producer(f"{name}", each, idempotent) for each in range(load.partitions)]
@@ -152,7 +153,9 @@ class Load:
     """All clients.  `run` until cancelled; with `draining` set, nothing new is sent."""
 
     def __init__(self, topic: str, partitions: int, bootstrap: str, every_s: float) -> None:
-        self.topic, self.partitions, self.bootstrap = topic, partitions, bootstrap
+        self.topic = topic
+        self.partitions = partitions
+        self.bootstrap = bootstrap
         self.every_s = every_s
         self.now: Callable[[], float] = asyncio.get_running_loop().time
         self.history = History()

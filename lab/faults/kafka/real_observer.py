@@ -45,7 +45,8 @@ class Watch:
         admin_ports: Mapping[int, int],
         say: Callable[[str], None],
     ) -> None:
-        self.topic, self.partitions = topic, partitions
+        self.topic = topic
+        self.partitions = partitions
         self.say = say
         self.sights = {node: NodeState() for node in ports}
         self.leaders: dict[int, LeaderAndIsr] = {}
@@ -54,7 +55,8 @@ class Watch:
         self.takeovers = 0
         self.coordinator: int | None = None  # of the group, while a fault aims at it
         self._out_of_sync: set[int] = set()
-        self._ports, self._admin_ports = ports, admin_ports
+        self._ports = ports
+        self._admin_ports = admin_ports
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
@@ -133,7 +135,8 @@ class Watch:
                     connection = None
                 else:
                     seen.at = asyncio.get_running_loop().time()
-                    seen.leaders, seen.figures = wire.metadata(response)[1], figures
+                    seen.leaders = wire.metadata(response)[1]
+                    seen.figures = figures
                     self._compare(node, seen)
                 await asyncio.sleep(LOOK_S)
         finally:

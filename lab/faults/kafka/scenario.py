@@ -44,7 +44,8 @@ from mini_former import keep_former_names
 
 LOOK_S = 0.05
 TOPIC_EXISTS = 36
-GROUP, CONSUMER_GROUP = "g", "k"
+GROUP = "g"
+CONSUMER_GROUP = "k"
 OFFSETS_TOPIC = "__consumer_offsets"
 
 
@@ -102,7 +103,8 @@ class Run:
     """One run.  The clients reach the cluster through it."""
 
     def __init__(self, cluster: Cluster, plan: Plan, random: Random) -> None:
-        self.cluster, self.plan = cluster, plan
+        self.cluster = cluster
+        self.plan = plan
         self.over = self.draining = False
         self.history = History()
         self.group = GroupHistory(GROUP, plan.partitions)
@@ -147,6 +149,7 @@ class Run:
             for group, settings, kind in self.groups
         ]
         report = Report(faults=nemesis.counts)
+
         # Run them together.  A client that sees a violation ends the run at once.
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
@@ -161,6 +164,7 @@ class Run:
         finally:
             self.over = True
             await cancel([faults, *clients])
+
         # Add up the figures of the clients.
         for producer in producers:
             report.acknowledged += producer.acknowledged

@@ -29,7 +29,8 @@ async def begin_quietly(world: World) -> tuple[Course, tuple[int, ...]]:
 async def follower_behind(world: World) -> None:
     """Let the leader die while the follower that is next in the list of replicas lacks a record.  Raises Violated."""
     course, (leader, successor, _) = await begin_quietly(world)
-    cluster, ann = course.cluster, await course.producer("ann")
+    cluster = course.cluster
+    ann = await course.producer("ann")
     await course.served(ann, 0)
     await course.until("equal logs", lambda: len({*cluster.logs(TOPIC, PARTITION).values()}) == 1)
     cluster.cut(leader, successor)
@@ -45,7 +46,9 @@ async def follower_behind(world: World) -> None:
 async def leader_returns(world: World) -> None:
     """Let an isolated leader accept a record, and let its successor use that offset again.  Raises Violated."""
     course, (leader, *followers) = await begin_quietly(world)
-    cluster, ann, bob = course.cluster, await course.producer("ann"), await course.producer("bob")
+    cluster = course.cluster
+    ann = await course.producer("ann")
+    bob = await course.producer("bob")
     await course.served(ann, 0)
     world.network.partition([name_of(leader)], map(name_of, followers))
     await course.produce(leader, ann, 1)
@@ -59,7 +62,8 @@ async def leader_returns(world: World) -> None:
 async def produce_times_out(world: World) -> None:
     """Let a produce time out although the leader has written its record, and send it again.  Raises Violated."""
     course, (leader, _, follower) = await begin_quietly(world)
-    cluster, ann = course.cluster, await course.producer("ann")
+    cluster = course.cluster
+    ann = await course.producer("ann")
     cluster.cut(leader, follower)
     await course.produce(leader, ann, 0)
     show_logs(course)

@@ -40,7 +40,8 @@ AT_THE_FOLDERS = WITH_TRANSACTIONS = 0.25
 LONGEST_S = 12.0  # with short timeouts, no fault begins after this
 STALL_S = 0.05, 0.3  # how long an fsync sometimes stalls; a slow disk multiplies this
 THINK_S = (0.005, 0.05), *[(0.03, 0.3)] * 5  # busy clients cost much real time, so few seeds have them
-BAD_LOSS, BAD_LATENCY_S = 0.02, 0.03
+BAD_LOSS = 0.02
+BAD_LATENCY_S = 0.03
 SESSION_S = 10.0  # of a group's members, if the brokers keep their default minimum of six seconds
 WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
@@ -90,7 +91,8 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
     plan = drawn_plan(random, layout.flushed, layout.faults())
     acks = wire.ALL if world.draw("acks", ("all", "all", "1")) == "all" else 1
     codec = CODECS.index(world.draw("codec of producers", ("none", *CODECS)))
-    group, slowness = plan.group, layout.slowness
+    group = plan.group
+    slowness = layout.slowness
     pace = replace(plan.pace, think_s=random.choice(THINK_S), acks=acks, codec=codec)
     group = replace(
         group,
@@ -135,7 +137,8 @@ def draw_shape(world: World) -> Layout:
 
 async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     """Run producers and consumers on a cluster with `layout`.  Raises Violated, InvariantViolated."""
-    plan, shape = plan_for(world, layout), Shape(world.random("shape"), layout.flushed)
+    plan = plan_for(world, layout)
+    shape = Shape(world.random("shape"), layout.flushed)
     # A follower with tiny fetches never catches up with producers that do not wait.  With the commits of two groups to copy
     # as well, busy producers or a bad network are too much for it.
     is_bad = world.network.options.loss >= BAD_LOSS or world.network.options.latency_mean_s >= BAD_LATENCY_S
@@ -154,7 +157,8 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
     transactions   run the transactional workers, whatever the seed draws
     moves          move partitions under producers and groups, or with `transactions` under those workers
     """
-    layout, chance = draw_layout(world, moves), world.random("course").random()
+    layout = draw_layout(world, moves)
+    chance = world.random("course").random()
     world.note(f"layout {layout}")
     left_out = NOT_WITH_TRANSACTIONS if transactions else (*INCIDENTS, "crash_in_swap") if moves else ()
     for kind, names in POSSIBLE.items():

@@ -35,7 +35,8 @@ from simulation.world import Host, World
 
 T = TypeVar("T")
 
-CLIENTS, CONTROLLERS = 9092, 9093
+CLIENTS = 9092
+CONTROLLERS = 9093
 NODES = (1, 2, 3)
 DATA = "data"
 WATCH_S = 0.01
@@ -59,7 +60,8 @@ class Shape:
     spare = 0
     slowness = 1
     rebuilds_indexes = loses_disk = False
-    clocks, stops = "right", "none"
+    clocks = "right"
+    stops = "none"
 
     def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
         heartbeat = random.choice((100, 200))
@@ -272,7 +274,8 @@ def name_of(node: int) -> str:
 
 async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
     """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated."""
-    invariants, indexes = Invariants(), Indexes()
+    invariants = Invariants()
+    indexes = Indexes()
     while True:
         invariants.look(cluster.live())
         if cluster.shape.rebuilds_indexes:
@@ -282,7 +285,8 @@ async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
 
 async def watched(cluster: SimulatedCluster, scenario: Coroutine[Any, Any, T]) -> T:
     """Run `scenario` while the invariants are checked, and return its report.  Raises Violated, InvariantViolated."""
-    running, watching = asyncio.create_task(scenario), asyncio.create_task(watch(cluster))
+    running = asyncio.create_task(scenario)
+    watching = asyncio.create_task(watch(cluster))
     ends: list[asyncio.Task[Any]] = [watching, running]
     try:
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)

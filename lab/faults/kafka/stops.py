@@ -12,7 +12,8 @@ from lab.faults.kafka.nemesis import Cluster
 
 STOPS = ("one", "each in turn", "all")
 LAG_S = 0.15  # with short timeouts, this is too short for an election or the end of a session
-STOP_S, START_S = 30.0, 30.0
+STOP_S = 30.0
+START_S = 30.0
 
 
 async def stop_in_order(

@@ -46,10 +46,25 @@ from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
-PRODUCE, FETCH, LIST_OFFSETS, METADATA, OFFSET_COMMIT, OFFSET_FETCH = 0, 1, 2, 3, 8, 9
-FIND_COORDINATOR, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID, DELETE_GROUPS = 10, 19, 20, 22, 42
-JOIN_GROUP, HEARTBEAT, LEAVE_GROUP, SYNC_GROUP = 11, 12, 13, 14
-DELETE_RECORDS, CREATE_PARTITIONS, ELECT_LEADERS, INCREMENTAL_ALTER_CONFIGS = 21, 37, 43, 44
+PRODUCE = 0
+FETCH = 1
+LIST_OFFSETS = 2
+METADATA = 3
+OFFSET_COMMIT = 8
+OFFSET_FETCH = 9
+FIND_COORDINATOR = 10
+CREATE_TOPICS = 19
+DELETE_TOPICS = 20
+INIT_PRODUCER_ID = 22
+DELETE_GROUPS = 42
+JOIN_GROUP = 11
+HEARTBEAT = 12
+LEAVE_GROUP = 13
+SYNC_GROUP = 14
+DELETE_RECORDS = 21
+CREATE_PARTITIONS = 37
+ELECT_LEADERS = 43
+INCREMENTAL_ALTER_CONFIGS = 44
 ALTER_PARTITION_REASSIGNMENTS = 45
 VERSIONS = {
     PRODUCE: 7, FETCH: 11, LIST_OFFSETS: 5, METADATA: 7, OFFSET_COMMIT: 7, OFFSET_FETCH: 5, FIND_COORDINATOR: 2,
@@ -71,7 +86,8 @@ class Reader:
     """Takes fields off a response, from left to right."""
 
     def __init__(self, data: bytes) -> None:
-        self.data, self.position = data, 0
+        self.data = data
+        self.position = 0
 
     def take(self, form: str) -> Any:
         """Read one signed number.  `form` is its struct format: b, h, i or q."""
@@ -156,7 +172,8 @@ def metadata(answer: Reader) -> tuple[dict[int, str], dict[int, LeaderAndIsr]]:
     answer.take("i")
     brokers = {}
     for _ in answer.times():
-        number, host = answer.take("i"), answer.string()
+        number = answer.take("i")
+        host = answer.string()
         answer.take("i"), answer.string()
         brokers[number] = host or ""
     answer.string(), answer.take("i")
@@ -165,7 +182,8 @@ def metadata(answer: Reader) -> tuple[dict[int, str], dict[int, LeaderAndIsr]]:
         answer.take("h"), answer.string(), answer.take("b")
         for _ in answer.times():
             error, index, leader, epoch = (answer.take(form) for form in "hiii")
-            replicas, isr = tuple(answer.numbers()), tuple(answer.numbers())
+            replicas = tuple(answer.numbers())
+            isr = tuple(answer.numbers())
             answer.numbers()
             leaders[index] = LeaderAndIsr(leader, epoch, isr, replicas)
             del error
@@ -273,7 +291,8 @@ def fetch(answer: Reader) -> Fetched:
     if error or not answer.take("i"):
         return Fetched(error or -1, -1, b"")
     answer.string(), answer.take("i"), answer.take("i")
-    error, watermark = answer.take("h"), answer.take("q")
+    error = answer.take("h")
+    watermark = answer.take("q")
     answer.take("q"), answer.take("q")
     for _ in answer.times():
         answer.take("q"), answer.take("q")
@@ -319,7 +338,8 @@ def _records_of_batch(data: bytes, position: int, end: int, base: int) -> Iterat
     _, _, epoch, _, checksum, attributes, _, _, _, producer, _, sequence, count = BATCH.unpack_from(data, position)
     if crc32c(data[position + CRC_END : end]) != checksum:
         raise ValueError(f"the batch at offset {base} has a wrong checksum")
-    data, position = unpack(attributes & CODEC_MASK, data[position + BATCH.size : end]), 0
+    data = unpack(attributes & CODEC_MASK, data[position + BATCH.size : end])
+    position = 0
     for _ in range(count):
         size, position = unvarint(data, position)
         after = position + size
@@ -406,7 +426,8 @@ def offset_fetch_request(group: str, topic: str, partition: int) -> bytes:
 def offset_fetch(answer: Reader) -> tuple[int, int]:
     """Return the error and the committed offset, which is -1 if there is none."""
     answer.take("i")
-    offset, error = -1, 0
+    offset = -1
+    error = 0
     for _ in answer.times():
         answer.string()
         for _ in answer.times():

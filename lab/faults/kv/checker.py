@@ -26,7 +26,9 @@ from lab.faults.violations import Gravity, with_story
 from lab.plurals import listed
 from mini_former import keep_former_names
 
-ACKNOWLEDGED, REFUSED, OPEN = "acknowledged", "refused", "open"
+ACKNOWLEDGED = "acknowledged"
+REFUSED = "refused"
+OPEN = "open"
 STRICT, SLOPPY, WEAK = "strict", "sloppy", "weak"
 """How many replicas a request waits for: most of the owners, as many of any nodes, or one."""
 

@@ -66,8 +66,12 @@ class Workload:
         usual: tuple[Asked, Asked] = (ASKED[SLOPPY], ASKED[SLOPPY]),
     ) -> None:
         self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
-        self._address_of, self._nodes, self._random, self._patience_s = address_of, nodes, random, patience_s
-        self._quorums, self._now = quorums, asyncio.get_running_loop().time
+        self._address_of = address_of
+        self._nodes = nodes
+        self._random = random
+        self._patience_s = patience_s
+        self._quorums = quorums
+        self._now = asyncio.get_running_loop().time
         self._prefix = f"{random.getrandbits(16):04x}"  # so that each seed has its keys in other partitions
         self._hot = [f"hot-{self._prefix}-{number}" for number in range(hot_keys)]
         self.constant = [f"constant-{self._prefix}-{number}" for number in range(CONSTANT_KEYS)]
@@ -92,7 +96,8 @@ class Workload:
         await operation[0](random.choice(self._quorums))
 
     async def _change_hot(self, quorum: str) -> None:
-        key, draw = self._random.choice(self._hot), self._random.random()
+        key = self._random.choice(self._hot)
+        draw = self._random.random()
         if draw < 0.15:
             await self.write(key, self._old_reads.get(key, UNSEEN) if draw < 0.07 else UNSEEN, quorum)
         else:
@@ -120,7 +125,8 @@ class Workload:
 
     async def read(self, key: str, quorum: str, node: str | None = None) -> Seen | None:
         """Read a key through `node`, or through any node.  Return None if that fails."""
-        began, asked = self._now(), self.reads_ask[quorum]
+        began = self._now()
+        asked = self.reads_ask[quorum]
         outcome, reply = await self._call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
         recording.answered(outcome == ACKNOWLEDGED)
         if outcome != ACKNOWLEDGED:

@@ -28,12 +28,14 @@ class Watcher:
 
     def watch(self, node: Node) -> None:
         """Begin to watch a node that has just loaded its folder."""
-        put, write = node.store.put, node.coordinator.put
+        put = node.store.put
+        write = node.coordinator.put
         held = {key: decode(node.replica.read(key)) for keys in node.store.keydir.values() for key in keys}
 
         def watched_put(partition: int, key: bytes, kind: int, value: bytes) -> tuple[int, int]:
             digests = put(partition, key, kind, value)
-            before, held[key] = held.get(key, NOTHING), decode(value)
+            before = held.get(key, NOTHING)
+            held[key] = decode(value)
             if kind == DROPPED:
                 self._dropped(node, key, before)
             else:
@@ -77,7 +79,8 @@ class Watcher:
                 self.violations.append(f"{name} has revived {sibling.value!r} of {key!r} after its tombstone was gone")
 
     def _dropped(self, node: Node, key: bytes, copy: Versions) -> None:
-        name, ring = node.view.name, node.view.ring
+        name = node.view.name
+        ring = node.view.ring
         holders = ring.preference(partition_of(key), n_finder(node.view.n_values)(key)).holders
         if name in holders:
             self._reaped[key] = join(self._reaped[key], copy.vector)

@@ -28,8 +28,11 @@ class Promises:
     """Watches one node from its start, and appends a sentence to `violations` for each promise that it breaks."""
 
     def __init__(self, node: Node, violations: list[str]) -> None:
-        self._node, self._violations = node, violations
-        self._put, self._dispatch, self._exchange = node.store.put, node.peers.dispatch, node.anti_entropy.exchange
+        self._node = node
+        self._violations = violations
+        self._put = node.store.put
+        self._dispatch = node.peers.dispatch
+        self._exchange = node.anti_entropy.exchange
         self._newest: dict[bytes, Place] = {}  # the end of each key's newest record
         self._moved_in: list[Place] = []  # the end of the log after the last transfer for a new ring, if there was one
         self._refilled: list[Place] = []  # the same after the last transfer that followed a loss
@@ -51,7 +54,8 @@ class Promises:
         return digests
 
     async def _watched_exchange(self, *arguments: Any, **keywords: Any) -> int:
-        differed, task = await self._exchange(*arguments, **keywords), asyncio.current_task()
+        differed = await self._exchange(*arguments, **keywords)
+        task = asyncio.current_task()
         if task and task.get_name() == "ring changes":
             self._moved_in = [self._end_of_log()]
         elif self._node.view.refilling:
@@ -61,7 +65,8 @@ class Promises:
     def _watched_dispatch(
         self, message: str, version: int, arguments: tuple[Any, ...], callback: Callable[[Any, Any], None], label: Any
     ) -> None:
-        node, promised = self._node, None
+        node = self._node
+        promised = None
 
         def places() -> list[Place]:
             return [self._newest[key] for key in keys if key in self._newest]

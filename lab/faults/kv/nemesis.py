@@ -75,9 +75,14 @@ class Nemesis:
         note: Callable[[str], None],
         n: int = 3,
     ) -> None:
-        self.n, self.happened, self.properties = n, set[str](), 0
+        self.n = n
+        self.happened = set[str]()
+        self.properties = 0
         self._refused = {"remove"} if n == 1 else set()  # other buckets keep this N, so a removal would need --force
-        self._stage, self._members, self._random, self._note = stage, members, random, note
+        self._stage = stage
+        self._members = members
+        self._random = random
+        self._note = note
         self._destructive = {"wipe", "remove"} if syncs_always else {"wipe", "remove", "power_loss"}
         self._new_names = (f"n{number}" for number in count(len(members) + 1))
         self._now = asyncio.get_running_loop().time
@@ -87,8 +92,10 @@ class Nemesis:
 
     async def round(self, faults: Sequence[str], seconds: tuple[float, float]) -> None:
         """Let `faults` overlap.  Each begins within the shorter of `seconds`, and lasts between the two."""
-        random, self._unfit_to_leave = self._random, []
-        spared, chosen = random.sample(self._members, len(self._members)), dict[str, list[str]]()
+        random = self._random
+        self._unfit_to_leave = []
+        spared = random.sample(self._members, len(self._members))
+        chosen = dict[str, list[str]]()
         copies = min(self.n // 2 + 1, len(spared) - ("leave" in faults))
         for fault in faults:
             is_too_much = fault in self._destructive and (copies < 2 or not self._destructive.isdisjoint(chosen))

@@ -22,7 +22,8 @@ OUTAGES = {
     "partition": (),
 }
 """The kinds of outages, with the actions that begin and end them on each victim."""
-REQUESTS, ATTEMPTS = 12, 4
+REQUESTS = 12
+ATTEMPTS = 4
 
 OwnersOf = Callable[[str, str], Sequence[str]]
 """Gets a node and a key, and returns the owners of the key as that node knows them."""
@@ -40,12 +41,17 @@ class Outage:
         random: Random,
         owners_of: OwnersOf,
     ) -> None:
-        self._stage, self._nemesis, self._workload, self._random = stage, nemesis, workload, random
-        self._members, self._owners_of = tuple(members), owners_of
+        self._stage = stage
+        self._nemesis = nemesis
+        self._workload = workload
+        self._random = random
+        self._members = tuple(members)
+        self._owners_of = owners_of
 
     async def play(self, kind: str) -> None:
         """Let some nodes fail, send requests, and end the outage.  Raises Violated."""
-        members, stage = self._members, self._stage
+        members = self._members
+        stage = self._stage
         if len(members) == 1:  # a single node can survive nothing else
             kind = "disk_full"
         victims = self._random.sample(members, self._random.randint(1, max(len(members) - 1, 1)))
@@ -70,21 +76,28 @@ class Outage:
             await stage.act(OUTAGES[kind][1], name)
 
     async def _try_read(self, nodes: Sequence[str]) -> None:
-        workload, random = self._workload, self._random
-        key, quorum, node = random.choice(workload.constant), random.choice([*workload.reads_ask]), random.choice(nodes)
+        workload = self._workload
+        random = self._random
+        key = random.choice(workload.constant)
+        quorum = random.choice([*workload.reads_ask])
+        node = random.choice(nodes)
         if self._allows(key, workload.reads_ask[quorum], nodes, owners_min=1):
             await self._demand(f"a {quorum} read of {key} at {node}", partial(workload.read, key, quorum, node))
 
     async def _try_write(self, nodes: Sequence[str]) -> None:
-        workload, random = self._workload, self._random
-        key, quorum, node = workload.new_key(), random.choice([*workload.writes_ask]), random.choice(nodes)
+        workload = self._workload
+        random = self._random
+        key = workload.new_key()
+        quorum = random.choice([*workload.writes_ask])
+        node = random.choice(nodes)
         if self._allows(key, workload.writes_ask[quorum], nodes, owners_min=0):
             write = partial(workload.write, key, UNSEEN, quorum, node=node)
             await self._demand(f"a {quorum} write of {key} at {node}", write)
 
     def _allows(self, key: str, asked: Asked, nodes: Sequence[str], owners_min: int) -> bool:
         """Return whether `nodes` are enough for a request."""
-        owners, n = self._owners_of(nodes[0], key), self._nemesis.n
+        owners = self._owners_of(nodes[0], key)
+        n = self._nemesis.n
         numbers: dict[Count, int] = {0: 0, 1: 1, "quorum": n // 2 + 1, "all": n}
         votes, primary = (min(numbers[count], len(owners)) for count in (asked.votes, asked.owners))
         return len(nodes) >= votes and len(set(owners).intersection(nodes)) >= max(primary, owners_min)

@@ -148,8 +148,12 @@ class Run:
         wrong_clocks: Callable[[], AbstractContextManager[None]] = nullcontext,
         names: Iterable[str] = (),
     ) -> None:
-        self._owners_of, self._wrong_clocks = owners_of, wrong_clocks
-        self._stage, self._plan, self._random, self._note = stage, plan, random, note
+        self._owners_of = owners_of
+        self._wrong_clocks = wrong_clocks
+        self._stage = stage
+        self._plan = plan
+        self._random = random
+        self._note = note
         self._members = list(names) or plan.names()
         self._now = asyncio.get_running_loop().time
         self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note, plan.n_val)
@@ -159,7 +163,8 @@ class Run:
         self._report = Report(faults=self._nemesis.log, happened=self._nemesis.happened)
 
     async def run(self) -> Report:
-        report, workload = self._report, self._workload
+        report = self._report
+        workload = self._workload
         try:
             await self._until_converged()
             await workload.prepare()
@@ -204,7 +209,9 @@ class Run:
 
     async def _round(self, faults: Callable[[], Awaitable[None]]) -> None:
         """Let the clients work during some faults and a little longer, and then let the cluster converge."""
-        plan, report, began = self._plan, self._report, self._now()
+        plan = self._plan
+        report = self._report
+        began = self._now()
 
         async def break_things() -> float:
             with self._wrong_clocks():
@@ -219,7 +226,8 @@ class Run:
 
         breaking = asyncio.create_task(break_things())
         await asyncio.gather(breaking, *(work() for _ in range(plan.clients)))
-        ended, histories = breaking.result(), self._workload.histories.values()
+        ended = breaking.result()
+        histories = self._workload.histories.values()
         reads = [read.ended for each in histories for read in each.reads]
         writes = [write.ended for each in histories for write in each.writes if write.outcome == ACKNOWLEDGED]
         for completed in (reads, writes):

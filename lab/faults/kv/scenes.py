@@ -22,7 +22,8 @@ class Cart:
 
     def __init__(self, world: World, nodes: int) -> None:
         world.network.options = NetworkOptions(split=0.0)
-        self.world, self.cluster = world, SimulatedCluster(world, NODES[:nodes])
+        self.world = world
+        self.cluster = SimulatedCluster(world, NODES[:nodes])
 
     async def put(self, who: str, node: str, value: str, context: bytes = b"") -> bool:
         """Write the cart with W=2, and return whether that was acknowledged."""

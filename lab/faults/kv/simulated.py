@@ -75,6 +75,7 @@ def draw_shape(world: World) -> Plan:
 async def kv_run(world: World, plan: Plan) -> None:
     """Play one seed.  Raises Violated if the store has broken a guarantee."""
     world.note(f"plan {plan}")
+
     # Splitting every write would spend most of a seed's time on frames, and little on faults.
     world.network.options = replace(world.network.options, split=min(world.network.options.split, 0.1))
     watcher = Watcher()

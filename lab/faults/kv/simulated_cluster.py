@@ -22,7 +22,8 @@ from simulation.world import Host, World
 
 logging.getLogger("kvstore").addHandler(logging.NullHandler())  # simulated errors are not for the terminal
 
-RESP_PORT, PEER_PORT = 7001, 7101
+RESP_PORT = 7001
+PEER_PORT = 7101
 STOP_S = 30.0
 DAY_MS = 86_400_000
 BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
@@ -41,7 +42,9 @@ class SimulatedCluster(Stage):
         on_start: Callable[[Node], None] = lambda node: None,
     ) -> None:
         super().__init__(world)
-        self.seeds, self.options, self._on_start = list(names), options, on_start
+        self.seeds = list(names)
+        self.options = options
+        self._on_start = on_start
         self._random = world.random("stage")
         self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
         self.exit_codes: dict[str, int] = {}
@@ -55,7 +58,8 @@ class SimulatedCluster(Stage):
             world.start(name, self._serve)
 
     async def _serve(self, host: Host) -> None:
-        name, ended = host.name, asyncio.Queue[int]()
+        name = host.name
+        ended = asyncio.Queue[int]()
         addresses = ["--http", "", "--resp", f"{name}:{RESP_PORT}", "--peer", f"{name}:{PEER_PORT}"]
         identity = ["--name", self.member_names.get(name, name), *addresses]
         joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.own_seeds.get(name, self.seeds))]
@@ -101,7 +105,8 @@ class SimulatedCluster(Stage):
         ):  # one that changes how reads count, and one that shows whether the change is kept
             mark = f"changed at {self.world.loop.now}"
             return await self._set_properties({"notfound_ok": self._random.random() < 0.5, mark: True})
-        world, host = self.world, self.world.host(name)
+        world = self.world
+        host = self.world.host(name)
         if action in ("kill", "power_loss", "wipe"):
             self._serving.discard(name)
         match action:

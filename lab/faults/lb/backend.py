@@ -56,7 +56,8 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
 
     # Write the response.
     first_line = "HTTP/1.1 500 Broken" if fault == "errors" else "HTTP/1.1 200 OK"
-    content, chunked = content_of(number, int(fields["x-wanted"])), number % 2 == 1
+    content = content_of(number, int(fields["x-wanted"]))
+    chunked = number % 2 == 1
     date = {"date": DATE} if number % 3 else {}  # only a response with a Date takes the balancer's fast path
     head, body = message(first_line, {"x-backend": name, "x-number": number, **date}, content, chunked)
     data = head if method == "HEAD" else head + body

@@ -22,7 +22,8 @@ from lab.faults.timeline import Moment
 from lab.faults.violations import Gravity, with_story
 from mini_former import keep_former_names
 
-PRIMARIES, STANDBY = ("a", "b", "c"), "d"
+PRIMARIES = ("a", "b", "c")
+STANDBY = "d"
 LAB_NAMES = {"a": "demo-1", "b": "demo-2", "c": "demo-3", "d": "demo-4"}
 
 

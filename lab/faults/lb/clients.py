@@ -67,7 +67,10 @@ class Clients:
     """Makes calls through the balancer's two listeners.  `trouble` is what the requests tell the backends to do."""
 
     def __init__(self, http: tuple[str, int], tcp: tuple[str, int], random: Random, large: float) -> None:
-        self._http, self._tcp, self._random, self._large = http, tcp, random, large
+        self._http = http
+        self._tcp = tcp
+        self._random = random
+        self._large = large
         self._loop = asyncio.get_running_loop()
         self._idle: list[tuple[Streams, float]] = []  # each with the time until which it may be reused
         self._forgotten = 0  # the calls of `forget_connections` so far
@@ -135,7 +138,9 @@ class Clients:
         else:
             reader, writer = await asyncio.open_connection(*(self._tcp if tcp else self._http))
         forgotten = self._forgotten
-        data, reusable, unanswered = b"".join(map(self._request, calls)), False, list(calls)
+        data = b"".join(map(self._request, calls))
+        reusable = False
+        unanswered = list(calls)
         try:
             async with asyncio.timeout(PATIENCE_S):
                 with suppress(*BROKEN):

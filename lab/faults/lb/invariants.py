@@ -40,8 +40,10 @@ class Watcher:
             each for each in primaries if each.mode == "enabled" and each.healthy(now) and each not in seeker.tried
         ]
         candidates = [each for each in usable if not 0 < pool.capacity <= each.active]
-        situation, name = (pool.algorithm, candidates), pool.algorithm_name
-        last, self._last[pool] = self._last.get(pool), (situation, choice)
+        situation = (pool.algorithm, candidates)
+        name = pool.algorithm_name
+        last = self._last.get(pool)
+        self._last[pool] = (situation, choice)
         if pool.sessions is not None and seeker.value_of(pool.sessions.source):  # a session comes before the algorithm
             del self._last[pool]
             return None

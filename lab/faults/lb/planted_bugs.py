@@ -120,7 +120,7 @@ BUGS = [
 
     # The choice of a backend
     Bug("reload-forgets-backends", "A reload forgets the state of the backends.",
-        Change(Pool._set_members, "= self.backends, {}", "= {}, {}"),
+        Change(Pool._set_members, "old = self.backends", "old = {}"),
         verdict="a drained backend got new requests", needs=under("drain"), seed=1),
     Bug("standby-always-serves", "The standby gets requests although the primaries are up.",
         Change(Pool.tier, "return left", "return left + self._tiers[1]"),

@@ -24,7 +24,9 @@ class RealStage(RealNodes[str]):
     def __init__(self, stack: ExitStack, folder: Path, plan: Plan) -> None:
         super().__init__({})
         http, tcp, self._admin, *ports = distinct_ports(3 + len(plan.backends))
-        self.http, self.tcp, self._folder = ("127.0.0.1", http), ("127.0.0.1", tcp), folder
+        self.http = ("127.0.0.1", http)
+        self.tcp = ("127.0.0.1", tcp)
+        self._folder = folder
         self._ports = dict(zip(plan.backends, ports, strict=True))
         self.addresses: Mapping[str, str] = {name: f"127.0.0.1:{port}" for name, port in self._ports.items()}
         for name, port in self._ports.items():

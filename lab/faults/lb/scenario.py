@@ -42,7 +42,8 @@ BEGINS_TO = {
 """The words of the timeline for each of MISBEHAVIOURS."""
 NOTICED_S = 2.5
 """With an interval of 1 s, a fall of 2 and a timeout of 0.5 s, a silent backend gets nothing new after this time."""
-PATIENCE_S, POLL_S = 40.0, 0.05
+PATIENCE_S = 40.0
+POLL_S = 0.05
 PROGRESS_S, PROGRESS_CALLS = 10.0, 120
 """There is no progress if so much time has passed, and so many requests were begun, without a good response."""
 DEFAULT_TIMEOUT_S = 60.0
@@ -188,7 +189,10 @@ class Run:
     """One run: the nemesis, and the checks of the balancer's own figures."""
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
-        self._stage, self._plan, self._random, self._note = stage, plan, random, note
+        self._stage = stage
+        self._plan = plan
+        self._random = random
+        self._note = note
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
         self._clients.http2 = plan.http2
@@ -198,7 +202,8 @@ class Run:
 
     async def run(self) -> Report:
         """Play all rounds, and return the report with the violations in it."""
-        report, plan = self.report, self._plan
+        report = self.report
+        plan = self._plan
         load = asyncio.create_task(self._clients.run(plan.rate, plan.habits))
         try:
             try:
@@ -218,7 +223,8 @@ class Run:
             await self._round(self._random.choice(self._plan.faults))
 
     async def _round(self, kind: str) -> None:
-        plan, stage = self._plan, self._stage
+        plan = self._plan
+        stage = self._stage
         victim = self._random.choice(plan.primaries)
         if kind == "remove" and plan.backends == (victim,):  # the balancer refuses a pool without backends
             kind = "disable"

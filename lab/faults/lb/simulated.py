@@ -69,7 +69,8 @@ def balancer_on(host: Host, content: Callable[[], str]) -> Server:
 class SimulatedStage(Stage):
     """The balancer on the host "lb", and each backend on a host of its name."""
 
-    http, tcp = ("lb", 80), ("lb", 81)
+    http = ("lb", 80)
+    tcp = ("lb", 81)
 
     def __init__(self, world: World, plan: scenario.Plan) -> None:
         super().__init__(world)
@@ -115,7 +116,8 @@ class SimulatedRun(scenario.Run):
     _stage: SimulatedStage
 
     async def _rounds(self) -> None:
-        plan, world = self._plan, self._stage.world
+        plan = self._plan
+        world = self._stage.world
         clocks = WrongClocks(world, plan.clocks, lambda: ("lb", *plan.backends))
         if plan.clocks == "sleep":  # a sleeping backend is a failing one, and a round has only one fault
             self.report.faults.append(fault := Fault("sleep", plan.backends, self._now(), outage=True, masked=False))
@@ -189,7 +191,8 @@ def draw_shape(world: World) -> scenario.Plan:
     )
     if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
         # The default timeouts are long, so the rate is low.  Idempotency keys are off by default.
-        habits, attempts = tuple(each for each in plan.habits if each != "keyed"), keys_of(Retry)["attempts"].default
+        habits = tuple(each for each in plan.habits if each != "keyed")
+        attempts = keys_of(Retry)["attempts"].default
         return replace(plan, defaults=True, attempts=attempts, rate=min(plan.rate, 6), habits=habits)
     return replace(
         plan,

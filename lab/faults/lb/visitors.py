@@ -21,7 +21,8 @@ READMITTED_S = 2.5
 """A check passes within this time, and an ejection by itself takes longer."""
 TIMED_OUT_S = 4.0
 """A request that is never answered has timed out on its first backend after this time."""
-STREAM_BYTES, BYTES_PER_S = 900_000, 50_000
+STREAM_BYTES = 900_000
+BYTES_PER_S = 50_000
 Status = Callable[[], Awaitable[dict[str, Any]]]
 
 
@@ -34,7 +35,11 @@ class Visitors:
     def __init__(
         self, http: tuple[str, int], tcp: tuple[str, int], status: Status, lag_s: float, defaults: bool
     ) -> None:
-        self._http, self._tcp, self._status, self._lag_s, self._defaults = http, tcp, status, lag_s, defaults
+        self._http = http
+        self._tcp = tcp
+        self._status = status
+        self._lag_s = lag_s
+        self._defaults = defaults
 
     async def visit(self, kind: str) -> None:
         """Make the visit `kind`, which is one of VISITS.  Raises Violated."""

@@ -153,7 +153,8 @@ class Reader:
     def answered(self, place: int, now: float) -> None:
         """Note that the server has answered a request about the queue, so it has received all earlier settlements."""
         for delivery in self.unsure:
-            delivery.certain, delivery.certain_at = place, now
+            delivery.certain = place
+            delivery.certain_at = now
         self.unsure.clear()
 
 
@@ -210,7 +211,8 @@ class History:
 
     def deliver(self, delivery: Delivery) -> None:
         """Check and record a delivery to a consumer.  Raises Violated."""
-        message, queue = delivery.message, delivery.queue
+        message = delivery.message
+        queue = delivery.queue
         deliveries = self.deliveries.setdefault((message.name, queue.name), [])
         checks: dict[stories.Kind, Callable[[], None]] = {
             stories.WRONG_QUEUE: lambda: self._check_routing(delivery),
@@ -243,7 +245,8 @@ class History:
 
     def _check_routing(self, delivery: Delivery) -> None:
         """Raise Violated if the message must not be in this queue at all."""
-        message, queue = delivery.message, delivery.queue
+        message = delivery.message
+        queue = delivery.queue
         sources = [self.queues[name] for name in message.route.queues]
         if queue not in sources and not any(queue.name in source.dead_letter_queues for source in sources):
             raise Violated("no route leads there")
@@ -272,7 +275,9 @@ class History:
 
     def _check_redelivered(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if the flag `redelivered` is missing, or is set without a reason."""
-        message, queue, incarnation = delivery.message, delivery.queue, delivery.reader.life
+        message = delivery.message
+        queue = delivery.queue
+        incarnation = delivery.reader.life
         direct = queue.name in message.route.queues
         if not delivery.flagged:
             again = [each for each in deliveries if not each.flagged]
@@ -306,7 +311,8 @@ class History:
 
     def _check_expiry(self, delivery: Delivery) -> None:
         """Raise Violated if the message had expired before the server could send it."""
-        message, queue = delivery.message, delivery.queue
+        message = delivery.message
+        queue = delivery.queue
         ttl_s = least(message.ttl_s, queue.ttl_s)
         if queue.name in message.route.queues and ttl_s is not None and message.answer == "ack":
             late = delivery.asked_at - message.answered_at - ttl_s
@@ -315,7 +321,8 @@ class History:
 
     def _check_dead_letter(self, delivery: Delivery) -> None:
         """Raise Violated if the reason in `x-death` does not fit what happened in the queue that the message came from."""
-        message, death = delivery.message, delivery.death
+        message = delivery.message
+        death = delivery.death
         if delivery.queue.name in message.route.queues:
             if death:
                 raise Violated(f"it was published there, and its history says that it has died: {death}")
@@ -357,7 +364,9 @@ class History:
         consumers share a queue, first deliveries are in order.  If one consumer is alone, a message that was requeued also
         comes before all that follow it.
         """
-        message, queue, reader = delivery.message, delivery.queue, delivery.reader
+        message = delivery.message
+        queue = delivery.queue
+        reader = delivery.reader
         if not queue.ordered:
             return
         overtaken = [
@@ -383,7 +392,8 @@ class History:
 
     def _check_priority(self, delivery: Delivery) -> None:
         """Raise Violated if a message of a higher priority was ready when this one was sent."""
-        queue, message = delivery.queue, delivery.message
+        queue = delivery.queue
+        message = delivery.message
         if not queue.ranked or not delivery.reader.alone:
             return
         for other in self.messages.values():
@@ -399,7 +409,8 @@ class History:
 
     def _check_delivery_count(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if the delivery count of a quorum queue is above the limit, or has missed a requeue."""
-        limit, incarnation = delivery.queue.limit, delivery.reader.life
+        limit = delivery.queue.limit
+        incarnation = delivery.reader.life
         if limit is None:
             return
         returns = delivery.returns

@@ -96,16 +96,21 @@ class Publisher:
     """Publishes messages by the given routes, and records their confirms."""
 
     def __init__(self, name: str, place: Place, random: Random, routes: tuple[str, ...]) -> None:
-        self.name, self.place, self.random, self.routes = name, place, random, routes
+        self.name = name
+        self.place = place
+        self.random = random
+        self.routes = routes
         self._sessions = 0
 
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.publishing, self._session)
 
     async def _session(self, client: Client, incarnation: int) -> bool:
-        run, random = self.place, self.random
+        run = self.place
+        random = self.random
         self._sessions += 1
-        stream, serial = f"{self.name}.{self._sessions}", 0
+        stream = f"{self.name}.{self._sessions}"
+        serial = 0
         transactions = random.random() < run.pace.transactions
         confirms = not transactions and random.random() >= run.pace.unconfirmed
         async with asyncio.timeout(run.pace.answer_s):
@@ -139,7 +144,8 @@ class Publisher:
         return True
 
     def _publish(self, client: Client, stream: str, serial: int, incarnation: int) -> Message:
-        random, pace = self.random, self.place.pace
+        random = self.random
+        pace = self.place.pace
         route = self.place.history.routes[random.choice(self.routes)]
         name = f"{stream}.{serial}".encode()
         ttl_s = random.choice((0.0, 0.05, 0.5, 2.0, 30.0)) if route.key == "fresh" else None
@@ -209,7 +215,9 @@ class Consumer:
     """Consumes from one queue, with a new connection for each session.  It settles deliveries at random."""
 
     def __init__(self, place: Place, random: Random, queue: Queue) -> None:
-        self.place, self.random, self.queue = place, random, queue
+        self.place = place
+        self.random = random
+        self.queue = queue
 
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.consuming, self._session)
@@ -238,7 +246,8 @@ class Consumer:
         return clean
 
     def _settle(self, subscription: Subscription) -> None:
-        random, pace = self.random, self.place.pace
+        random = self.random
+        pace = self.place.pace
         chance = random.random()
         if chance < pace.returns:
             how = "requeue"
@@ -264,7 +273,9 @@ class Subscription:
     def __init__(
         self, place: Place, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
     ) -> None:
-        self.place, self.client, self.queue = place, client, queue
+        self.place = place
+        self.client = client
+        self.queue = queue
         self.gifts = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")

@@ -28,7 +28,8 @@ from serving.listener import Tcp
 from serving.readers import read_arguments
 from simulation.world import Host
 
-PORT, OPERATOR_PORT = 5672, 15672
+PORT = 5672
+OPERATOR_PORT = 15672
 FOLDER = "data"
 MEMORY_BYTES = 10**9  # of the machine; more than any seed needs, so only a fault blocks publishers
 SEGMENT_BYTES = 2_000, 20_000, 16_000_000
@@ -82,8 +83,10 @@ async def minirabbit(host: Host, setup: Setup = DEFAULTS) -> None:
     log.segment_bytes, log.look_every_s = setup.segment_bytes, setup.look_every_s
     log.reserve.size = setup.segment_bytes // 16
     server.request_stop, stopping = stop_request()
-    loop, alarms = asyncio.get_running_loop(), server.broker.alarms
+    loop = asyncio.get_running_loop()
+    alarms = server.broker.alarms
     loop.add_signal_handler(signal.SIGTERM, server.request_stop)
+
     # These two signals stand for `rabbitmqctl set_vm_memory_high_watermark`, with 0 and with the old value.
     loop.add_signal_handler(signal.SIGUSR1, setattr, alarms, "memory_limit", 0)
     loop.add_signal_handler(signal.SIGUSR2, setattr, alarms, "memory_limit", alarms.memory_limit)

@@ -121,7 +121,9 @@ class Owner:
     """A client that begins a new queue in each session.  `done` names the OPERATIONS that the server has answered."""
 
     def __init__(self, name: str, place: Place, random: Random) -> None:
-        self.name, self.place, self.random = name, place, random
+        self.name = name
+        self.place = place
+        self.random = random
         self.queues: list[Owned] = []
         self.arguments = ARGUMENTS[place.pace.queue_type]
         self.done: set[str] = set()
@@ -135,7 +137,8 @@ class Owner:
         return self._fill, self._fill, self._take, self._purge, self._recreate
 
     async def _session(self, client: Client, incarnation: int) -> bool:
-        random, run = self.random, self.place
+        random = self.random
+        run = self.place
         queue = Owned(f"{self.name}.{len(self.queues) + 1}", Operation(incarnation))
         self.queues.append(queue)
         self._published = 0
@@ -159,7 +162,8 @@ class Owner:
             )
 
     async def _fill(self, client: Client, queue: Owned, incarnation: int) -> None:
-        operation, waiting = Operation(incarnation), set[int]()
+        operation = Operation(incarnation)
+        waiting = set[int]()
         for _ in range(self.random.randint(1, 4)):
             self._published += 1
             waiting.add(self._published)
@@ -198,13 +202,15 @@ class Owner:
 
     async def _recreate(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Delete the queue, and usually declare one of the same name."""
-        queue.deed, queue.declares = Operation(incarnation), False
+        queue.deed = Operation(incarnation)
+        queue.declares = False
         queue.remove_all(queue.deed)
         await client.call("queue.delete", 0, queue.name, False, False, False)
         queue.deed.at = self.place.now()
         self.done.add("delete a queue")
         if self.random.random() < 0.7:
-            queue.deed, queue.declares = Operation(incarnation), True
+            queue.deed = Operation(incarnation)
+            queue.declares = True
             await self._declare(client, queue)
 
     async def verify_binding(self, client: Client, queue: Owned) -> None:

@@ -11,7 +11,8 @@ from lab.faults.frame import Violated
 from lab.faults.rabbit.owners import PERSISTENT
 from lab.faults.rabbit.wire import Client
 
-STOCK, STOCK_MESSAGES = "stock", 3
+STOCK = "stock"
+STOCK_MESSAGES = 3
 BLOCKED_S = 0.5  # how long a publisher waits for the confirm that must not come
 
 

@@ -24,7 +24,8 @@ from dataclasses import dataclass, field
 from lab.faults.rabbit.wire import Client
 from mini_former import keep_former_names
 
-GRAVES, NEWS = "graves", "news"
+GRAVES = "graves"
+NEWS = "news"
 MAX_PRIORITY = 5
 
 
@@ -78,7 +79,9 @@ DEAD_LETTERING: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
 DEAD_LETTER_QUEUES = ("dead", "archive")
 """The queues that are bound to GRAVES."""
 DELAY_S = 1.5
-SHORT, STRICT, GATE = 8, 5, 2
+SHORT = 8
+STRICT = 5
+GATE = 2
 CLAIM_S = 0.2
 
 QUEUES = {

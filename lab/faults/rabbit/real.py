@@ -86,6 +86,7 @@ class AimedRun(RealRun):
                 finally:
                     await client.hang_up()
         await self.server.kill()
+
         # The consumers' last acks were not written either, so the checker must allow what it does after a power failure.
         self.history.strikes.append(Strike("power_failure", began))
 

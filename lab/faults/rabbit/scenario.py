@@ -172,7 +172,9 @@ class Run(Workload):
     """One run: the nemesis and the final checks.  The clients get their connections from it."""
 
     def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.server, self.plan, self.note = server, plan, note
+        self.server = server
+        self.plan = plan
+        self.note = note
         self.report = Report()
         self.rounds = timeline.rounds_of(plan.rounds)
         super().__init__(History(plan.windows), plan.pace, plan.routes, random, plan.calm_s)
@@ -288,7 +290,8 @@ class Run(Workload):
     async def _fail_disk(self, fault: str, random: Random) -> None:
         """Let the disk fail for a while.  The server may go on or end, but must confirm nothing that it cannot keep."""
         await self._until_served(fill_stock)
-        began, server = self.now(), cast(ServerWithDisk, self.server)
+        began = self.now()
+        server = cast(ServerWithDisk, self.server)
         self.history.disk_failed = True
         await server.break_disk(fault)
         await asyncio.sleep(random.uniform(*self.plan.pause_s))

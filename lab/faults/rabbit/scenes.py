@@ -8,7 +8,8 @@ from lab.faults.rabbit.host import PORT, minirabbit
 from lab.faults.rabbit.wire import Client
 from simulation.world import World
 
-HOST, QUEUE = "rabbit", "jobs"
+HOST = "rabbit"
+QUEUE = "jobs"
 connect = partial(asyncio.open_connection, HOST, PORT)
 
 
@@ -44,7 +45,8 @@ async def start(world: World) -> None:
 
 async def publish(world: World, *numbers: int) -> list[str]:
     """Publish a persistent job for each number, and return the jobs that the broker has confirmed."""
-    client, confirmed = await Client.connected(connect), []
+    client = await Client.connected(connect)
+    confirmed = []
     await client.call("confirm.select", False)
     for job in (f"job {number}" for number in numbers):
         client.publish("", QUEUE, job.encode(), False, {"delivery-mode": 2})
@@ -57,11 +59,13 @@ async def publish(world: World, *numbers: int) -> list[str]:
 
 async def work(world: World, worker: str, acks: int) -> list[str]:
     """Consume with a prefetch of 2 until nothing more comes.  Acknowledge only the first `acks` jobs, and return those."""
-    client, done = await Client.connected(connect), list[str]()
+    client = await Client.connected(connect)
+    done = list[str]()
     await client.call("basic.qos", 0, 2, False)
     await client.call("basic.consume", 0, QUEUE, worker, False, False, False, False, {})
     while delivery := await client.receive(patience_s=5):
-        job, is_acked = delivery.body.decode(), len(done) < acks
+        job = delivery.body.decode()
+        is_acked = len(done) < acks
         world.note(f"worker {worker} gets {job}, and {'acknowledges' if is_acked else 'holds'} it")
         if is_acked:
             client.send("basic.ack", delivery.arguments[1], False)

@@ -43,7 +43,8 @@ from simulation.world import Software, World
 HOST = "rabbit"
 UNTIL_S = 900.0
 STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))  # see SingleServer
-SLOW_DISK_CHANCE, SLOWNESS = 0.3, 30.0
+SLOW_DISK_CHANCE = 0.3
+SLOWNESS = 30.0
 LOW_DISK_BYTES = 10_000_000  # the free space during a disk alarm
 FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS)
 PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
@@ -57,7 +58,9 @@ FAST_PATHS = (True, True, True, False)  # one seed in four runs plain
 class SimulatedServer(SingleServer):
     """Implements `lab.faults.rabbit.scenario.ManagedServer` on a simulated host."""
 
-    name, port, strikes = HOST, PORT, STRIKES
+    name = HOST
+    port = PORT
+    strikes = STRIKES
 
     async def stop(self) -> None:
         """Send SIGTERM, and wait until the server has ended."""
@@ -134,14 +137,19 @@ class Shape:
 def draw_shape(world: World) -> Shape:
     """Return the shape of this seed.  With the defaults, the clients have RabbitMQ's too: classic queues and no prefetch."""
     plan = drawn_plan(world.random("plan"))
-    setup, work, queue_type, prefetch = DEFAULTS, fair_share.SHARE, "classic", "no limit"
+    setup = DEFAULTS
+    work = fair_share.SHARE
+    queue_type = "classic"
+    prefetch = "no limit"
     alarms: tuple[str, ...] = scenario.ALARMS
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "drawn":
-        ratio, limit = world.draw("paging ratio", PAGING_RATIOS), world.draw("disk limit", DISK_LIMITS)
+        ratio = world.draw("paging ratio", PAGING_RATIOS)
+        limit = world.draw("disk limit", DISK_LIMITS)
         options = f"--vm_memory_high_watermark_paging_ratio {ratio:f} --disk_free_limit.absolute {limit}"
         setup = Setup(options, world.draw("segment bytes", SEGMENT_BYTES), world.draw("look every s", LOOK_EVERY_S))
         work = world.draw("share of a turn", (16, fair_share.SHARE))
-        queue_type, prefetch = world.draw("queue type", [*ARGUMENTS]), world.draw("prefetch", [*PREFETCHES])
+        queue_type = world.draw("queue type", [*ARGUMENTS])
+        prefetch = world.draw("prefetch", [*PREFETCHES])
         alarms = alarms if limit > LOW_DISK_BYTES else ("memory_alarm",)
     if not world.draw("fast paths", FAST_PATHS):
         setup = replace(setup, options=f"{setup.options} --fast_paths false")
@@ -182,7 +190,8 @@ async def run_shape(world: World, shape: Shape) -> scenario.Report:
 
 async def judge_rabbit(world: World) -> object:
     """Run the shape and the version of RabbitMQ that the seed of `world` draws."""
-    shape, version = draw_shape(world), world.draw("version", [*VERSIONS])
+    shape = draw_shape(world)
+    version = world.draw("version", [*VERSIONS])
     setup = replace(shape.setup, options=f"{shape.setup.options} {VERSIONS[version]}")
     return await run_shape(world, replace(shape, setup=setup))
 

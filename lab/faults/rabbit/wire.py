@@ -24,7 +24,10 @@ from typing import Any, NamedTuple
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Connect = Callable[[], Awaitable[Streams]]
 
-METHOD, HEADER, BODY, HEARTBEAT = 1, 2, 3, 8
+METHOD = 1
+HEADER = 2
+BODY = 3
+HEARTBEAT = 8
 END = b"\xce"
 FRAME_MAX = 131072
 DISK_REFUSES = "the disk refuses this change"  # this INTERNAL_ERROR is no bug: the outcome of the change is unknown
@@ -144,7 +147,8 @@ class Octets:
     """Bytes that are read from the front."""
 
     def __init__(self, data: bytes) -> None:
-        self.data, self.place = data, 0
+        self.data = data
+        self.place = 0
 
     def take(self, size: int) -> bytes:
         self.place += size
@@ -180,7 +184,8 @@ class Octets:
 
     def table(self) -> dict[str, Any]:
         """Read a field table, with RabbitMQ's letters for the types."""
-        inner, table = Octets(self.take(self.number("I"))), {}
+        inner = Octets(self.take(self.number("I")))
+        table = {}
         while inner.place < len(inner.data):
             name = inner.value("s")
             table[name] = inner.field()
@@ -199,7 +204,8 @@ class Octets:
         if letter == "V":
             return None
         if letter == "A":
-            inner, array = Octets(self.take(self.number("I"))), []
+            inner = Octets(self.take(self.number("I")))
+            array = []
             while inner.place < len(inner.data):
                 array.append(inner.field())
             return array
@@ -352,7 +358,8 @@ class Client:
         await asyncio.wait((self._coming,), timeout=timeout_s)
         if not self._coming.done():
             return None
-        coming, self._coming = self._coming, None
+        coming = self._coming
+        self._coming = None
         return coming.result()
 
     async def _next(self) -> Received:

@@ -20,7 +20,10 @@ class Workload:
     """Implements `clients.Place`, except for `join`.  `calm_s` is how long each step after the last fault may take."""
 
     def __init__(self, history: History, pace: Pace, routes: tuple[str, ...], random: Random, calm_s: float) -> None:
-        self.history, self.pace, self.routes, self.calm_s = history, pace, routes, calm_s
+        self.history = history
+        self.pace = pace
+        self.routes = routes
+        self.calm_s = calm_s
         self.publishing = self.consuming = True
         self.now = asyncio.get_running_loop().time
         self.queues = reachable(routes, history.routes, history.queues)

@@ -36,7 +36,8 @@ class Witness(Publisher):
 
     def __init__(self, name: str, place: Place, random: Random, node: int, clients: tuple[Client, Client]) -> None:
         super().__init__(name, place, random, (PULSE,))
-        self.node, self.client = node, clients[0]
+        self.node = node
+        self.client = clients[0]
         self.desk = Subscription(place, clients[1], node, QUEUES[PULSE], prefetch=1)
         self.messages: list[Message] = []
         self.error: Exception | None = None
@@ -70,7 +71,8 @@ class Prober:
     """Declares, binds, unbinds and deletes queues.  `done` names the KINDS for which it has seen all of that work."""
 
     def __init__(self, place: Place, random: Random) -> None:
-        self.place, self.random = place, random
+        self.place = place
+        self.random = random
         self.done: set[str] = set()
         self._queues = 0
 

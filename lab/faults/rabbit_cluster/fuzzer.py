@@ -48,17 +48,22 @@ class Fuzzer:
     """One such client, with a new connection after each error."""
 
     def __init__(self, place: Place, random: Random, set_policy: SetPolicy) -> None:
-        self.place, self.random, self.set_policy = place, random, set_policy
+        self.place = place
+        self.random = random
+        self.set_policy = set_policy
 
     async def run(self) -> None:
         await sessions(self.place, lambda: self.place.publishing, self._session)
 
     async def _session(self, client: Client, node: int) -> bool:
-        random, published, held = self.random, 0, list[int]()
+        random = self.random
+        published = 0
+        held = list[int]()
         client.send("confirm.select", True)
         while self.place.publishing:
             # Send a burst about one queue and one exchange.  They are declared first, as a fuzzer may have deleted them.
-            queue, exchange = random.choice([*QUEUES]), random.choice([*EXCHANGES])
+            queue = random.choice([*QUEUES])
+            exchange = random.choice([*EXCHANGES])
             durable, auto_delete, arguments = QUEUES[queue]
             client.send("exchange.declare", 0, exchange, EXCHANGES[exchange], False, True, False, False, True, {})
             client.send("queue.declare", 0, queue, False, durable, False, auto_delete, True, arguments)
@@ -84,7 +89,8 @@ class Fuzzer:
         if held and random.random() < 0.5:
             tag = held.pop(random.randrange(len(held)))
             return random.choice((("basic.ack", tag, False), ("basic.reject", tag, True), ("basic.reject", tag, False)))
-        key, no_ack = random.choice(KEYS), random.random() < 0.2
+        key = random.choice(KEYS)
+        no_ack = random.random() < 0.2
         name = f"{queue}.{random.randrange(4)}{NO_ACK * no_ack}"
         bind: Method = "queue.bind", 0, queue, exchange, key, False, {}
         consume = "basic.consume", 0, queue, name, False, no_ack, False, False, {"x-priority": random.randrange(2)}

@@ -102,21 +102,26 @@ class Storm:
     """Causes faults that overlap.  `met` names those that have happened."""
 
     def __init__(self, cluster: Cluster, run: scenario.Run, random: Random) -> None:
-        self.cluster, self.run, self.random = cluster, run, random
+        self.cluster = cluster
+        self.run = run
+        self.random = random
         self.met: list[str] = []
         self._struck: set[int] = set()  # the nodes whose process has a fault
         self._refilling = False  # whether a node with an emptied folder has not caught up yet
 
     async def rage(self, faults: Sequence[str], count: int, seconds: float) -> None:
         """Cause `count` of these faults, each of up to twice `seconds`, and return when all have ended."""
-        random, tasks = self.random, []
+        random = self.random
+        tasks = []
         for _ in range(count):
             await asyncio.sleep(random.uniform(0, seconds))
             tasks.append(asyncio.create_task(self._fault(random.choice(faults), random.uniform(0, 2 * seconds))))
         await asyncio.gather(*tasks)
 
     async def _fault(self, fault: str, seconds: float) -> None:
-        cluster, random, nodes = self.cluster, self.random, self.cluster.nodes
+        cluster = self.cluster
+        random = self.random
+        nodes = self.cluster.nodes
         victim = random.choice([await cluster.leader(), None]) or random.choice(nodes)
         other = random.choice([node for node in nodes if node != victim])
         if fault == "reset":
@@ -165,7 +170,9 @@ class Storm:
         def on_lost() -> None:
             self.run.history.emptied_at[node] = self.run.now()
 
-        cluster, lag_s, self._refilling = self.cluster, 0.5 + seconds / 2, True
+        cluster = self.cluster
+        lag_s = 0.5 + seconds / 2
+        self._refilling = True
         self._struck.add(node)
         await lose_disk(cluster, node, cluster.nodes, self.random, lag_s=lag_s, election_s=ELECTION_S, on_lost=on_lost)
         self._struck.remove(node)

@@ -45,7 +45,8 @@ def under(
     return judge
 
 
-KILLED_LEADER, CUT_OFF_FOLLOWER = ("kill", "leader"), ("split", "follower")
+KILLED_LEADER = ("kill", "leader")
+CUT_OFF_FOLLOWER = ("split", "follower")
 
 # fmt: off
 BUGS = [

@@ -37,7 +37,8 @@ class RealStage:
     """Implements `scenario.Stage` with child processes, which can be killed, frozen and partitioned."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.names = cluster, dict(enumerate(cluster.names, 1))
+        self.cluster = cluster
+        self.names = dict(enumerate(cluster.names, 1))
         self.nodes: Sequence[int] = [*self.names]
         self._processes = Nodes(cluster.children)
 
@@ -56,7 +57,8 @@ class RealStage:
         self._apply({"kill": "start", "pause": "resume", "split": "heal"}[fault], [self.names[node] for node in nodes])
 
     def _apply(self, action: str, names: list[str]) -> None:
-        links, children = self.cluster.links, self.cluster.children
+        links = self.cluster.links
+        children = self.cluster.children
         if action == "split":
             recording.fault("cut", ", ".join(names))
             for name in names:

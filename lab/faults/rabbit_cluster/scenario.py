@@ -110,7 +110,10 @@ class Run(Workload):
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
         super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.patience_s)
-        self.stage, self.plan, self.note, self.routes = stage, plan, note, plan.routes
+        self.stage = stage
+        self.plan = plan
+        self.note = note
+        self.routes = plan.routes
         self.report, self.prober = Report(), Prober(self, fork(random))
         self.rounds = timeline.rounds_of(len(plan.outages), seconds=plan.seconds or None)
 
@@ -169,7 +172,8 @@ class Run(Workload):
 
     async def _outage(self, fault: str, whom: str) -> None:
         """Cause one fault and end it, and check what the witnesses saw.  Raises Violated."""
-        nodes, name = self.stage.nodes, f"{whom} {FAULTS[fault]}"
+        nodes = self.stage.nodes
+        name = f"{whom} {FAULTS[fault]}"
         async with self._witnesses() as witnesses:
             victims = self._choose(whom, await self.until_stable())
             self.note(f"fault: the {whom} is {FAULTS[fault]}, which is node {' and '.join(map(str, victims))}")
@@ -202,7 +206,8 @@ class Run(Workload):
 
     def _choose(self, whom: str, leader: int) -> list[int]:
         """Return the nodes that one of VICTIMS stands for."""
-        nodes, random = self.stage.nodes, self._random
+        nodes = self.stage.nodes
+        random = self._random
         followers = random.sample([node for node in nodes if node != leader], len(nodes) // 2)
         majority = random.sample(nodes, len(nodes) // 2 + 1)
         return {
@@ -216,7 +221,8 @@ class Run(Workload):
     async def _witnesses(self) -> AsyncIterator[list[Witness]]:
         """Yield a witness for each node.  They all publish, and each holds a delivery."""
         async with AsyncExitStack() as stack:
-            witnesses, tasks = [], list[asyncio.Task[None]]()
+            witnesses = []
+            tasks = list[asyncio.Task[None]]()
             for node in self.stage.nodes:
                 first, second = [await stack.enter_async_context(self._client_of(node, None)) for _ in range(2)]
                 name = f"w{node}.{sum(self.report.faults.values()) + 1}"
@@ -292,7 +298,8 @@ class Run(Workload):
 
     async def _flood(self) -> None:
         """Exceed the limit of the backlog, and restart a node.  Raises Violated unless all nodes block publishers."""
-        nodes, random = self.stage.nodes, self._random
+        nodes = self.stage.nodes
+        random = self._random
         self.note("fault: the backlog exceeds its limit")
         async with self._client_of(random.choice(nodes)) as client:
             await declare(client, [FLOOD])

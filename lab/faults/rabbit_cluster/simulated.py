@@ -99,10 +99,12 @@ def draw_shape(world: World) -> Shape:
         shape = replace(shape, small_limits=world.draw("small limits", (False, True, True)))
         plan = replace(plan, pause_after_s=world.draw("pause after s", (2.0, 5.0)))
         plan = replace(plan, backlog_limit=SMALL_BACKLOG if world.draw("flood", (False,) * 5 + (True,)) else 0)
+
     # With a short `cluster_pause_after`, an election may take so long that even a majority closes its clients.
     if plan.pause_after_s == Plan.pause_after_s:
         outage = world.draw("outage", [*scenario.FAULTS]), world.draw("victim", scenario.VICTIMS)
-        plan, shape = replace(plan, outages=(outage,)), replace(shape, storm_faults=2)
+        plan = replace(plan, outages=(outage,))
+        shape = replace(shape, storm_faults=2)
     fuzzers = world.draw("fuzzers", (0, 2))
     if fuzzers:  # they take the place of other clients, so that the seed costs no more
         plan = replace(plan, routes=plan.routes[:1], publishers=1, consumers=1)
@@ -120,7 +122,8 @@ class SimulatedStage(nemesis.Cluster):
     def __init__(self, world: World, shape: Shape) -> None:
         super().__init__(world, shape.nodes)
         self.violations: list[str] = []
-        self.has_set_a_policy, self._versions = False, shape.versions
+        self.has_set_a_policy = False
+        self._versions = shape.versions
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
         self.missed_at = dict.fromkeys(self.nodes, 0.0)  # see `History`
@@ -197,9 +200,12 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     clocks = WrongClocks(world, shape.clocks, lambda: [*map(stage.host_name, stage.nodes)])
     storm = nemesis.Storm(stage, run, world.random("storm"))
     fuzzers = [Fuzzer(run, world.random(f"fuzzer {each}"), stage.set_policy) for each in range(shape.fuzzers)]
+
     # A bad network and stalling disks could cause an election at any time, so they begin with the storm.
-    network, disks = world.network, [stage.host(node).disk.options for node in stage.nodes]
-    faulty, stalls = replace(network.options, split=min(network.options.split, 0.05)), [each.stall for each in disks]
+    network = world.network
+    disks = [stage.host(node).disk.options for node in stage.nodes]
+    faulty = replace(network.options, split=min(network.options.split, 0.05))
+    stalls = [each.stall for each in disks]
     network.options = replace(
         faulty, latency_mean_s=min(faulty.latency_mean_s, 0.002), loss=0.0, window_bytes=256 * 1024
     )
@@ -207,7 +213,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         disk.stall = 0.0
 
     async def rage() -> None:
-        calm, network.options = network.options, faulty
+        calm = network.options
+        network.options = faulty
         for disk, stall in zip(disks, stalls, strict=True):
             disk.stall = stall
         await storm.rage(shape.storm, shape.storm_faults, shape.storm_s)

@@ -30,7 +30,9 @@ class Report:
     """
 
     def __init__(self, broken: Callable[[InvariantViolated], None], note: Note = quiet) -> None:
-        self._invariants, self._broken, self._note = Invariants(), broken, note
+        self._invariants = Invariants()
+        self._broken = broken
+        self._note = note
         self._states: dict[int, Hashable] = {}
 
     def tell(self, event: str, *arguments: Any) -> None:
@@ -103,7 +105,8 @@ class WatchedHost(Host):
     ) -> Driver:
         """Join a group as Host does, and report the start."""
         storage = self.store.group(group)
-        take, found = storage.take, list[SavedState]()
+        take = storage.take
+        found = list[SavedState]()
 
         def taken() -> SavedState:
             found.append(take())
@@ -126,8 +129,11 @@ class WatchedHost(Host):
 
 def watch_disk(report: Report, driver: WatchedDriver, storage: GroupStorage) -> None:
     """Report each save at the moment it becomes durable."""
-    journal, node = storage.store.journal, driver.node
-    save, save_snapshot, on_durable = storage.save, storage.save_snapshot, journal._on_durable
+    journal = storage.store.journal
+    node = driver.node
+    save = storage.save
+    save_snapshot = storage.save_snapshot
+    on_durable = journal._on_durable
     pending: deque[tuple[int, HardState | None, tuple[Entry, ...]]] = deque()
 
     def saving(hard_state: HardState | None, entries: Iterable[Entry]) -> None:

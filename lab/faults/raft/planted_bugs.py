@@ -26,7 +26,8 @@ def under(*faults: str, small_files: bool = False) -> Scenario[object]:
     async def judge(world: World) -> object:
         shape = Shape(world.random("shape"))
         if small_files:
-            shape.snapshot_entries, shape.segment_bytes = 5, 300
+            shape.snapshot_entries = 5
+            shape.segment_bytes = 300
         return await raft_run(world, replace(drawn_plan(world.random("plan")), faults=faults), shape)
 
     return judge

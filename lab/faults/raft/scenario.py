@@ -151,7 +151,9 @@ class Asker:
     """Sends requests to the leader.  It follows the hints of other nodes, and tries random ones if it has no hint."""
 
     def __init__(self, cluster: Cluster, random: Random, answer_s: float) -> None:
-        self._cluster, self._random, self._answer_s = cluster, random, answer_s
+        self._cluster = cluster
+        self._random = random
+        self._answer_s = answer_s
         self._links: dict[int, Link] = {}
         self._believed: int | None = None
 
@@ -195,7 +197,9 @@ class Client:
     """One client.  It opens one session after another, and sends one command at a time."""
 
     def __init__(self, name: str, arena: Run, random: Random) -> None:
-        self.name, self._run, self._random = name, arena, random
+        self.name = name
+        self._run = arena
+        self._random = random
         self.answered = 0
         self._sessions = 0
 
@@ -253,7 +257,9 @@ class Run:
     """One run."""
 
     def __init__(self, cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> None:
-        self.cluster, self.plan, self.history = cluster, plan, history
+        self.cluster = cluster
+        self.plan = plan
+        self.history = history
         self.report = Report()
         self.last: dict[str, Any] = {}  # the last value seen of each key, which the next `cas` expects
         self.over = False
@@ -292,7 +298,8 @@ class Run:
     async def _served(self, clients: list[Client], when: str) -> float:
         """Wait until every client has had two more responses, and return how long that took.  Raises Violated."""
         now = asyncio.get_running_loop().time
-        began, before = now(), {client: client.answered for client in clients}
+        began = now()
+        before = {client: client.answered for client in clients}
         while waiting := [client.name for client in clients if client.answered < before[client] + 2]:
             await asyncio.sleep(0.1)
             if now() > began + self.plan.calm_s:
@@ -320,11 +327,13 @@ class Run:
         """Take down all voters but a majority, and demand that the clients are served.  Raises Violated."""
         cluster = self.cluster
         await wait_until("a committed membership", lambda: bool(cluster.voters()), self.plan.calm_s)
-        voters, leader = sorted(cluster.voters()), cluster.leader()
+        voters = sorted(cluster.voters())
+        leader = cluster.leader()
         cluster.members = list(voters)  # the outcome of a change may have been unknown until now
         self._random.shuffle(voters)
         if self._random.random() < 0.5:
             voters.sort(key=lambda node: node != leader)
+
         # A node that a failed disk has stopped for good is among those that are down.
         voters.sort(key=cluster.running)
         down = voters[: (len(voters) - 1) // 2]
@@ -347,7 +356,9 @@ class Nemesis(BaseNemesis):
     cluster: Cluster
 
     def __init__(self, arena: Run, random: Random) -> None:
-        self.cluster, self.random, self.counts = arena.cluster, random, arena.report.faults
+        self.cluster = arena.cluster
+        self.random = random
+        self.counts = arena.report.faults
         self._plan = arena.plan
         self._broken: int | None = None
         self._leaving: int | None = None
@@ -473,7 +484,8 @@ class Nemesis(BaseNemesis):
 
     async def transfer(self) -> None:
         asker = self._asker()
-        leader, target = self.cluster.leader(), self.random.choice(self.cluster.members)
+        leader = self.cluster.leader()
+        target = self.random.choice(self.cluster.members)
         for _ in range(2):  # the first attempt may only learn who leads
             if (await asker.ask("transfer", target))[0] != "elsewhere":
                 break

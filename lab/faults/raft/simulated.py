@@ -34,7 +34,8 @@ from raft.ready import Role, Settings
 from simulation.history import History, verify
 from simulation.world import Host, World
 
-PEERS, CLIENTS = 9093, 9092
+PEERS = 9093
+CLIENTS = 9092
 UNTIL_S = 600.0
 GROUP = 0
 IDS = range(1, 30)  # all node ids that a cluster may ever use
@@ -100,8 +101,10 @@ class SimulatedCluster(Nodes):
         return WrongClocks(self.world, kind, lambda: [*map(name_of, self.members)]).going_wrong()
 
     async def lose_disk(self) -> None:
-        random, timeout_s = self.world.random("lost disk"), self.shape.tick_s * self.shape.settings.election_ticks
-        node, election_s = random.choice(self.members), random.choice((0, 1 + 4 * timeout_s))
+        random = self.world.random("lost disk")
+        timeout_s = self.shape.tick_s * self.shape.settings.election_ticks
+        node = random.choice(self.members)
+        election_s = random.choice((0, 1 + 4 * timeout_s))
         on_lost = partial(self.report.tell, "lost_disk", node)
         await lose_disk(self, node, self.members, random, lag_s=4 * timeout_s, election_s=election_s, on_lost=on_lost)
 
@@ -161,7 +164,8 @@ class Shape:
 
     def use_defaults(self, tick_s: float, election_ticks: int = 10) -> None:
         """Replace the drawn sizes with the defaults of raft.host.Host."""
-        self.snapshot_entries, self.segment_bytes = 10_000, SEGMENT_BYTES
+        self.snapshot_entries = 10_000
+        self.segment_bytes = SEGMENT_BYTES
         self.tick_s, self.settings = tick_s, Settings(election_ticks=election_ticks)
 
     def host(self, node: int, host: Host, report: Report, on_failed: Callable[[BaseException], None]) -> RaftHost:
@@ -231,7 +235,8 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
 
 def draw_shape(world: World) -> tuple[int, Shape]:
     """Return the number of voters with which the cluster begins, and its settings."""
-    nodes, shape = world.draw("nodes", (1, 2, 3, 3, 3, 4, 5, 5)), Shape(world.random("shape"))
+    nodes = world.draw("nodes", (1, 2, 3, 3, 3, 4, 5, 5))
+    shape = Shape(world.random("shape"))
     settings = world.draw("settings", ("defaults",) * 3 + ("minikafka",) + ("small",) * 6)
     if settings in TICKS_S:
         shape.use_defaults(TICKS_S[settings], ELECTION_TICKS[settings])
@@ -245,6 +250,7 @@ async def judge_raft(world: World) -> object:
         world.met[kind] = dict.fromkeys(names, False)
     plan = drawn_plan(random)
     faults = (*plan.faults, "members") if random.random() < 0.5 else plan.faults
+
     # A failed fsync may stop a node for good, so it comes only where a majority is left without that node.
     nodes_min = 3 if "fsync_error" in faults and nodes >= 3 else 1
     faults = tuple(each for each in faults if each != "fsync_error" or nodes >= 3)

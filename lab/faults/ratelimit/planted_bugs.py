@@ -19,7 +19,8 @@ from ratelimit.stores.failing import GuardedStore, Substitute
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Scenario, World
 
-ALGORITHMS, DRIVER = ROOT / "ratelimit/algorithms", ROOT / "ratelimit/stores/driver.lua"
+ALGORITHMS = ROOT / "ratelimit/algorithms"
+DRIVER = ROOT / "ratelimit/stores/driver.lua"
 TOO_MANY = "admitted within"
 BUSY = Plan((), timeout_s=1.0, limiters=4, callers=4, faults=(), rounds=1, calm_s=(1.5, 2.0), think_s=0.05)
 
@@ -129,7 +130,7 @@ BUGS = [
         Change(RulesFile.reload, "if self.rules.rules and not rules.rules:", "if False:"),
         verdict="no rule counts", needs=busy(faults=("empty rules",), fault_s=(2.0, 4.0)), seed=1),
     Bug("new-rules-ignored", "A limiter reads a changed file of rules, and goes on with the old ones.",
-        Change(RulesFile.reload, "= self.rules, rules, None", "= self.rules, self.rules, None"),
+        Change(RulesFile.reload, "self.rules = rules", "pass"),
         verdict=TOO_MANY, needs=busy(operations=("add rule",)), seed=1),
     Bug("no-address-is-one-caller", "All requests without an address share one limit.",
         Change(WhoIsCounted.of, "return None", 'return "ip="'),

@@ -230,7 +230,9 @@ class Run:
     """One run."""
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.stage, self.plan, self.note = stage, plan, note
+        self.stage = stage
+        self.plan = plan
+        self.note = note
         self.report = Report()
         self.hits: list[Hit] = []
         self.power_failures: list[float] = []
@@ -256,7 +258,8 @@ class Run:
     # The nemesis
 
     async def _nemesis(self, random: Random) -> None:
-        plan, stage = self.plan, self.stage
+        plan = self.plan
+        stage = self.stage
         if plan.store_after_s:
             await asyncio.sleep(plan.store_after_s)
             await stage.start(None)
@@ -410,7 +413,8 @@ class Run:
 
     def _check(self) -> None:
         # Check each hit.  Group the admitted ones by key, and those admitted locally also by limiter and start.
-        plan, broken = self.plan, self.report.violations
+        plan = self.plan
+        broken = self.report.violations
         groups: dict[tuple[object, ...], list[Hit]] = {}
         for hit in self.hits:
             what = f"{hit} at {hit.answered:.3f} s"
@@ -426,6 +430,7 @@ class Run:
                 groups.setdefault((hit.key,) if hit.by == "store" else (hit.key, hit.node, hit.life), []).append(hit)
             if hit.took_s > plan.timeout_s + CLOCK_S and not self._during_fault(hit):
                 broken.append(f"more than the timeout of {plan.timeout_s} s: {what}, after {hit.took_s:.3f} s")
+
         # Check each group against each limit.
         for who, admitted in groups.items():
             nodes = plan.limiters if plan.shared and len(who) > 1 else 1

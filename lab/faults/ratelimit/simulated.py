@@ -40,8 +40,10 @@ from ratelimit.stores.redis_link import RedisLink
 from serving.clock import steady_clock
 from simulation.world import Host, Software, World
 
-PORT, STORE_PORT = 80, 6379
-UNTIL_S, RESTART_S = 1800.0, 0.1
+PORT = 80
+STORE_PORT = 6379
+UNTIL_S = 1800.0
+RESTART_S = 0.1
 ALGORITHMS = (*scenario.BUCKETS, "fixed_window", "sliding_window_log", "sliding_window_counter")
 FAULTS = scenario.LIMITER_FAULTS + scenario.STORE_FAULTS + scenario.RULES_FAULTS
 NEED_A_STORE = ("cut", *scenario.STORE_FAULTS, "flush scripts")
@@ -56,9 +58,12 @@ class Rules:
             on_failure = "" if plan.defaults else f'on_failure = "{plan.on_failure}"\n'
             return f'[[rules]]\nname = "{name}"\nwho = "ip"\n{on_failure}limit = [{", ".join(map(written, limits))}]\n'
 
-        rule, added = rule_of("all", plan.limits), rule_of("added", [scenario.ADDED])
+        rule = rule_of("all", plan.limits)
+        added = rule_of("added", [scenario.ADDED])
         self._texts = {"good": rule, "more": added + rule, "empty": "", "broken": rule.replace("limit =", "limt =")}
-        self.text, self.version, self.good = rule, 0, True
+        self.text = rule
+        self.version = 0
+        self.good = True
 
     def write(self, kind: str) -> None:
         self.text, self.good = self._texts[kind], kind in ("good", "more")
@@ -74,7 +79,8 @@ def written(limit: scenario.Limit) -> str:
 class SimulatedStage(Workers):
     """Implements `lab.faults.ratelimit.scenario.Stage` on simulated hosts."""
 
-    port, prefix = PORT, "limiter-"
+    port = PORT
+    prefix = "limiter-"
 
     def __init__(self, world: World, store: Software, limiter: Software, rules: Rules) -> None:
         super().__init__(world, defaultdict(lambda: limiter, {None: store}))
@@ -160,7 +166,8 @@ class SimulatedRun(scenario.Run):
     stage: SimulatedStage
 
     async def _nemesis(self, random: Random) -> None:
-        plan, world = self.plan, self.stage.world
+        plan = self.plan
+        world = self.stage.world
         limiters = [name_of(each) for each in range(plan.limiters)]
         hosts = limiters + [STORE] * plan.shared
 

@@ -85,7 +85,9 @@ class CacheWriter:
     """One connection.  Its keys begin with `prefix` and belong to nobody else."""
 
     def __init__(self, client: Client, cache: Cache, prefix: bytes, random: Random, now: Callable[[], float]) -> None:
-        self.client, self.random, self.now = client, random, now
+        self.client = client
+        self.random = random
+        self.now = now
         self.counters = [Cell(b"%b:count:%d" % (prefix, number)) for number in range(NUMBERS)]
         self.pairs = [
             (Cell(b"%b:left:%d" % (prefix, number)), Cell(b"%b:right:%d" % (prefix, number)))
@@ -119,7 +121,8 @@ class CacheWriter:
         states = [State(value), State(value)]
         for cell, state in zip(pair, states, strict=True):
             cell.states.append(state)
-        left, right = pair[0].key, pair[1].key
+        left = pair[0].key
+        right = pair[1].key
         commands: list[Command] = [(b"EVAL", BOTH, b"2", left, right, value)]
         if self.random.random() < 0.5:
             inner = [(b"SET", left, value), (b"EVAL", ONE, b"1", right, value), (b"GET", left)]

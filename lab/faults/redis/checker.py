@@ -220,6 +220,7 @@ class History:
         replies = await client.pipeline([(b"MULTI",), *other_reads, *ranges, (b"EXEC",)])
         members, counter, in_bag, *ranges_read = cast(list[list[bytes]], replies[-1])
         held = dict(zip(lists, ranges_read, strict=True))
+
         # Check the list, the set and the two pools.
         self.check_claims("shared:list", self.pushed, held[b"shared:list"])
         self._check_values("shared:set", self.pushed, members)  # the same writes, which must not count as lost twice
@@ -234,6 +235,7 @@ class History:
         gone = [value for value, at in self.seen if self.must_stand(at) and value not in set(members)]
         if gone:
             self.violations.append(f"{shown(gone)} was seen in shared:list and is gone")
+
         # Check that each job is in exactly one list.
         self.check_claims("the job queue", self.jobs, [job for key in lists[1:] for job in held[key]])
         for claim, done in self.taken:
@@ -352,7 +354,8 @@ def matching_cuts(
     units: list[Unit], prefix: bytes, read: list[Reply], floor: int, field_expiry: bool = False
 ) -> list[int]:
     """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
-    model, cuts = Model(), []
+    model = Model()
+    cuts = []
     for count, unit in enumerate([None, *units]):
         for command in unit.commands if unit else ():
             model.apply(command)

@@ -49,7 +49,8 @@ class Interruption:
         self.deed: Callable[[], None] | None = None
 
     def happen(self) -> None:
-        action, self.deed = self.deed, None
+        action = self.deed
+        self.deed = None
         if action is not None:
             action()
 
@@ -89,7 +90,8 @@ class WithConfigFile(EndedByClients):
         self.facts.config_file = path
 
     def rewrite_config(self) -> None:
-        disk, path = self._server.persistence.disk, self.facts.config_file
+        disk = self._server.persistence.disk
+        path = self.facts.config_file
         replace_file(disk, path, self._server.settings.rewrite(disk.read(path).decode()).encode())
 
 

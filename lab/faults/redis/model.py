@@ -187,7 +187,8 @@ def reads(prefix: bytes, field_expiry: bool = False) -> list[Command]:
 
 def in_order(replies: list[Reply]) -> list[Reply]:
     """Return the replies to `reads` with the set and the hash sorted, since the server may send them in any order."""
-    members, fields = replies[3], replies[4]
+    members = replies[3]
+    fields = replies[4]
     if isinstance(members, list):
         replies[3] = sorted(members)
     if isinstance(fields, list):
@@ -200,7 +201,8 @@ def draw(random: Random, prefix: bytes, unique: bytes, field_expiry: bool = Fals
     """Return a random command on a key under `prefix`.  Its value holds `unique`, so no two writes look alike."""
     slot = random.choice(SLOTS)
     if field_expiry and random.random() < 0.3:
-        key, deadline_ms = prefix + b"hash", b"%d" % random.choice((*FAR_FUTURE_MS, LONG_AGO_MS))
+        key = prefix + b"hash"
+        deadline_ms = b"%d" % random.choice((*FAR_FUTURE_MS, LONG_AGO_MS))
         return random.choices(
             [
                 (b"HSET", key, slot, unique),

@@ -57,10 +57,12 @@ class Operator:
 
     async def set_appendonly(self) -> None:
         """Switch the log off if it is on, and mostly on again a moment later."""
-        promise, asked_at = self.promise, self.now()
+        promise = self.promise
+        asked_at = self.now()
         await self.call("CONFIG", "SET", "appendonly", "no")
         if promise.logged:
-            promise.logged, promise.durable_until = False, asked_at
+            promise.logged = False
+            promise.durable_until = asked_at
         if self.random.random() < 0.8:
             await asyncio.sleep(self.random.uniform(0, 0.5))
             await self.call("CONFIG", "SET", "appendonly", "yes")

@@ -21,7 +21,8 @@ class Promise:
     """Follows the settings of one server, and tells `history` which writes each crash may have lost."""
 
     def __init__(self, history: History, appendfsync: str, appendonly: bool) -> None:
-        self.starts_from_log, self._appendfsync_at_start = appendonly, appendfsync
+        self.starts_from_log = appendonly
+        self._appendfsync_at_start = appendfsync
         self.appendfsync = appendfsync
         self.logged = appendonly  # each write gets into the files that the next start reads
         self.durable_until = 0.0  # every write that was acknowledged until then is durable

@@ -82,7 +82,8 @@ async def play(
 ) -> Report:
     """Start a server and run the scenario.  Without `directives`, the server gets the plan's `appendfsync`."""
     directives = (*AOF, plan.appendfsync) if directives is None else directives
-    port, files = free_port(), folder / "data"
+    port = free_port()
+    files = folder / "data"
     files.mkdir()
     command = [*server_command(real), "--port", str(port), "--dir", str(files), *directives]
     child = Child("redis", command, folder / "redis.log")

@@ -149,7 +149,9 @@ class Run:
     """One run: the writers, the nemesis, and the checks after each crash."""
 
     def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.server, self.plan, self.note = server, plan, note
+        self.server = server
+        self.plan = plan
+        self.note = note
         self.report = Report()
         self.rounds = timeline.rounds_of(plan.rounds)
         self._random = fork(random)
@@ -258,7 +260,9 @@ class Run:
         disk works again.  After a failed fsync, the page cache may show what the disk does not hold.  So the next crash
         waits for a rewrite, which is also what operators are told to run.
         """
-        since, server, policy = self._now(), cast(ServerWithDisk, self.server), self._promise.appendfsync
+        since = self._now()
+        server = cast(ServerWithDisk, self.server)
+        policy = self._promise.appendfsync
         await server.break_disk(fault)
         while random.random() < self.plan.rewrite_chance:
             await self._rewrite(random)
@@ -434,7 +438,8 @@ class Run:
         session = Session(prefix=b"private:%d:%d:" % (number, turn), database=random.randrange(DATABASES))
         session.field_expiry = self.plan.field_expiry
         self.history.sessions.append(session)
-        model, serial = Model(), 0
+        model = Model()
+        serial = 0
         async with asyncio.timeout(self.plan.request_deadline_s):
             try:
                 await client.call("SELECT", session.database)

@@ -58,7 +58,8 @@ class Shape:
 
 def draw_shape(world: World, appendfsync: str | None = None, stress: str | None = None) -> Shape:
     """Return the shape of this seed.  If `appendfsync` is given, the log is on with that policy for the whole run."""
-    settings, operations = [], list(OPERATIONS)
+    settings = []
+    operations = list(OPERATIONS)
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
         mode = appendfsync or "snapshots"
     else:

@@ -35,7 +35,9 @@ MEMORY = (4_000, 8_000, 12_000, 30_000, 0)  # bytes; each start draws one, so th
 class SimulatedServer(SingleServer):
     """Implements `lab.faults.redis.scenario.Server` on a simulated host."""
 
-    name, port, strikes = HOST, PORT, STRIKES
+    name = HOST
+    port = PORT
+    strikes = STRIKES
 
     def __init__(self, world: World, software: Software, interruption: Interruption | None = None) -> None:
         super().__init__(world, software)
@@ -145,7 +147,8 @@ async def judge_shape(world: World, shape: Shape) -> object:
     more = ("--appendonly", "yes" if logged else "no", *shape.settings)
     more += ("--fast-paths", "yes" if shape.fast_paths else "no")
     software = partial(miniredis, appendfsync=plan.appendfsync, more=more)
-    random, interruption = world.random("stress"), Interruption()
+    random = world.random("stress")
+    interruption = Interruption()
     if shape.stress != "crashes":
         plan = replace(plan, leases=tuple(LEASES), faults=(*plan.faults, "shutdown"))
         software = partial(software, interruption=interruption)

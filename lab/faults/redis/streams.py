@@ -24,8 +24,11 @@ from typing import Any, NamedTuple
 from lab.faults.redis.wire import Client, ReplyError, as_bytes
 from lab.plurals import count_of
 
-JOBS, TICKS, MIRROR = b"stream:jobs", b"stream:ticks", b"stream:mirror"
-WORKERS, AUDIT = b"workers", b"audit"
+JOBS = b"stream:jobs"
+TICKS = b"stream:ticks"
+MIRROR = b"stream:mirror"
+WORKERS = b"workers"
+AUDIT = b"audit"
 BY_FUNCTION = b"function:"  # the prefix of the values that a function has added to JOBS and to the set MIRROR
 LIBRARY = b"""#!lua name=%b
 redis.register_function{function_name = '%b', description = '%d', callback = function(keys, args)

@@ -71,7 +71,8 @@ class Client:
 
     async def receive(self) -> Reply:
         line = await self._reader.readuntil(b"\r\n")
-        kind, rest = line[:1], line[1:-2]
+        kind = line[:1]
+        rest = line[1:-2]
         if kind in (b"+", b","):
             return rest
         if kind == b":":

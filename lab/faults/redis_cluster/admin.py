@@ -40,7 +40,8 @@ class Admin:
     """`addresses` has the IP address and the port of every node that may ever run."""
 
     def __init__(self, addresses: Mapping[str, tuple[str, int]]) -> None:
-        self.addresses, self.cluster = addresses, Cluster(addresses, {})
+        self.addresses = addresses
+        self.cluster = Cluster(addresses, {})
         self.members: list[str] = []
         self.ids: dict[str, str] = {}
 
@@ -51,7 +52,8 @@ class Admin:
 
     async def layout(self, node: str) -> Layout:
         """Return the view of one node."""
-        names, layout = {id_: name for name, id_ in self.ids.items()}, {}
+        names = {id_: name for name, id_ in self.ids.items()}
+        layout = {}
         for line in (await self.ask(node, "CLUSTER", "NODES")).decode().splitlines():
             id_, _, flags, master, _, _, epoch, _, *slots = line.split()
             trouble = [flag for flag in flags.split(",") if flag not in ("myself", "master", "slave")]

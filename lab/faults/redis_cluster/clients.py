@@ -60,7 +60,9 @@ class Clients:
     """All clients.  They share what they know of the slots' owners."""
 
     def __init__(self, cluster: Cluster, members: Sequence[str], random: Random) -> None:
-        self.cluster, self.members, self.random = cluster, members, random
+        self.cluster = cluster
+        self.members = members
+        self.random = random
         self.writes: list[Write] = []
         self.owners: dict[int, str] = {}
         self.on_acknowledged: Callable[[Write], None] = lambda write: None
@@ -75,7 +77,8 @@ class Clients:
         write = Write(len(self.writes) + 1, slot, kind)
         self.writes.append(write)
         knows_owner = self.owners.get(slot) in self.members and self.random.random() < 0.8
-        write.server, asking = self.owners[slot] if knows_owner else self.random.choice(self.members), False
+        write.server = self.owners[slot] if knows_owner else self.random.choice(self.members)
+        asking = False
         with suppress(*LOST):
             for _ in range(REDIRECTIONS_MAX):
                 error = await self._send(write, asking)

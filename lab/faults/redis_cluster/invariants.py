@@ -51,7 +51,9 @@ class Checker:
 
     def watch(self, host: Host, node: Cluster) -> None:
         """Begin to watch a node that has not loaded its data yet."""
-        name, send, replace_master = host.name, node.send, node.failover.replace_master
+        name = host.name
+        send = node.send
+        replace_master = node.failover.replace_master
 
         def sending(nodes: Iterable[Node], type_: Type, **body: Any) -> None:
             if type_ == Type.AUTH_ACK:
@@ -81,7 +83,8 @@ class Checker:
         self._break_moves_of(old)
 
     def _started(self, name: str, node: Cluster) -> None:
-        before, self.nodes[name] = self.nodes.get(name), node
+        before = self.nodes.get(name)
+        self.nodes[name] = node
         if before is not None and node.view.myself.is_master:
             held = marks_on(before).keys()
             own = [write for write in self.writes if write.slot in before.keys.by_slot and write.marks <= held]
@@ -145,7 +148,8 @@ class Checker:
 
     def _wrong_in(self, slot: int, owner: Cluster, writes: Collection[Write]) -> Iterator[str]:
         """Yield what is wrong with the counter of a slot, and with its keys that have a time to live."""
-        database, tag = owner.engine.databases[0], f"{{{TAGS[slot]}}}".encode()
+        database = owner.engine.databases[0]
+        tag = f"{{{TAGS[slot]}}}".encode()
         increments = [write for write in writes if write.kind == "counter" and write.outcome != "refused"]
         least = sum(write.outcome == "acknowledged" and write not in self.excuses for write in increments)
         if not least <= (count := int(database.values.get(tag + b"counter", 0))) <= len(increments):

@@ -46,9 +46,14 @@ class Report(frame.Report):
 
 class Run:
     def __init__(self, stage: "SimulatedStage", plan: Plan) -> None:
-        self.stage, self.plan, self.report = stage, plan, Report()
-        self.admin, self.clients, self.checker = stage.admin, stage.clients, stage.checker
-        self.random, self.note = stage.world.random("scenario"), stage.world.note
+        self.stage = stage
+        self.plan = plan
+        self.report = Report()
+        self.admin = stage.admin
+        self.clients = stage.clients
+        self.checker = stage.checker
+        self.random = stage.world.random("scenario")
+        self.note = stage.world.note
         self.timeout_s = stage.shape.timeout_s
         self.patience_s = 10 * self.timeout_s + 30
         self.tasks: list[asyncio.Task[None]] = []
@@ -107,7 +112,8 @@ class Run:
 
     async def _operate(self, operation: str, layout: Layout) -> None:
         """Carry out an operation, if the layout allows it."""
-        admin, choice = self.admin, self.random.choice
+        admin = self.admin
+        choice = self.random.choice
         masters = [name for name, line in layout.items() if not line.master]
         replicas = [name for name in layout if name not in masters]
         if operation == "reshard" and len(masters) > 1:
@@ -181,7 +187,9 @@ class Run:
         self.stage.heal()
 
     async def _storm(self) -> None:
-        stage, random, members = self.stage, self.random, self.admin.members
+        stage = self.stage
+        random = self.random
+        members = self.admin.members
         with stage.wrong_clocks():
             for fault in self.plan.storm:
                 operating = asyncio.create_task(self._try_to_operate())
@@ -204,7 +212,8 @@ class Run:
         """Move a slot or replace a master, as one node sees the cluster.  A move that fails leaves its slot open."""
         with suppress(*FAILURES):
             layout = await self.admin.layout(self.random.choice(self.admin.members))
-            masters, slot = [name for name, line in layout.items() if not line.master], self.random.choice(list(TAGS))
+            masters = [name for name, line in layout.items() if not line.master]
+            slot = self.random.choice(list(TAGS))
             is_stable = slot not in self.checker.moving and any(line.owns(slot) for line in layout.values())
             if self.random.random() < 0.7 and len(masters) > 1 and is_stable:
                 await self._move(slot, layout, masters)

@@ -57,7 +57,8 @@ def draw_shape(world: World) -> Shape:
     replicas = tuple(map(int, world.draw("replicas of each master", REPLICAS).split("+")))
     world.meet("nodes", len(replicas) + sum(replicas))
     random = world.random("plan")
-    operations, storm = random.choices(OPERATIONS, (5, 3, 1, 1, 2), k=3), random.choices(FAULTS, k=random.randint(1, 4))
+    operations = random.choices(OPERATIONS, (5, 3, 1, 1, 2), k=3)
+    storm = random.choices(FAULTS, k=random.randint(1, 4))
     plan = Plan(tuple(operations), world.draw("outage", OUTAGES), tuple(storm))
     shape = Shape(plan, replicas, draw_clocks(world), world.draw("fast paths", (True, True, False)))
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
@@ -76,7 +77,8 @@ class SimulatedStage(Stage):
 
     def __init__(self, world: World, shape: Shape) -> None:
         super().__init__(world)
-        self.shape, self.admin = shape, Admin(ADDRESSES)
+        self.shape = shape
+        self.admin = Admin(ADDRESSES)
         self.clients = Clients(self.admin.cluster, self.admin.members, world.random("clients"))
         self.checker = Checker(self.clients.writes)
         self.clients.on_acknowledged = self.checker.acknowledged
@@ -94,7 +96,8 @@ class SimulatedStage(Stage):
 
     async def start_new(self) -> str:
         """Start an empty node, and return its name when it answers."""
-        name, shape = next(self._unused), self.shape
+        name = next(self._unused)
+        shape = self.shape
         lines = [
             f"port {ADDRESSES[name][1]}",
             "cluster-enabled yes",

@@ -50,7 +50,9 @@ class Cluster:
     """The nodes by their names, as a client reaches them.  Clients reach both sides of a split."""
 
     def __init__(self, servers: Mapping[str, tuple[str, int]], sentinels: Mapping[str, tuple[str, int]]) -> None:
-        self.servers, self.sentinels, self._addresses = list(servers), list(sentinels), {**servers, **sentinels}
+        self.servers = list(servers)
+        self.sentinels = list(sentinels)
+        self._addresses = {**servers, **sentinels}
 
     def server_at(self, port: bytes | int) -> str:
         return next(name for name in self.servers if self._addresses[name][1] == int(port))
@@ -135,8 +137,13 @@ class Writer:
         answered: Callable[[Write], None],
         waitaof: bool = False,
     ) -> None:
-        self.number, self.cluster, self.random = number, cluster, random
-        self.waits, self.loyal, self.answered, self.waitaof = waits, loyal, answered, waitaof
+        self.number = number
+        self.cluster = cluster
+        self.random = random
+        self.waits = waits
+        self.loyal = loyal
+        self.answered = answered
+        self.waitaof = waitaof
         self.writes: list[Write] = []
 
     async def run(self, think_s: float) -> None:

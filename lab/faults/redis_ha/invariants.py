@@ -49,7 +49,8 @@ def _list_after_power_loss(server: Server, writer: int) -> list[bytes]:
 
     The power fails for a copy of the disk, which a new engine then loads.  The server does not notice anything.
     """
-    disk, folder = SimulatedDisk(Random(0)), server.persistence.folder
+    disk = SimulatedDisk(Random(0))
+    folder = server.persistence.folder
     disk.restore(cast(SimulatedDisk, folder.disk).image(survives=lambda change: False))
     engine = Engine(OPTIONS.load(), server.engine.clock, Random(0), server.engine.call_later)
     log = LogFolder(disk, folder.directory, server.settings.appenddirname, folder.prefix)
@@ -67,7 +68,9 @@ class Servers:
     """Watches all servers.  If `durable`, they run with `appendfsync always`."""
 
     def __init__(self, violations: list[str], writers: int, durable: bool) -> None:
-        self.violations, self.writers, self.durable = violations, range(writers), durable
+        self.violations = violations
+        self.writers = range(writers)
+        self.durable = durable
         self.data: dict[tuple[str, int], tuple[str, object]] = {}  # for an id and offset: who was seen first, with what
         self.predecessors: dict[tuple[int, bytes], bytes] = {}  # for a writer and one of its numbers
         self.holders: dict[tuple[int, bytes], set[str]] = defaultdict(set)  # the servers that have ever held it
@@ -148,14 +151,16 @@ class Sentinels:
     """Watches all sentinels, of which there are `count`."""
 
     def __init__(self, violations: list[str], count: int) -> None:
-        self.violations, self.majority = violations, count // 2 + 1
+        self.violations = violations
+        self.majority = count // 2 + 1
         self.votes: dict[int, dict[str, str]] = defaultdict(dict)  # for an epoch: the vote of each sentinel
         self.masters: dict[int, str] = {}  # for a config epoch
         self.epochs: dict[str, tuple[int, int]] = {}  # for a sentinel: the epochs of its last vote and of its master
 
     def watch(self, name: str, server: SentinelServer) -> None:
         """Begin to watch a sentinel that has just read its file."""
-        group, violations = server.sentinel.groups[NAME], self.violations
+        group = server.sentinel.groups[NAME]
+        violations = self.violations
 
         def look(channel: str, message: str) -> None:
             if channel == "+vote-for-leader":

@@ -61,7 +61,10 @@ class Nemesis:
     """Causes faults, and remembers how to end them."""
 
     def __init__(self, stage: Stage, random: Random, note: Note) -> None:
-        self.stage, self.cluster, self.random, self.note = stage, stage.cluster, random, note
+        self.stage = stage
+        self.cluster = stage.cluster
+        self.random = random
+        self.note = note
         self.struck: dict[str, str] = {}  # the fault of each node that has one
         self.faults: dict[str, int] = {}
         self.operations: dict[str, None] = {}
@@ -83,7 +86,8 @@ class Nemesis:
     async def begin_outage(self, kind: str, master: str, replicas: Sequence[str], lag_s: float) -> list[str]:
         """Begin one of OUTAGES, and return the nodes that have failed or are partitioned off."""
         self.faults[kind] = self.faults.get(kind, 0) + 1
-        replica, sentinels = self.random.sample(replicas, min(1, len(replicas))), self.cluster.sentinels
+        replica = self.random.sample(replicas, min(1, len(replicas)))
+        sentinels = self.cluster.sentinels
         if kind == "lagging_replica":
             for name in replica:
                 self.stage.cut(master, name)
@@ -118,7 +122,8 @@ class Nemesis:
             await self._operate(self.random.choice(list(SETTING_CHANGES)))
 
     async def _fault(self, fault: str, seconds: float) -> None:
-        random, cluster = self.random, self.cluster
+        random = self.random
+        cluster = self.cluster
         nodes = cluster.servers + cluster.sentinels
         victims = [random.choice(nodes)]
         if random.random() < 0.5 or fault == "abandoned_failover":

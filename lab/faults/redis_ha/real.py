@@ -20,7 +20,9 @@ from lab.processes.links import Links
 from lab.processes.redis_ha import DOWN_AFTER_MS, HOST, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
 
 NAMES = [*(f"ha-{number}" for number in SERVERS), *(f"sentinel-{number - len(SERVERS)}" for number in SENTINELS)]
-MASS_KEYS, MASS_DATABASE, PIPELINE = 200_000, 9, 10_000
+MASS_KEYS = 200_000
+MASS_DATABASE = 9
+PIPELINE = 10_000
 CALM_S = 1.0  # clients write for so long before each fault
 LAG_S = 1.0
 SHORT_PERIODS = ("info-period", "1000", "publish-period", "500")
@@ -37,7 +39,8 @@ class RealStage:
 
     def __init__(self, folder: Path, links: Links) -> None:
         first = free_ports(0, NODES)
-        self.links, self.ports = links, {name: first + index for index, name in enumerate(NAMES)}
+        self.links = links
+        self.ports = {name: first + index for index, name in enumerate(NAMES)}
         addresses = [(name, (HOST, port)) for name, port in self.ports.items()]
         self.cluster = Cluster(dict(addresses[: len(SERVERS)]), dict(addresses[len(SERVERS) :]))
         self.children = {}
@@ -144,7 +147,8 @@ class AimedRun(RealRun):
 
 async def mass_load(run: Run, keys: int) -> None:
     """Fill the master as fast as it reads, and make a replica take a full resync.  Neither may cause a failover."""
-    cluster, (master, replicas) = run.cluster, await run.until_stable()
+    cluster = run.cluster
+    (master, replicas) = await run.until_stable()
     timeline.step(f"{keys:,} keys are written to {master} in pipelines")
     async with cluster.connected(master) as client:
         await client.call("SELECT", MASS_DATABASE)

@@ -108,7 +108,9 @@ class Run:
         note: Note,
         answered: Callable[[Write], None] = lambda write: None,
     ) -> None:
-        self.cluster, self.plan, self.note = stage.cluster, plan, note
+        self.cluster = stage.cluster
+        self.plan = plan
+        self.note = note
         self.nemesis = Nemesis(stage, fork(random), note)
         self.writers = [
             Writer(number, self.cluster, fork(random), waits=waits and plan.waits, loyal=loyal, answered=answered)
@@ -141,7 +143,8 @@ class Run:
         return self.report
 
     async def _play(self) -> None:
-        plan, report = self.plan, self.report
+        plan = self.plan
+        report = self.report
         await self.until_stable()
         tasks = [asyncio.create_task(writer.run(plan.think_s)) for writer in self.writers]
         try:
@@ -163,8 +166,10 @@ class Run:
             errors = await cancel(tasks)
         if errors:
             raise errors[0]
+
         # Read everything.
-        lists, writes = await self._until("the copies do not become equal", self._equal_lists), self._writes()
+        lists = await self._until("the copies do not become equal", self._equal_lists)
+        writes = self._writes()
         report.violations += check_order(writes, lists)
         recording.lost(lost := lost_of(writes, lists))
         self._count_final_losses(lost)
@@ -181,7 +186,8 @@ class Run:
 
     async def _outage(self, kind: str, min_replicas: int) -> None:
         """Begin an outage, demand progress if the remaining nodes allow it, and count what is lost."""
-        plan, cluster = self.plan, self.cluster
+        plan = self.plan
+        cluster = self.cluster
         master, replicas = await self.until_stable()
         for server in cluster.servers:
             await cluster.ask(
@@ -192,12 +198,14 @@ class Run:
         self.note(f"fault: {OUTAGES[kind]}; the master is {master}, and min-replicas-to-write is {min_replicas}")
         failed = await self._begin_outage(kind, master, replicas)
         outcome = Outcome(kind, min_replicas, master, self.now())
+
         # A new master needs a server that was a replica.  To take writes, it may need replicas of its own.
         left = [server for server in (master, *replicas) if server not in failed]
         if len(left) > min_replicas:
             await self._write_is_acknowledged(f"during the outage in which {OUTAGES[kind]}", left)
             outcome.resumed_s = self.now() - outcome.began_s if master in failed else None
         await asyncio.sleep(outcome.began_s + plan.outage_s - self.now())
+
         # What the other side lacks now is lost, since the old master will become a copy of it.
         if left:
             survivor = await self._until(
@@ -217,7 +225,8 @@ class Run:
 
     async def _count_late_losses(self) -> None:
         """Wait until the old master is demoted, and count the writes that were lost after the outage had ended."""
-        ended, (master, _) = self.now(), await self.until_stable()
+        ended = self.now()
+        (master, _) = await self.until_stable()
         late = [write for write in self._writes() if (write.acknowledged_s or 0.0) > ended]
         if lost := lost_of(late, await self.cluster.lists(master, len(self.writers))):
             recording.lost(lost)

@@ -62,18 +62,21 @@ class Shape:
 def draw_shape(world: World) -> Shape:
     """Return the shape of one seed."""
     shape = replace(_draw_nodes_and_faults(world), fast_paths=world.draw("fast paths", (True, True, True, False)))
-    replicas, keeps_files = shape.servers - 1 - shape.chain, shape.persistence != "none"
+    replicas = shape.servers - 1 - shape.chain
+    keeps_files = shape.persistence != "none"
     episodes = [name for name in EPISODES if is_possible(name, replicas, keeps_files)]
     return replace(shape, clocks=draw_clocks(world), episode=world.draw("episode", ["none", *episodes]))
 
 
 def _draw_nodes_and_faults(world: World) -> Shape:
-    servers, sentinels = world.draw("nodes", (1, 2, 3, 3, 3, 4)), world.draw("sentinels", (1, 2, 3, 3, 3, 3, 5))
+    servers = world.draw("nodes", (1, 2, 3, 3, 3, 4))
+    sentinels = world.draw("sentinels", (1, 2, 3, 3, 3, 3, 5))
     quorum = {"one": 1, "majority": sentinels // 2 + 1, "all": sentinels}[
         world.draw("quorum", ("one", "majority", "majority", "all"))
     ]
     chain = servers > 2 and world.draw("chain", (False, False, True))
-    outage, random = world.draw("outage", list(OUTAGES)), world.random("plan")
+    outage = world.draw("outage", list(OUTAGES))
+    random = world.random("plan")
     plan = Plan(((outage, 0),), waits=world.draw("WAIT", (True, True, False)), storm=tuple(random.sample(FAULTS, 3)))
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
         plan = replace(plan, settles=False, patience_s=1600, max_lag_s=10, think_s=1.5, storm_faults=2, storm_s=25)
@@ -81,7 +84,8 @@ def _draw_nodes_and_faults(world: World) -> Shape:
     down_after_s = world.draw("down-after", (1, 1, 2))
     min_replicas = min(world.draw("min-replicas", (0, 0, 1, 2)), servers - 1 - chain)
     kinds = [outage, *random.choices(list(OUTAGES), k=world.draw("outages in a row", (1, 1, 2, 3)) - 1)]
-    outages, outage_s = tuple((kind, min_replicas) for kind in kinds), 4 if min_replicas or "minority" in kinds else 0
+    outages = tuple((kind, min_replicas) for kind in kinds)
+    outage_s = 4 if min_replicas or "minority" in kinds else 0
     plan = replace(plan, outages=outages, outage_s=outage_s, think_s=0.25, max_lag_s=1)
     plan = replace(plan, waitaof=True, change_s=world.draw("seconds between changes of settings", (0, 0, 1)))
     plan = replace(plan, settles=world.draw("calm before the storm", (False, True)))
@@ -187,6 +191,7 @@ async def configured_sentinel(host: Host, started: Callable[[Server], object]) -
 async def judge_shape(world: World, shape: Shape) -> Report:
     """Run one seed in this shape.  Raises Violated."""
     world.note(f"shape {shape}")
+
     # With short timeouts, lost segments could cause a failover at any time, and an outage would have no known outcome.
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0 if shape.tuned else drawn.loss)
@@ -197,6 +202,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
     if shape.episode != "none":
         run.opening = partial(Episodes(world, run, stage.servers.newest, stage.groups).play, shape.episode)
+
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
     clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()
     if sleeps := shape.clocks in ("sleep", "night"):

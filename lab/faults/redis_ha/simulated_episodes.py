@@ -30,7 +30,11 @@ class Episodes:
     """
 
     def __init__(self, world: World, run: Run, servers: Mapping[str, Server], groups: Mapping[str, Group]) -> None:
-        self.world, self.run, self.cluster, self.servers, self.groups = world, run, run.cluster, servers, groups
+        self.world = world
+        self.run = run
+        self.cluster = run.cluster
+        self.servers = servers
+        self.groups = groups
         self.random = world.random("episodes")
 
     async def play(self, name: str) -> None:
@@ -96,7 +100,8 @@ class Episodes:
         (master, replicas), owed = await self.run.until_stable(), self._acknowledged()
         await asyncio.sleep(2 * PATIENCE_S)  # the other replicas get these writes too
         name = self.random.choice(replicas)
-        old, disk = self.servers[name], self.world.host(name).disk
+        old = self.servers[name]
+        disk = self.world.host(name).disk
         await self._stop([name])
         for path, content in sorted(disk.image(lambda change: True).items(), reverse=True):
             if path not in ("", ".", "redis.conf"):
@@ -115,7 +120,8 @@ class Episodes:
         """The replica is away for less than `down-after-milliseconds`.  It must not wait for `failover-timeout`."""
         master, replicas = await self.run.until_stable()
         settings = self.groups[self.cluster.sentinels[0]].settings
-        down_after, timeout = settings.down_after_milliseconds, settings.failover_timeout
+        down_after = settings.down_after_milliseconds
+        timeout = settings.failover_timeout
         await self._set("down-after-milliseconds", max(down_after, 8000))
         self.world.kill(master)
         await self._until("the choice of a replica", lambda: any(self._chosen()))
@@ -166,8 +172,10 @@ class Episodes:
 
 def _load_slowly(server: Any) -> None:
     """Let the loading of the next snapshot from the master take LOAD_S.  In the simulator, computing takes no time."""
-    engine, files = server.engine, server.persistence
-    call_later, run_slice = engine.call_later, files.run_slice
+    engine = server.engine
+    files = server.persistence
+    call_later = engine.call_later
+    run_slice = files.run_slice
 
     def much_later(seconds: float, callback: Callable[[], None]) -> object:
         engine.call_later = call_later

@@ -268,11 +268,14 @@ def _ports(value: Any, _: Path) -> list[tuple[int, int]]:
     pairs: list[tuple[int, int]] = []
     for entry in _list(value):
         if isinstance(entry, dict):
-            published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
+            published = entry.get("published")
+            target = entry["target"]
+            protocol = entry.get("protocol")
         else:
             addresses, _slash, protocol = entry.partition("/")
             published, target = ["", *addresses.split(":")][-2:]
-        inside, outside = numbers(target), numbers(published)
+        inside = numbers(target)
+        outside = numbers(published)
         if (protocol or "tcp").lower() == "tcp":
             chosen = [0] * len(inside) if not outside[0] else outside[:1] if len(inside) == 1 else outside
             pairs += zip(inside, chosen, strict=True)
@@ -284,7 +287,9 @@ def _volumes(value: Any, folder: Path) -> dict[str, Path | None]:
     mounts = {}
     for entry in _list(value):
         if isinstance(entry, dict):
-            source, target, is_bound = entry.get("source", ""), entry["target"], entry.get("type") == "bind"
+            source = entry.get("source", "")
+            target = entry["target"]
+            is_bound = entry.get("type") == "bind"
         else:
             source, target = entry.split(":")[:2] if ":" in entry else ("", entry)
             is_bound = source.startswith((".", "/", "~"))

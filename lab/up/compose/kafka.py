@@ -225,7 +225,8 @@ def _topics(service: Service, brokers: int) -> dict[str, Any]:
 @contextmanager
 def _warnings(notes: list[str]) -> Iterator[None]:
     """Add to `notes` what minikafka's readers would log."""
-    logger, handler = logging.getLogger("minikafka"), BufferingHandler(capacity=10_000)
+    logger = logging.getLogger("minikafka")
+    handler = BufferingHandler(capacity=10_000)
     logger.addHandler(handler)
     try:
         yield

@@ -56,10 +56,13 @@ def read(service: Service) -> None:
     """Note the settings and the ports of a service.  Raises ComposeError and SettingError."""
     if service.arguments():
         service.ignored.append("the arguments of its command")  # they may have a password
-    disk, folder, variables = cast(Disk, service.mounts), "/etc/rabbitmq", dict(service.environment)
+    disk = cast(Disk, service.mounts)
+    folder = "/etc/rabbitmq"
+    variables = dict(service.environment)
     lines = _of_tag(service)
     if service.image.is_bitnami:
-        folder, variables = "/opt/bitnami/rabbitmq/etc/rabbitmq", service.bitnami_variables()
+        folder = "/opt/bitnami/rabbitmq/etc/rabbitmq"
+        variables = service.bitnami_variables()
         lines += _of_bitnami(variables)
     port = variables.pop("RABBITMQ_NODE_PORT", "") or "5672"
     usual = {name: f"{folder}/{file}" for name, file in USUAL_FILES.items() if not variables.get(name)}

@@ -74,6 +74,7 @@ def read(service: Service) -> None:
     else:
         service.ignored += [name for name in service.environment if re.match(r"REDIS_(PASSWORD|ARGS|PORT)", name)]
         words += service.environment.get("VALKEY_EXTRA_FLAGS", "").split()
+
     # A bare --sentinel chooses the program.  With words after it, it is a directive.
     words = [word for word, after in pairwise([*words, "--"]) if word != "--sentinel" or after[:2] != "--"]
     arguments = read_arguments(words)
@@ -133,14 +134,16 @@ def _of_bitnami(service: Service) -> Iterator[Given]:
     image = plain_name(service.description["image"]).removeprefix("bitnami/")
     product = image.removesuffix("-cluster")
     server = product.removesuffix("-sentinel")
-    prefix, folder = f"{server.upper()}_", f"/opt/bitnami/{product}"
+    prefix = f"{server.upper()}_"
+    folder = f"/opt/bitnami/{product}"
     written = {
         name.removeprefix(prefix): value
         for name, value in service.bitnami_variables().items()
         if name.startswith(prefix)
     }
     left = {name.replace("PRIMARY", "MASTER"): value for name, value in written.items()}
-    flags, overrides = left.pop("EXTRA_FLAGS", ""), left.pop("OVERRIDES_FILE", f"{folder}/mounted-etc/overrides.conf")
+    flags = left.pop("EXTRA_FLAGS", "")
+    overrides = left.pop("OVERRIDES_FILE", f"{folder}/mounted-etc/overrides.conf")
 
     if image != product:  # redis_cluster.py reads who forms the cluster, and the lab says where its nodes are
         yield Given("cluster-enabled", ["yes"], image)
@@ -162,7 +165,8 @@ def _of_bitnami(service: Service) -> Iterator[Given]:
 
 def _of_variables(kind: str, left: dict[str, str], prefix: str, server: str) -> Iterator[Given]:
     """Yield the settings for Bitnami's variables, and take each one that is used out of `left`."""
-    table, name = BITNAMI[kind], left.pop("MASTER_SET", "myprimary" if server == "valkey" else "mymaster")
+    table = BITNAMI[kind]
+    name = left.pop("MASTER_SET", "myprimary" if server == "valkey" else "mymaster")
     master = [left.pop("MASTER_HOST", server), left.pop("MASTER_PORT_NUMBER", "6379")]
     if kind == "sentinel":
         yield Given("sentinel", ["monitor", name, *master, left.pop("SENTINEL_QUORUM", "2")], f"{prefix}MASTER_HOST")

@@ -46,7 +46,9 @@ def _shape_of(service: Service) -> Shape:
             raise ComposeError(f"{name} is not a number")
         return int(word)
 
-    first, masters, replicas = number("INITIAL_PORT", 7000), number("MASTERS", 3), number("SLAVES_PER_MASTER", 1)
+    first = number("INITIAL_PORT", 7000)
+    masters = number("MASTERS", 3)
+    replicas = number("SLAVES_PER_MASTER", 1)
     nodes = range(first, first + masters * (1 + replicas))
     standalone = range(nodes.stop, nodes.stop + number("STANDALONE", 0))
     if not nodes or len(nodes) + len(standalone) > NODES_MAX:
@@ -69,7 +71,8 @@ def read(service: Service) -> None:
 
 def tables_of(service: Service) -> Tables:
     """Return a table for each server in the container.  They are called NAME-1, NAME-2 and so on."""
-    shape, tables = _shape_of(service), Tables()
+    shape = _shape_of(service)
+    tables = Tables()
     names = {port: service.nodes[port] for port in (*shape.nodes, *shape.standalone)}
     password = service.environment.get("PASSWORD")
     lines = ["appendonly yes", *([f"requirepass {quote_if_needed(password)}"] if password else [])]

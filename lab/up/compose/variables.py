@@ -46,10 +46,13 @@ def read_text(path: Path, errors: str = "strict") -> str:
 
 def interpolate(text: str, variables: Mapping[str, str], on_unset: Callable[[str], None] = lambda name: None) -> str:
     """Return `text` with its variables filled in.  `on_unset` gets each name that has no value.  Raises ComposeError."""
-    result, position = "", 0
+    result = ""
+    position = 0
     while found := REFERENCE.search(text, position):
-        result, position = result + text[position : found.start()], found.end()
-        name, operator = found[2] or found[3], found[4] or "}"
+        result = result + text[position : found.start()]
+        position = found.end()
+        name = found[2] or found[3]
+        operator = found[4] or "}"
         if found[1]:
             result += "$"
         elif not name:
@@ -60,7 +63,8 @@ def interpolate(text: str, variables: Mapping[str, str], on_unset: Callable[[str
             result += variables.get(name, "")
         else:
             end = _closing_brace(text, position)
-            argument, position = text[position:end], end + 1
+            argument = text[position:end]
+            position = end + 1
             is_set = bool(variables.get(name)) if operator[0] == ":" else name in variables
             if operator[-1] == "?" and not is_set:
                 raise ComposeError(f"the variable {name} is required: {argument or 'set it'}")

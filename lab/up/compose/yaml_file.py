@@ -82,7 +82,8 @@ class YamlFile:
         own: dict[str, Any] = {}
         inherited: dict[str, Any] = {}
         for key, value in node.value:
-            where, name = f"{self.path}, line {key.start_mark.line + 1}", str(self._value(key, place))
+            where = f"{self.path}, line {key.start_mark.line + 1}"
+            name = str(self._value(key, place))
             if name == "<<":
                 others = self._value(value, place)
                 for other in others if isinstance(others, list) else [others]:

@@ -46,7 +46,8 @@ async def serving_page(
     If the port is taken, the next free one is used, unless a `port` is given and `strict` is true.
     The dashboard shows the events that `logs` has not read yet.  Without `logs`, it shows those since the lab's start time.
     """
-    token, file = secrets.token_hex(16), data / ADDRESS_FILE
+    token = secrets.token_hex(16)
+    file = data / ADDRESS_FILE
     with listen(PORT if port is None else port, strict and port is not None) as listening:
         address = f"http://127.0.0.1:{listening.getsockname()[1]}/{token}/"
         file.unlink(missing_ok=True)  # a file that exists would keep its permissions
@@ -74,7 +75,8 @@ def listen(port: int, strict: bool) -> socket.socket:
 
 
 async def _serve_when_asked(listening: socket.socket, token: str, data: Path, act: Act, logs: Logs | None) -> None:
-    loop, asked = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    asked = asyncio.Event()
     since = 0.0 if logs else (data / LOCK).stat().st_mtime  # the lab has written this file first
     loop.add_reader(listening, asked.set)
     try:

@@ -28,7 +28,8 @@ class Book:
     """The site of the book.  If it is `in_lab`, its pages link to the dashboard."""
 
     def __init__(self, in_lab: bool) -> None:
-        self._in_lab, self._files = in_lab, readable_files()
+        self._in_lab = in_lab
+        self._files = readable_files()
         self._static = {path.name: path for path in STATIC.glob("*.*")}
 
     async def serve(self, listening: socket.socket) -> None:

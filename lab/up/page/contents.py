@@ -34,7 +34,8 @@ def pages_of(part: str, files: Mapping[str, Path]) -> list[str]:
 
 def _in_order_of(index: str, file: Path, names: list[str]) -> list[str]:
     """Put the index first, then the pages in the order of its last link to each, and then those that it lacks."""
-    text, folder = file.read_text(encoding="utf-8"), posixpath.dirname(index) or "."
+    text = file.read_text(encoding="utf-8")
+    folder = posixpath.dirname(index) or "."
     places = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names} | {index: 0}
     return sorted(names, key=lambda name: (places[name] < 0, places[name]))
 

@@ -67,7 +67,10 @@ class Feed:
     """The messages for one dashboard.  `write` sends bytes to it."""
 
     def __init__(self, data: Path, act: Act, story: Story, write: Callable[[bytes], Awaitable[None]]) -> None:
-        self._data, self._act, self._story, self._write = data, act, story, write
+        self._data = data
+        self._act = act
+        self._story = story
+        self._write = write
         self._rows: list[Row] = []
         self._traffic: dict[str, Any] = {}
         self._sent: dict[str, Any] = {}
@@ -102,7 +105,8 @@ class Feed:
 
     async def _follow(self, server: str, about: str | None) -> None:
         """Read and send the status of one server again and again."""
-        loop, changed = asyncio.get_running_loop(), self._changed[server]
+        loop = asyncio.get_running_loop()
+        changed = self._changed[server]
         while True:
             changed.clear()
             rows = [row for row in self._rows if row["server"] == server and row["state"] == "running"]

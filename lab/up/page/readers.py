@@ -61,7 +61,8 @@ def read_kv(rows: Sequence[Row], about: str | None) -> Status:
     if about is None:
         return status
     bucket, _, key = about.partition("/")
-    bucket, key = bucket or "carts", key or "cart-0"
+    bucket = bucket or "carts"
+    key = key or "cart-0"
     try:
         found = kv.locate(answering, bucket, key, patience_s=PATIENCE_S)
     except ValueError:  # the nodes refuse such a name
@@ -72,7 +73,8 @@ def read_kv(rows: Sequence[Row], about: str | None) -> Status:
 
 def partitions_around(middle: int, copies: int, ring: Status) -> list[Status]:
     """Return the partitions around `middle` with their owners, which are found as the store's nodes find them."""
-    circle, total = _circle(frozenset(ring["first_owners"]), ring["points"]), len(ring["first_owners"])
+    circle = _circle(frozenset(ring["first_owners"]), ring["points"])
+    total = len(ring["first_owners"])
     numbers = [(middle + step) % total for step in range(-PARTITIONS_BESIDE_KEY, PARTITIONS_BESIDE_KEY + 1)]
     return [{"partition": each, "owners": [*circle.walk((each + 1) * 2**64 // total)][:copies]} for each in numbers]
 

@@ -28,7 +28,8 @@ from lab.up.page.contents import FIRST_PAGE, PARTS, pages_of, title_of
 from lab.up.page.definitions import find_lines
 from mini_infra.our_packages import NAMES
 
-MANUAL, GLOSSARY = "README.md", "GLOSSARY.md"
+MANUAL = "README.md"
+GLOSSARY = "GLOSSARY.md"
 DIAGRAMS = "learn/diagrams"
 PICTURES = (".svg", ".png")
 ENDINGS = (".md", ".py", ".lua", ".rb", ".js", ".css", ".html", ".toml", ".yaml", "Dockerfile", *PICTURES)
@@ -96,12 +97,15 @@ def diagram_of(block: str) -> str:
 
 def page_of(name: str, files: Mapping[str, Path], in_lab: bool = True) -> str:
     """Return a Markdown file, a source file or a folder as a page of HTML.  A page `in_lab` links to the dashboard."""
-    top, title, tokens = "../" * name.count("/"), name, list[Token]()
+    top = "../" * name.count("/")
+    title = name
+    tokens = list[Token]()
     if name not in files:
         main = _folder(name.removesuffix("/"), files, top)
     elif name.endswith(".md"):
         tokens = parse(name, files[name].read_text(encoding="utf-8"))
-        title, main = title_of(files[name]), _prose(name, tokens, files, top)
+        title = title_of(files[name])
+        main = _prose(name, tokens, files, top)
     else:
         main = _source(name, files[name].read_text(encoding="utf-8"))
     contents = "".join(_contents(name, tokens, files, top))
@@ -157,7 +161,8 @@ def _prose(name: str, tokens: list[Token], files: Mapping[str, Path], top: str) 
 
 def parse(name: str, text: str) -> list[Token]:
     """Return the tokens of a Markdown file.  Each place that a link can name has an `id`, and a `title` in its `meta`."""
-    tokens, taken = markdown.parse(text), set[str]()
+    tokens = markdown.parse(text)
+    taken = set[str]()
     for token, words in _named_places(tokens, is_glossary=name == GLOSSARY):
         anchor = first = re.sub(r"[^\w\- ]", "", words.lower()).replace(" ", "-")
         number = 0
@@ -165,7 +170,8 @@ def parse(name: str, text: str) -> list[Token]:
             number += 1
             anchor = f"{first}-{number}"
         taken.add(anchor)
-        token.attrs["id"], token.meta["title"] = anchor, words
+        token.attrs["id"] = anchor
+        token.meta["title"] = words
     return tokens
 
 

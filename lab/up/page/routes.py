@@ -42,9 +42,12 @@ class Page:
     """The site of one lab.  `since` and `logs` choose its events, as in `Story`."""
 
     def __init__(self, token: str, data: Path, act: Act, since: float, logs: Logs | None = None) -> None:
-        self._token, self._data, self._act = token, data, act
+        self._token = token
+        self._data = data
+        self._act = act
         self._story = Story(data / "logs", since, logs)
-        self._files, self._book = served_files(), Book(in_lab=True)
+        self._files = served_files()
+        self._book = Book(in_lab=True)
         self._feeds = 0
 
     async def serve(self, listening: socket.socket) -> None:
@@ -53,6 +56,7 @@ class Page:
 
     async def _answer(self, request: Request) -> web.StreamResponse:
         token, slash, path = request.path.removeprefix("/").partition("/")
+
         # The site's own guard checks only browsers, and lets them read.  These rules hold for every request.
         if host_of(request) not in ("127.0.0.1", "localhost") or is_from_another_site(request):
             return plain(403, "The dashboard accepts only same-origin requests, at 127.0.0.1 or localhost.")

@@ -50,7 +50,9 @@ def _sections(name: str, path: Path) -> list[tuple[str, ...]]:
     # An excerpt must not give a folded answer away.
     text = re.sub(r"<details>.*?</details>", "", path.read_text(encoding="utf-8"), flags=re.S)
     sections: list[tuple[str, str, list[str], list[str]]] = []
-    pieces, bold, title = list[str](), list[str](), title_of(path)
+    pieces = list[str]()
+    bold = list[str]()
+    title = title_of(path)
     tokens = [each for block in parse(name, text) for each in block.children or [block]]
     for token, following in zip(tokens, tokens[1:] + tokens[-1:], strict=True):
         if "id" in token.attrs:

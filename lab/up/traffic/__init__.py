@@ -61,8 +61,12 @@ class Traffic:
         act: Act | None = None,
         log: logging.Logger | None = None,
     ) -> None:
-        self._file, self._rows, self._pace, self._act = data / NAME_FILE, rows, pace or Pace(), act
-        self._data, self._log = data, log
+        self._file = data / NAME_FILE
+        self._rows = rows
+        self._pace = pace or Pace()
+        self._act = act
+        self._data = data
+        self._log = log
         self._name, self._run, self._has_earlier_run = "", 0, self._file.exists()
         self._flows: dict[str, Flow] = {}
         self._knobs: dict[str, str] = {}  # those that are not at their defaults
@@ -132,7 +136,8 @@ class Traffic:
         """Stop sending, and restore the settings.  The figures and the data stay.  Raises OSError."""
         if self._sending is not None:
             await cancel([self._sending])
-            self._sending, self._knobs = None, {}
+            self._sending = None
+            self._knobs = {}
         errors = await asyncio.gather(*(flow.turn_back() for flow in self._flows.values()))
         if left := [f"{server} ({error})" for server, error in zip(self._flows, errors, strict=True) if error]:
             raise OSError(
@@ -159,8 +164,12 @@ class Traffic:
             self._add_flows(also_starting=True)
         with_loops = self._flows.keys() & {loop.knob.server for loop in all_loops().values()}
         flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_loops)]
-        self._flows, self._name, self._has_earlier_run = {}, "", False
-        self._round, self._results, self._unfinished = None, {}, {}
+        self._flows = {}
+        self._name = ""
+        self._has_earlier_run = False
+        self._round = None
+        self._results = {}
+        self._unfinished = {}
         errors = await asyncio.gather(*(flow.remove() for _, flow in flows))
         if left := {server: f"{server} ({error})" for (server, _), error in zip(flows, errors, strict=True) if error}:
             raise OSError(
@@ -260,4 +269,5 @@ class Traffic:
         known = re.fullmatch(r"(traffic-[0-9a-f]{6}) (\d{1,6})\n", text)
         name, run = (known[1], int(known[2]) + 1) if known else (f"traffic-{secrets.token_hex(3)}", 0)
         self._file.write_text(f"{name} {run}\n")
-        self._name, self._run = name, run
+        self._name = name
+        self._run = run

@@ -62,13 +62,18 @@ class Flow:
         pace: Pace,
         watched: Callable[[], list[Row]] | None = None,
     ) -> None:
-        self._kind, self.name, self._nodes, self._pace = kind, name, nodes, pace
+        self._kind = kind
+        self.name = name
+        self._nodes = nodes
+        self._pace = pace
         self.knobs: Mapping[str, str] = {}
         self.counts: Counter[str] = Counter()
         self._shared: dict[str, Any] = {}
         self._turned: set[Knob] = set()  # those that must be put back
         self._watched = watched or nodes
-        self._state, self._changes, self._is_withdrawn = state_of(self._watched()), 0, False
+        self._state = state_of(self._watched())
+        self._changes = 0
+        self._is_withdrawn = False
         self._follow_ups: list[float] = []  # the times of the next checks
         self.ledger = Ledger(first)
         self._now = asyncio.get_running_loop().time
@@ -77,13 +82,15 @@ class Flow:
         self._outages: dict[int, tuple[float, str]] = {}  # for each lane that fails now: since when, and why
         self.longest_outage_s = 0.0
         self._checked: dict[str, Any] | None = None
-        self._reading, self._check_is_due = asyncio.Lock(), asyncio.Event()
+        self._reading = asyncio.Lock()
+        self._check_is_due = asyncio.Event()
 
     def status(self) -> dict[str, Any]:
         """Return the figures as plain JSON data.  `doubled` and `lost` are None for a server that stores nothing."""
         self.notice_faults()
         since, error = min(self._outages.values(), default=(self._now(), ""))
-        outage_s, this_second = self._now() - since if error else 0.0, int(time.time())
+        outage_s = self._now() - since if error else 0.0
+        this_second = int(time.time())
         return {
             "acknowledged": self._acknowledged,
             "failed": self._failed,
@@ -138,7 +145,8 @@ class Flow:
 
     async def _run_lane(self, lane: int, interval_s: float) -> None:
         """Send an order every `interval_s`.  After a failure, send the same order again with a new client."""
-        number, patience_s = None, self._pace.first_patience_s
+        number = None
+        patience_s = self._pace.first_patience_s
         while True:
             began = self._now()
             try:
@@ -229,10 +237,12 @@ class Flow:
     async def check(self) -> dict[str, Any]:
         """Read everything back, and return the result.  It is also kept for `status`."""
         self.notice_faults()
-        changes, result = self._changes, await self._read_back()
+        changes = self._changes
+        result = await self._read_back()
         if changes != self._changes:  # a fault came during the reading, and may have taken what was read before it
             result = await self._read_back()
-        self._checked, self._is_withdrawn = result, False
+        self._checked = result
+        self._is_withdrawn = False
         return result
 
     async def _check_when_due(self) -> None:
@@ -244,16 +254,19 @@ class Flow:
         while await self._check_is_due.wait():
             await asyncio.sleep(self._pace.retry_s)
             self._check_is_due.clear()
-            changes, result = self._changes, await self._read_back()
+            changes = self._changes
+            result = await self._read_back()
             is_current = changes == self._changes
             is_safe = self._is_withdrawn and result["verdict"] == "ok" and not harm_of(self._watched())
             if result["lost"] or (is_current and (self._checked or is_safe)):
-                self._checked, self._is_withdrawn = result, False
+                self._checked = result
+                self._is_withdrawn = False
 
     async def _read_back(self) -> dict[str, Any]:
         """Read the orders from the server, enter the result in the ledger, and return it as plain JSON data."""
         async with self._reading:
-            ledger, why = self.ledger, "they are on nodes that have not handed them over yet"
+            ledger = self.ledger
+            why = "they are on nodes that have not handed them over yet"
             reading = ledger.reading()
             retired = self._acknowledged - len(reading.expected)
             backlog = max(1, len(reading.expected) / (2 * self._pace.kept))  # more orders than usual get more time

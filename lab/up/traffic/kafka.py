@@ -22,14 +22,21 @@ from lab.up.traffic.client import Client, Failed
 from lab.up.traffic.knobs import Knob
 from lab.up.traffic.ledger import Reading, order, orders_in
 
-PARTITIONS, DEFAULT_REPLICAS = 3, -1
+PARTITIONS = 3
+DEFAULT_REPLICAS = -1
 CONFIGS = {"retention.ms": "-1", "retention.bytes": "-1", "segment.bytes": "1048576", "segment.ms": "300000"}
-EARLIEST, FETCH_BYTES = -2, 32_768
-METADATA_S, ANSWER_S, TIMEOUT_MS = 0.5, 6.0, 5000
+EARLIEST = -2
+FETCH_BYTES = 32_768
+METADATA_S = 0.5
+ANSWER_S = 6.0
+TIMEOUT_MS = 5000
 TIMEOUTS = group_wire.Timeouts(session_ms=10_000, rebalance_ms=5000)
 POLL_S = 1.5  # the consumer sleeps this long after each partition, so that its lag can be seen
-UNKNOWN_TOPIC, TOPIC_ALREADY_EXISTS, GROUP_ID_NOT_FOUND = 3, 36, 69
-NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND = 19, 20
+UNKNOWN_TOPIC = 3
+TOPIC_ALREADY_EXISTS = 36
+GROUP_ID_NOT_FOUND = 69
+NOT_ENOUGH_REPLICAS = 19
+NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20
 NO_PRODUCER = (-1, -1, -1)
 
 ACKS = Knob(
@@ -163,6 +170,7 @@ class Kafka(Client):
         """Send an order as an idempotent producer, and return the error code."""
         producers: dict[int, Producer] = self.shared.setdefault("producers", {})
         producer = producers.get(self.lane)
+
         # If the traffic has stopped before an acknowledgement, the leader could take the next order for a retry.
         if producer is None or producer.unacknowledged not in (None, number):
             response = await self._ask_leader(self.lane, wire.INIT_PRODUCER_ID, wire.init_producer_id_request())
@@ -172,7 +180,8 @@ class Kafka(Client):
         producer.unacknowledged = number
         error, _ = await self._produce(self.lane, order(number), acks, (producer.id, producer.epoch, producer.sequence))
         if not error:
-            producer.sequence, producer.unacknowledged = producer.sequence + 1, None
+            producer.sequence = producer.sequence + 1
+            producer.unacknowledged = None
         elif error not in MAY_BE_REPEATED:  # such as OUT_OF_ORDER_SEQUENCE_NUMBER, after a loss with acks=1
             del producers[self.lane]
         return error
@@ -243,7 +252,8 @@ class Kafka(Client):
 
     async def consume(self) -> None:
         """Be the group's only member: read what is new in each partition, commit that, and sleep."""
-        coordinator, me = await self._coordinator(), wire.Membership(instance=self.name)
+        coordinator = await self._coordinator()
+        me = wire.Membership(instance=self.name)
         request = group_wire.join_group_request(self.name, self.name, me, TIMEOUTS)
         joined = group_wire.join_group(await self._ask(coordinator, wire.JOIN_GROUP, request))
         demand(joined.error)

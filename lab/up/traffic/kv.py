@@ -18,9 +18,12 @@ from lab.up.traffic.client import Client, Failed, Response, Row
 from lab.up.traffic.knobs import Knob
 from lab.up.traffic.ledger import Reading, order, orders_in
 
-CARTS, ORDERS_IN_A_ROW = 40, 20
+CARTS = 40
+ORDERS_IN_A_ROW = 20
 STEADY_EVERY = 11  # a prime, so that these orders do not always fall to the same lane
-MULTIPLE_CHOICES, NOT_FOUND, UNAVAILABLE = 300, 404, 503
+MULTIPLE_CHOICES = 300
+NOT_FOUND = 404
+UNAVAILABLE = 503
 NODE_PATIENCE_S = 1.5
 
 CONFLICTS = Knob(

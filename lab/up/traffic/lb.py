@@ -19,7 +19,8 @@ RETRIES = Knob(
     default="on",
     setting="lb does not repeat a POST that it has sent (off), but tries a GET again on another backend (on)",
 )
-CACHED_EVERY, CACHED_PAGES = 3, 4
+CACHED_EVERY = 3
+CACHED_PAGES = 4
 SOURCE = "127.0.0.2" if sys.platform == "linux" else None
 """A second loopback address, so that a limit for each client address does not count the traffic as the user."""
 
@@ -44,7 +45,8 @@ class LoadBalancer(Client):
         allowed: tuple[int, ...] = (429, 404) if is_cached else (429,)  # the user's own backends have no such pages
         request = f"GET {path}?{self.name}"
         if self.position(RETRIES) == "off":
-            request, allowed = f"POST /{self.name}", (429, 404, 405)
+            request = f"POST /{self.name}"
+            allowed = (429, 404, 405)
         if (await self.http(self.nodes()[0], request, allowed=allowed)).status == 429:
             raise Limited
 

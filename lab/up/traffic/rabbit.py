@@ -25,11 +25,15 @@ QUEUES: dict[str, tuple[str, str, dict[str, object]]] = {
     "express": ("orders", "*.express", {"x-dead-letter-exchange": "failed", "x-message-ttl": 10_000}),
     "dead-letters": ("failed", "", {"x-max-length": 200}),
 }
-EXPRESS_EVERY, REJECTED_EVERY = 10, 23
-PREFETCH, PREFETCH_MAX = 5, 65535
+EXPRESS_EVERY = 10
+REJECTED_EVERY = 23
+PREFETCH = 5
+PREFETCH_MAX = 65535
 PACKING_S = 0.4  # at ten orders a second, the worker always holds some
 GUEST = {"authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
-UNAUTHORIZED, NOT_FOUND, UNAVAILABLE = 401, 404, 503
+UNAUTHORIZED = 401
+NOT_FOUND = 404
+UNAVAILABLE = 503
 PERSISTENT = {"delivery-mode": 2}
 PACKED_REMEMBERED = 1000
 
@@ -122,7 +126,9 @@ class Rabbit(Client):
     async def consume(self) -> None:
         """Pack several orders at a time, and count those that the broker has marked as redelivered."""
         self.ledger.redelivered = self.ledger.redelivered or 0
-        no_ack, in_hand, dropped = self.position(AUTO_ACK) == "on", set[int](), asyncio.Event()
+        no_ack = self.position(AUTO_ACK) == "on"
+        in_hand = set[int]()
+        dropped = asyncio.Event()
         await self.amqp.call("basic.qos", 0, PREFETCH, False)
         await self.amqp.call("basic.consume", 0, "packing", "worker", False, no_ack, False, False, {})
         self.shared.update({"in hand": in_hand, "dropped": dropped})

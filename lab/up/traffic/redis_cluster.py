@@ -26,7 +26,8 @@ class RedisCluster(Redis):
         self._connections: dict[str, wire.Client] = {}
 
     async def call(self, command: str, key: str, *words: bytes | int) -> wire.Reply:
-        address, redirection = self._masters.get(key, self._first), ""
+        address = self._masters.get(key, self._first)
+        redirection = ""
         for _ in range(REDIRECTIONS_MAX):
             redis = await self._connection_to(address)
             try:

@@ -76,7 +76,8 @@ class RedisWithSentinels(Redis):
 
     async def _turn_in(self, node: Row, position: str) -> None:
         """Set the directives of one process, or put back those that it had at first."""
-        server, process = wire.Client(await self.connect(node)), f"{node['name']} {node['pid']}"
+        server = wire.Client(await self.connect(node))
+        process = f"{node['name']} {node['pid']}"
         if position != MIN_REPLICAS.default:
             before = self.shared.setdefault(process, await directives_of(server))
             skips = " ".join([*before[SKIPS].split(), *DIRECTIVES])

@@ -25,9 +25,14 @@ class Round:
     """A round that begins at once, in a task of its own.  `result` is None unless it has ended in the phase "done"."""
 
     def __init__(self, loop: Loop, position: str, stage: Stage) -> None:
-        self.loop, self.position, self._stage, self._flow = loop, position, stage, stage.flow
+        self.loop = loop
+        self.position = position
+        self._stage = stage
+        self._flow = stage.flow
         self.result: dict[str, Any] | None = None
-        self._phase, self._began, self._ended = "prepare", time.time(), 0.0
+        self._phase = "prepare"
+        self._began = time.time()
+        self._ended = 0.0
         self._fault_from = self._fault_to = 0.0
         self._stage.doing = "Deleting the data of any earlier round."
         self._playing = asyncio.create_task(self._play())
@@ -91,14 +96,16 @@ class Round:
 
     async def _play(self) -> dict[str, Any]:
         """Go through the phases, and return the result.  Raises Spoiled, or any error of a client."""
-        stage, flow = self._stage, self._flow
+        stage = self._stage
+        flow = self._flow
         if why := await flow.remove():
             raise Spoiled(f"the data of the last round cannot be deleted ({why})")
         sending = asyncio.create_task(flow.run())
         try:
             await self._until_stable()
             await take_snapshot(stage, "before", self.loop.holders)
-            failed_before, flow.longest_outage_s = flow.status()["failed"], 0.0
+            failed_before = flow.status()["failed"]
+            flow.longest_outage_s = 0.0
             self._phase, stage.doing, self._fault_from = "fault", self.loop.fault, time.time()
             await self.loop.play(stage)
             await take_snapshot(stage, "during", self.loop.holders)
@@ -142,7 +149,8 @@ class Round:
     def _unknown_loss(self) -> str:
         """Return what a round that has ended early can say about its orders, or "" if it has stored none."""
         figures = self._flow.status()
-        acknowledged, lost = figures["acknowledged"], figures["lost"]
+        acknowledged = figures["acknowledged"]
+        lost = figures["lost"]
         if lost is None or not acknowledged:
             return ""
         loss = (

@@ -31,7 +31,8 @@ async def take_snapshot(stage: Stage, moment: str, holders: Holders | None) -> N
     """Keep a snapshot in `stage.snapshots`, unless the moment has one already."""
     if moment in stage.snapshots:
         return
-    ledger, nodes = stage.flow.ledger, {node["name"]: node for node in stage.nodes()}
+    ledger = stage.flow.ledger
+    nodes = {node["name"]: node for node in stage.nodes()}
     found = [
         Holder("clients", "acknowledged", ledger.noted("acknowledged")),
         Holder("clients", "failed at least once", ledger.noted("failed")),
@@ -47,7 +48,8 @@ async def take_snapshot(stage: Stage, moment: str, holders: Holders | None) -> N
 
 def copies(stage: Stage, orders: Iterable[int]) -> str:
     """Return a digit for each order of the round, which says how often it is in `orders`.  9 stands for more too."""
-    counts, ledger = Counter(orders), stage.flow.ledger
+    counts = Counter(orders)
+    ledger = stage.flow.ledger
     return "".join(str(min(9, counts[number])) for number in range(ledger.first, ledger.next))
 
 

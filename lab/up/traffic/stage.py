@@ -42,10 +42,14 @@ class Stage:
         data: Path = Path(),
         log: logging.Logger | None = None,
     ) -> None:
-        self.flow, self.nodes, self._act = flow, nodes, act
-        self.data, self.log = data, log or logging.getLogger(__name__)
+        self.flow = flow
+        self.nodes = nodes
+        self._act = act
+        self.data = data
+        self.log = log or logging.getLogger(__name__)
         self.snapshots: dict[str, list[dict[str, Any]]] = {}  # see snapshots.py
-        self.doing, self.is_over = "", False
+        self.doing = ""
+        self.is_over = False
         self._left_as = state_of(nodes())
         self._acting_on: tuple[str, ...] = ()
 
@@ -64,7 +68,8 @@ class Stage:
 
         `what` are the words after "Waiting until".
         """
-        self.doing, why = f"Waiting until {what}.", ""
+        self.doing = f"Waiting until {what}."
+        why = ""
         try:
             async with asyncio.timeout(DEADLINE_S):
                 while True:

@@ -22,7 +22,8 @@ def of_reading(reading: Reading, ledger: Ledger, acknowledged: int, retired: int
     retired         how many of them had been retired before the reading began
     why             the reason why orders could not be read, if there are any
     """
-    lost, found = ledger.lost_count, len(reading.expected - reading.missing)
+    lost = ledger.lost_count
+    found = len(reading.expected - reading.missing)
     unreadable = len(reading.missing & ledger.acknowledged - ledger.lost)
     newer = acknowledged - retired - len(reading.expected)
     verdict = "lost" if lost else "unreadable" if unreadable else "ok" if reading.expected else "unexamined"

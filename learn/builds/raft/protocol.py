@@ -129,6 +129,7 @@ def parse_answer(line: str) -> Answer:
             raise Violation(Rule.FORMAT, f'"{name}" is none of {known}. If this line is a log, print it to stderr.')
 
     answer = Answer()
+
     # The order of a map differs between runs in some languages, so it must not matter here.
     answer.send = sorted(map(parse_message, list_in(fields, "send")), key=lambda message: message.target)
     answer.replies = sorted(map(parse_reply, list_in(fields, "replies")), key=lambda reply: reply.id)

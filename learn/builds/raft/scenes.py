@@ -255,6 +255,7 @@ def read_in_second_term(cluster: Cluster) -> None:
     """A node leads twice, and old messages arrive before it is replaced and gets a read."""
     elect(cluster, 0, [1])
     commit(cluster, 0, [1, 2])
+
     # A leader may number its reads or its heartbeats.  The first term gets further than the second in both.
     for _ in range(8):
         cluster.read(0)
@@ -326,6 +327,7 @@ def snapshot_of_a_prefix(cluster: Cluster) -> None:
     held = [message for message in cluster.sent[first:] if message.target == 2]
     replicate(cluster, 0, [1], up_to=len(cluster.nodes[0].log) - 1)
     cluster.step(0, "compact")
+
     # A leader that has counted on the held messages sends its snapshot only after a refusal.
     cluster.step(0, "heartbeat_timeout")
     cluster.deliver(*[message for message in cluster.take([0, 2]) if message.kind == "append_entries"])

@@ -117,7 +117,8 @@ CASES = {
 
 def draw(random: Random) -> Arguments:
     """Return a leader's log, and a follower whose epoch does not begin earlier than it does in that log."""
-    epochs, end = [], 0
+    epochs = []
+    end = 0
     for epoch in sorted(random.sample(range(7), random.randint(1, 4))):
         epochs.append((epoch, end))
         end += random.randint(0, 4)

@@ -23,7 +23,10 @@ SETTINGS: dict[str, object] = {
     "replica.fetch.backoff.ms": 100,
 }
 """Short timeouts, because the heartbeats of each simulated second cost real time."""
-NODES, PRODUCE_MS, PATIENCE_S, LOOK_S = 4, 300, 8.0, 0.05
+NODES = 4
+PRODUCE_MS = 300
+PATIENCE_S = 8.0
+LOOK_S = 0.05
 
 
 @dataclass

@@ -47,7 +47,8 @@ class Cart:
     """One cart on three nodes.  The actor of n1 is 100, that of n2 is 200, and that of n3 is 300."""
 
     def __init__(self, world: World, story: Story) -> None:
-        self.shop, self.story = Shop(world, 3, on_start=self._name_actor), story
+        self.shop = Shop(world, 3, on_start=self._name_actor)
+        self.story = story
 
     @staticmethod
     def _name_actor(node: Node) -> None:

@@ -81,7 +81,8 @@ async def two_nodes_die(world: World, story: Story) -> None:
             await shop.act("kill", name)
         story.say(f"{cart} should be on 3 nodes, and is on {len(holders[cart])}.")
         story.say(f"Then {' and '.join(dead) or 'no node'} {'die' if len(dead) > 1 else 'dies'}.")
-        survivor, values = next(name for name in shop.nodes if name not in dead), list[str]()
+        survivor = next(name for name in shop.nodes if name not in dead)
+        values = list[str]()
         with suppress(Violated):
             _, values = await shop.get(survivor, cart, r=1)
         if not values:

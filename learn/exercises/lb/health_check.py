@@ -114,7 +114,9 @@ CASES = {
 
 def draw(random: Random) -> Arguments:
     """Return the arguments after a random run of probes."""
-    fall, rise, share = random.randint(1, 4), random.randint(1, 4), random.random()
+    fall = random.randint(1, 4)
+    rise = random.randint(1, 4)
+    share = random.random()
     results = [random.random() < share for _ in range(random.randint(1, 10))]
     was_up = True
     for count in range(1, len(results)):

@@ -72,7 +72,8 @@ async def one_is_busy(world: World, story: Story) -> None:
     await asyncio.sleep(0.1)
     report = asyncio.create_task(shop.get("/report"))
     await asyncio.sleep(0.1)
-    busy, idle = shop.reporter, "abc".replace(shop.reporter, "")
+    busy = shop.reporter
+    idle = "abc".replace(shop.reporter, "")
     story.say("Each of the backends a, b and c works on one request at a time.")
     story.say(f"A client asks for a report, which keeps backend {busy} busy for {REPORT_S:g} s.")
     story.turning_point(f"Other clients ask for {REQUESTS} quick pages, one after the other.")
@@ -117,9 +118,11 @@ def series(choose: Function) -> str | None:
     """Return how a series of calls starves one of the backends that tie, or None.  It tries pools of up to six."""
     random = Random(1)
     for size in sorted([2, 3, 4, 5, 6] * 10):
-        tied, lowest = random.sample(range(size), random.randint(2, size)), random.choice((0, 1, 2.5, 40))
+        tied = random.sample(range(size), random.randint(2, size))
+        lowest = random.choice((0, 1, 2.5, 40))
         loads = [lowest if index in tied else lowest + random.randint(1, 5) for index in range(size)]
-        counts, last = [0] * size, -1
+        counts = [0] * size
+        last = -1
         for _ in range(REQUESTS * size):  # enough calls that a random rule does not fail by chance
             chosen = choose(loads, last)
             if complaint := judge(chosen, loads, last):

@@ -8,7 +8,8 @@ from lab.status import lb
 if TYPE_CHECKING:
     from ..real_lab import RealLab
 
-SLOW_MS, REQUESTS = 150, 30
+SLOW_MS = 150
+REQUESTS = 30
 
 
 def backends_of(lab: "RealLab") -> list[dict[str, Any]]:

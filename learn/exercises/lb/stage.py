@@ -32,7 +32,9 @@ class Shop:
 
     def __init__(self, world: World, backends: str, settings: str, scripted: str = "") -> None:
         world.network.options = NetworkOptions(split=0.0)
-        self.world, self.sick, self._scripted = world, set[str](), scripted
+        self.world = world
+        self.sick = set[str]()
+        self._scripted = scripted
         self.reporter = ""
         self._probes = defaultdict[str, asyncio.Queue[asyncio.Future[bool]]](asyncio.Queue)
         addresses = [f"{name}:80" for name in backends]
@@ -63,7 +65,8 @@ class Shop:
         await asyncio.Event().wait()
 
     async def _serve(self, host: Host) -> None:
-        name, worker = host.name, asyncio.Lock()
+        name = host.name
+        worker = asyncio.Lock()
 
         async def is_well(path: str) -> bool:
             if path == "/report":

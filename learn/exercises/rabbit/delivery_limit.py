@@ -46,7 +46,9 @@ class Worker:
     """A worker that takes the one job of a quorum queue.  The queue's dead letters go to the queue `dead`."""
 
     def __init__(self, channel: Channel, say: Callable[[str], None], queue: str) -> None:
-        self._channel, self._say, self._queue = channel, say, queue
+        self._channel = channel
+        self._say = say
+        self._queue = queue
 
     async def begin(self, limit: int | None) -> None:
         """Declare the queues, and publish the job."""

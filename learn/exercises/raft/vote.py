@@ -113,7 +113,8 @@ CASES = {
 
 def draw(random: Random) -> Arguments:
     """Return a random request.  A candidate that has the vote already has a log that deserved it."""
-    candidate, voted_for = random.randint(1, 3), random.choice((None, None, None, 1, 2, 3))
+    candidate = random.randint(1, 3)
+    voted_for = random.choice((None, None, None, 1, 2, 3))
     ends = [(random.randint(1, 4), random.randint(4, 8)) for _ in range(2)]
     mine, theirs = sorted(ends) if voted_for == candidate else ends
     return voted_for, candidate, *mine, *theirs

@@ -24,7 +24,8 @@ class Plain(Algorithm):
     horizon_ms = 24 * 3600 * 1000
 
     def __init__(self, limit: Limit) -> None:
-        self.limit, self.capacity = limit, limit.capacity
+        self.limit = limit
+        self.capacity = limit.capacity
 
     @abstractmethod
     def hit(self, state: State | None, now_ms: int) -> tuple[State, Decision]:
@@ -64,7 +65,8 @@ class PlainCounter(Plain):
 
     def hit(self, state: State | None, now_ms: int) -> tuple[State, Decision]:
         last_ms, previous, current = state or (now_ms, 0, 0)
-        rate, per_ms = self.limit.rate, self.limit.per_ms
+        rate = self.limit.rate
+        per_ms = self.limit.per_ms
         admitted, previous, current = plain.count_hit(previous, current, last_ms, now_ms, rate, per_ms)
         rest_ms = per_ms - now_ms % per_ms
         left = min(rate, max(0, int(rate - current - previous * rest_ms / per_ms)))

@@ -67,8 +67,10 @@ def judge(
 ) -> str | None:
     """Return what is wrong with a decision and its counts, or None."""
     admitted, *counts = answer
-    hits_in, window = {last_ms // per_ms - 1: previous, last_ms // per_ms: current}, now_ms // per_ms
-    before, present = hits_in.get(window - 1, 0), hits_in.get(window, 0)
+    hits_in = {last_ms // per_ms - 1: previous, last_ms // per_ms: current}
+    window = now_ms // per_ms
+    before = hits_in.get(window - 1, 0)
+    present = hits_in.get(window, 0)
     share = Fraction((window + 1) * per_ms - now_ms, per_ms)
     estimate = before * share + present + 1
     may_round = estimate == rate and before > 0 and share.denominator.bit_count() > 1  # no float is exactly this share
@@ -102,7 +104,8 @@ CASES = {
 
 def draw(random: Random) -> Arguments:
     """Return random counts, and a hit that comes up to three windows after the last one."""
-    rate, last_ms = random.randint(1, 9), 125 * random.randint(8, 24)
+    rate = random.randint(1, 9)
+    last_ms = 125 * random.randint(8, 24)
     now_ms = last_ms + 125 * random.randint(0, random.choice((4, 24)))
     return random.randint(0, rate), random.randint(0, rate), last_ms, now_ms, rate, 1000
 

@@ -23,7 +23,8 @@ class Caller:
     """
 
     def __init__(self, world: World, story: Story, limit: Limit) -> None:
-        self.story, self._clock = story, world.loop.time
+        self.story = story
+        self._clock = world.loop.time
         self._table = MemoryStore(now_ms=lambda: round(1000 * self._clock())).table(limit)
 
     async def is_admitted(self, at_s: float) -> bool:
@@ -33,7 +34,8 @@ class Caller:
 
     async def sends(self, at_s: int, count: int, due: int, because: str) -> None:
         """Send `count` requests at once.  Raises Violated unless `due` of them are admitted, for the reason `because`."""
-        time, requests = f"{at_s // 60}:{at_s % 60:02}", f"{count} requests"
+        time = f"{at_s // 60}:{at_s % 60:02}"
+        requests = f"{count} requests"
         self.story.say(f"{time}  Anna sends {requests}.")
         answers = ["ok" if await self.is_admitted(at_s) else "429" for _ in range(count)]
         self.story.say(f"{' ' * len(time)}  She gets {' '.join(answers)}.")
@@ -68,7 +70,8 @@ async def bursts_around_a_crash(lab: "RealLab") -> None:
     """Send a burst, kill and start the service, and send another.  Each must get the quota, and what time has added."""
     clock = asyncio.get_running_loop().time
     for address in ("203.0.113.1", "203.0.113.2"):
-        began, ask = clock(), partial(status_of, lab.nodes()[0]["port"], address)
+        began = clock()
+        ask = partial(status_of, lab.nodes()[0]["port"], address)
         statuses = [await ask() for _ in range(3 * QUOTA)]
         lab.say(f"{address} sends a burst, and gets {' '.join(map(str, statuses))}.")
         if not QUOTA <= (admitted := statuses.count(200)) <= QUOTA + (clock() - began) * QUOTA / 60:

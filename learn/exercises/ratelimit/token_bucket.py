@@ -65,7 +65,8 @@ async def an_impatient_caller(world: World, story: Story) -> None:
 def judge(answer: tuple[bool, float], tokens: float, elapsed_ms: int, tokens_per_ms: float, burst: int) -> str | None:
     """Return what is wrong with a decision, or None.  Tokens neither appear nor vanish, except by overflowing."""
     admitted, left = answer
-    held, counted = min(burst, tokens + elapsed_ms * tokens_per_ms), left + admitted
+    held = min(burst, tokens + elapsed_ms * tokens_per_ms)
+    counted = left + admitted
     if admitted != (held >= 1) and (held == 1 or not isclose(held, 1)):  # very close to 1, floats may round either way
         if admitted and held >= 0 and isclose(counted, held, abs_tol=1e-6):
             return Variant("A known variant lets the bucket go into debt.  In this task, a hit needs a whole token.")

@@ -41,7 +41,9 @@ HINTS = (
     "Let each idle minute cancel a part of the uses.  Mind the sign: the key that has least left needs the highest score.",
 )
 NEW_KEY = (rules.LFU_INITIAL, 0)
-FAVOURITE_USES, PAUSE_MINUTES, NIGHT_MINUTES = 10, 2, 8 * 60
+FAVOURITE_USES = 10
+PAUSE_MINUTES = 2
+NIGHT_MINUTES = 8 * 60
 
 
 # The story
@@ -85,7 +87,8 @@ async def open_shop(world: World) -> Shop:
 
 async def a_scan(world: World, story: Story) -> None:
     """Let a report read many keys once, while the customers pause."""
-    shop, favourites = await open_shop(world), keys_of("favourite", 10)
+    shop = await open_shop(world)
+    favourites = keys_of("favourite", 10)
     await shop.read_often(favourites, 500)
     await shop.read(keys_of("other", 50))
     await shop.limit_to_present_size()
@@ -101,7 +104,8 @@ async def a_scan(world: World, story: Story) -> None:
 
 async def the_next_morning(world: World, story: Story) -> None:
     """Let other products become popular, while yesterday's fill the cache."""
-    shop, today = await open_shop(world), keys_of("today", 40)
+    shop = await open_shop(world)
+    today = keys_of("today", 40)
     await shop.read_often(keys_of("yesterday", 60), 100)
     await shop.limit_to_present_size()
     story.say("The cache is full with 60 products, which were read 100 times each.")
@@ -148,7 +152,10 @@ def draw(random: Random) -> Arguments:
 
 async def hit_rate(world: World) -> float:
     """Return the share of hits in 40 minutes, in which a few products are popular.  After 20 minutes, others are."""
-    shop, products, random, hits = await open_shop(world), keys_of("product", 200), Random(1), 0
+    shop = await open_shop(world)
+    products = keys_of("product", 200)
+    random = Random(1)
+    hits = 0
     await shop.read(keys_of("other", 30))
     await shop.limit_to_present_size()
     popularity = [1 / rank**1.2 for rank in range(1, len(products) + 1)]
@@ -168,10 +175,8 @@ async def scan_after_a_crash(lab: "RealLab") -> None:
     """Kill and start the server, and then scan more keys than fit into it."""
     await lab.do("kill", "redis")
     await lab.do("start", "redis")
-    shop, favourites = (
-        Shop(Client(await asyncio.open_connection("127.0.0.1", lab.nodes()[0]["port"]))),
-        keys_of("fav", 20),
-    )
+    shop = Shop(Client(await asyncio.open_connection("127.0.0.1", lab.nodes()[0]["port"])))
+    favourites = keys_of("fav", 20)
     try:
         await shop.read_often(favourites, 500)
         await shop.read(keys_of("scanned", 3000))

@@ -51,14 +51,17 @@ HINTS = (
 # The story
 
 SETTINGS = "--hz 2 --repl-backlog-size 16384 --repl-ping-replica-period 3600 --repl-diskless-sync-delay 0"
-FULL_COPY_S, QUICK_S, PATIENCE_S = 5, 3, 12
+FULL_COPY_S = 5
+QUICK_S = 3
+PATIENCE_S = 12
 
 
 class Stage:
     """Servers that begin as replicas of redis-1, and a client that keeps a list in them.  Its methods raise Violated."""
 
     def __init__(self, world: World, story: Story, servers: int) -> None:
-        self.world, self.story = world, story
+        self.world = world
+        self.story = story
         self.cluster = Cluster({f"redis-{number}": (f"redis-{number}", PORT) for number in range(1, servers + 1)}, {})
 
     async def begin(self) -> "Stage":
@@ -223,6 +226,7 @@ async def the_old_master_returns(lab: "RealLab") -> None:
     if (master := await first_that_says(["ha-2", "ha-3"], b"master", "ROLE")) is None:
         raise Violated("The sentinels have promoted no replica.")
     await cluster.ask(master, "RPUSH", "cart", "honey")
+
     # Make the new stream longer than the old one.  A replica that wrongly continues amid empty lines notices nothing.
     await cluster.ask(master, "SET", "padding", "\n" * 200_000)
     lab.say(f"A client adds 'bread' to its cart on ha-1, and 'honey' on the new master {master}.")

@@ -15,7 +15,9 @@ from ..picture import Part, Strips, Tone
 from .stores import FAILURES, Dynamo, Kafka, Rabbit, Redis, Store, Versions
 
 SIDES = ("minority", "majority")
-WHOLE_S, SPLIT_S, HEALING_S = 3, 10, 14
+WHOLE_S = 3
+SPLIT_S = 10
+HEALING_S = 14
 PATIENCE_S = 0.24  # a write and a read of each client fit into one second
 
 OPENING = f"""\
@@ -75,7 +77,9 @@ class History:
 
 async def write_and_read(store: Store, host: str, side: str, history: History) -> None:
     """Add one value, read the collection, and note both results."""
-    value, written, letter = f"{side}-{len(history.writes[side])}".encode(), None, "-"
+    value = f"{side}-{len(history.writes[side])}".encode()
+    written = None
+    letter = "-"
     with suppress(*FAILURES):
         await asyncio.wait_for(store.write(host, value), PATIENCE_S)
         written = value
@@ -112,7 +116,9 @@ def lesson() -> Iterator[Part]:
         "RabbitMQ, quorum queue": Rabbit(),
         "Kafka, acks=all": Kafka(acks=-1),
     }
-    writes, reads, notes = {}, {}, {}
+    writes = {}
+    reads = {}
+    notes = {}
     for name, store in stores.items():
         history = History()
         world = World(1, network=NetworkOptions(split=0.0), disk=DiskOptions(fsync_s=(0.001, 0.001), stall=0.0))

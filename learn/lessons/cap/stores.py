@@ -70,7 +70,8 @@ class Dynamo:
     """Five nodes.  `read_quorum` and `write_quorum` are "R" and "W", or "PR" and "PW" if only owners shall count."""
 
     def __init__(self, read_quorum: str, write_quorum: str) -> None:
-        self.get, self.write_quorum = ("KV.GET", NAME, read_quorum, 2), write_quorum
+        self.get = ("KV.GET", NAME, read_quorum, 2)
+        self.write_quorum = write_quorum
 
     async def start(self, world: World) -> Sides:
         self.cluster = SimulatedCluster(world, ["n1", "n2", "n3", "n4", "n5"])

@@ -13,9 +13,15 @@ from simulation.world import World
 from ..picture import Bars, Part, Strips, Tone
 from .small_cluster import LATENCY_S, client_of, read_all, run, start
 
-LEADER, FOLLOWERS, ALL = 1, (2, 3), -1
-CUT_S, DEATH_S, END_S, EVERY_S = 1, 3, 4, 0.125
-LAG_MS, SLOW_S = 800, 0.1
+LEADER = 1
+FOLLOWERS = (2, 3)
+ALL = -1
+CUT_S = 1
+DEATH_S = 3
+END_S = 4
+EVERY_S = 0.125
+LAG_MS = 800
+SLOW_S = 0.1
 SETTINGS = {"replica.lag.time.max.ms": LAG_MS, "unclean.leader.election.enable": "true"}
 CHOICES = {"acks=0": (0, 1), "acks=1": (1, 1), "acks=all, min.insync=1": (ALL, 1), "acks=all, min.insync=2": (ALL, 2)}
 TOPICS = {f"topic-{number}": label for number, label in enumerate(CHOICES)}
@@ -68,7 +74,8 @@ async def produce(cluster: SimulatedCluster, topic: str, acks: int) -> list[Sent
 
     async def send(number: int) -> Sent:
         await asyncio.sleep((number + 0.5) * EVERY_S)
-        value, began = str(number).encode(), world.loop.time()
+        value = str(number).encode()
+        began = world.loop.time()
         await (await producer.send(topic, value))
         return Sent(value, world.loop.time() - began)
 
@@ -98,7 +105,8 @@ async def play(world: World) -> list[Part]:
 
     # Mark each record by what has become of it.
     phases = "-" * round(CUT_S / EVERY_S) + "c" * round((DEATH_S - CUT_S) / EVERY_S)
-    rows, waits = {}, {}
+    rows = {}
+    waits = {}
     async with client_of(cluster) as client:
         for (topic, label), sent in zip(TOPICS.items(), results, strict=True):
             left = {record.value for record in await read_all(client, topic)}

@@ -11,7 +11,8 @@ from simulation.world import World
 from ..picture import Bars, Part, Table
 from .small_cluster import LATENCY_S, client_of, run, start
 
-RECORDS, VALUE = 1000, b"x" * 20
+RECORDS = 1000
+VALUE = b"x" * 20
 RECORDS_PER_BATCH = (1, 10, 100, 1000)
 
 OPENING = f"""\
@@ -38,7 +39,8 @@ class Cost(NamedTuple):
 
 async def play(world: World) -> dict[int, Cost]:
     """Send the records with each batch size, to a topic of its own."""
-    cluster, costs = await start(world), {}
+    cluster = await start(world)
+    costs = {}
     async with client_of(cluster) as client:
         for count in RECORDS_PER_BATCH:
             topic = f"batches-of-{count}"

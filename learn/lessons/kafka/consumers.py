@@ -14,7 +14,9 @@ from simulation.world import World
 from ..picture import Part, Strips
 from .small_cluster import client_of, run, start
 
-TOPIC, PARTITIONS, RECORDS_EACH = "orders", 4, 6
+TOPIC = "orders"
+PARTITIONS = 4
+RECORDS_EACH = 6
 WORK_S = 0.1
 MEMBERS = "ABCDE"
 SIZES = (1, 2, 3, 5)

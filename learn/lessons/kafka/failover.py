@@ -22,7 +22,8 @@ TOPIC = "orders"
 LOOK_S = 0.002
 PATIENCE_S = 30.0
 UNTIL_S = 120.0
-LEADER_ALONE, EVERYBODY = 1, -1
+LEADER_ALONE = 1
+EVERYBODY = -1
 PAUSE_S = 0.3  # between two lines in the terminal
 
 OPENING = """\
@@ -70,7 +71,8 @@ class Stage:
 
     def remember(self, moment: str) -> None:
         """Add the logs of all brokers to the picture.  Green is the leader's, and grey is that of a dead broker."""
-        running, leader = self.partitions(), self.leader()
+        running = self.partitions()
+        leader = self.leader()
         logs = [
             Cell(shown(running[node]).strip(), "green" if node == leader else "none")
             if node in running

@@ -12,7 +12,8 @@ from simulation.world import World
 from ..picture import Cell, Part, Table, Tone
 from .small_cluster import client_of, read_all, run, start
 
-TOPIC, PARTITIONS = "orders", 3
+TOPIC = "orders"
+PARTITIONS = 3
 KEYS: dict[str, Tone] = {"a": "blue", "b": "orange", "c": "purple", "d": "sky", "e": "grey", "f": "green"}
 
 OPENING = f"""\

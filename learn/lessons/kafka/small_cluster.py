@@ -21,7 +21,9 @@ class Fixed(Shape):
     """Brokers with the default settings, except for `settings`.  The last one is also the only controller."""
 
     def __init__(self, brokers: int, settings: Mapping[str, object]) -> None:
-        self.nodes, self.voters, self.settings = tuple(range(1, brokers + 1)), (brokers,), dict(settings)
+        self.nodes = tuple(range(1, brokers + 1))
+        self.voters = (brokers,)
+        self.settings = dict(settings)
 
 
 def run(scenario: Scenario[T]) -> T:

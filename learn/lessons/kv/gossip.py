@@ -11,7 +11,8 @@ from lab.faults.story import logged_in
 from ..picture import Curves, Part, Strips, Tone
 from .stage import perform
 
-SIZES, ROUNDS = (8, 32, 128), 6
+SIZES = (8, 32, 128)
+ROUNDS = 6
 ROUND_S = 0.5
 LEGEND: dict[str, tuple[Tone, str]] = {
     "a": ("green", "alive"),
@@ -42,7 +43,8 @@ freeze had lasted longer, nobody could have told it from a death."""
 
 def spread(size: int) -> list[float]:
     """Return the share of `size` nodes that know some news, at first and after each round.  No network is needed."""
-    names, random = [f"n{number}" for number in range(size)], Random(1)
+    names = [f"n{number}" for number in range(size)]
+    random = Random(1)
     nodes = {name: Membership(name, random, ROUNDS, lambda *change: None) for name in names}
     for node in nodes.values():
         node.hear({name: (1, ALIVE, ("", 0)) for name in names if name not in node.table}, names)
@@ -59,7 +61,8 @@ def spread(size: int) -> list[float]:
 
 async def troubles(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     """Break one link of n3, freeze it for a moment, and kill it."""
-    world, began = cluster.world, cluster.world.loop.now
+    world = cluster.world
+    began = cluster.world.loop.now
     script: list[tuple[str, int, Callable[[], object]]] = [  # a letter, its seconds, and what begins it
         ("L", 5, lambda: world.network.partition(["n1"], ["n3"])),
         (" ", 5, world.network.heal),
@@ -67,7 +70,8 @@ async def troubles(cluster: SimulatedCluster) -> AsyncIterator[Part]:
         (" ", 5, lambda: world.resume("n3")),
         ("K", 9, lambda: world.kill("n3")),
     ]
-    rows, observers = {"n3": ""}, sorted(cluster.nodes.keys() - {"n3"})
+    rows = {"n3": ""}
+    observers = sorted(cluster.nodes.keys() - {"n3"})
     with logged_in(world) as logged:
         for letter, seconds, begin in script:
             begin()

@@ -49,7 +49,8 @@ def by_ring(nodes: int, points: int = 256) -> list[str]:
 
 def small_rings() -> Rings:
     """Return a ring of three nodes with a few keys, before and after a fourth node joins."""
-    points, owners = {}, {}
+    points = {}
+    owners = {}
     for label, names in (("a, b and c", "abc"), ("d has joined", "abcd")):
         ring = Ring(dict.fromkeys(names, 1), 2)
         points[label] = {position / 2**64: node for position, node in zip(ring.positions, ring.nodes, strict=True)}
@@ -77,6 +78,7 @@ def lesson() -> Iterator[Part]:
     for points, tone in POINTS.items():
         for name, count in sorted(Counter(by_ring(5, points)).items()):
             label = f"{points} point{'s' * (points > 1)}, {name}"
-            shares[label], tones[label] = count / len(KEYS), tone
+            shares[label] = count / len(KEYS)
+            tones[label] = tone
     yield Bars("The share of the keys that each node holds", shares, "{:.0%}", tones=tones)
     yield CLOSING

@@ -38,7 +38,8 @@ def letter(ours: Mapping[Any, int], theirs: Mapping[Any, int], name: object) -> 
 def indented(rows: Mapping[str, str]) -> dict[str, str]:
     """Return the rows with blanks before them, so that each stands under the X of the row above."""
     width = max(map(len, rows.values()))
-    placed, parent = {}, width // 2
+    placed = {}
+    parent = width // 2
     for label, row in rows.items():
         placed[label] = " " * max(0, min(parent - len(row) // 2, width - len(row))) + row
         parent = placed[label].index("X")
@@ -47,7 +48,8 @@ def indented(rows: Mapping[str, str]) -> dict[str, str]:
 
 async def merkle(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     """Let two nodes differ in one key, and listen to the real comparison of their trees."""
-    n1, n2 = cluster.nodes["n1"], cluster.nodes["n2"]
+    n1 = cluster.nodes["n1"]
+    n2 = cluster.nodes["n2"]
     for number in range(KEYS):  # the replicas are filled directly, which is quicker than through a client
         key = BUCKET + b"key-%d" % number
         n2.replica.merge(key, n1.replica.make_version(key, Change(b"old", {}), 0)[0])
@@ -63,7 +65,8 @@ async def merkle(cluster: SimulatedCluster) -> AsyncIterator[Part]:
         theirs = await ask(name, message, *arguments, version=version)
         if message is HASHES:
             _, depth, (parent,) = arguments
-            ours, width = hashes_at(n1.replica.trees, depth, [parent]), 2 ** (BITS[depth] - BITS[max(depth - 1, 0)])
+            ours = hashes_at(n1.replica.trees, depth, [parent])
+            width = 2 ** (BITS[depth] - BITS[max(depth - 1, 0)])
             rows[LEVELS[depth]] = "".join(letter(ours, theirs, parent * width + child) for child in range(width))
         elif message is DIGESTS:
             rows["keys"] = "".join(letter({key: n1.replica.digest(key)}, theirs, key) for key in theirs)

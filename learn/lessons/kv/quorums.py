@@ -49,7 +49,8 @@ async def outcome(cluster: SimulatedCluster, key: str, put: tuple[str, str, int]
 
 async def quorums(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     """Count stale reads for each R and W, and then during a network partition."""
-    network, random = cluster.world.network, cluster.world.random("links")
+    network = cluster.world.network
+    random = cluster.world.random("links")
     yield OPENING
     pairs = {f"W={w} R={r}, sum {'above' if r + w > N else 'up to'} N": (w, r) for w, r in product((1, 2, 3), repeat=2)}
     stale = dict.fromkeys(pairs, 0)

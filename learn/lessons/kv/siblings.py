@@ -32,7 +32,8 @@ application can merge siblings, and its write replaces all that it has read."""
 
 async def siblings(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     """Change a shopping cart on both sides of a network partition, and merge it again."""
-    network, owners = cluster.world.network, cluster.owners_of("n1", "cart")
+    network = cluster.world.network
+    owners = cluster.owners_of("n1", "cart")
     fallbacks = [name for name in cluster.nodes if name not in owners]
     phone, laptop, _ = owners  # the node that each of them talks to
     letters: dict[int, str] = {}  # a real actor is a large random number

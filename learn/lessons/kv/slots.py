@@ -33,7 +33,8 @@ one node, however busy it is."""
 
 def resharded(table: list[str], new: str) -> list[str]:
     """Return the table after each node has given the first quarter of its slots to the node `new`."""
-    firsts, sizes = {node: table.index(node) for node in set(table)}, Counter(table)
+    firsts = {node: table.index(node) for node in set(table)}
+    sizes = Counter(table)
     return [new if slot - firsts[node] < sizes[node] // 4 else node for slot, node in enumerate(table)]
 
 

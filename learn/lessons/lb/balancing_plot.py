@@ -10,7 +10,11 @@ LEGEND = (
 )
 BARS = " ▁▂▃▄▅▆▇█"
 COLOURS = dict(zip(NAMES, ("#0072b2", "#56b4e9", "#009e73", "#e69f00"), strict=True))
-LEFT, TOP, HEIGHT, STEP, PANEL = 44, 44, 80, 12, 270
+LEFT = 44
+TOP = 44
+HEIGHT = 80
+STEP = 12
+PANEL = 270
 
 
 def as_text(outcomes: Sequence[Outcome]) -> str:
@@ -39,7 +43,8 @@ def as_svg(algorithm: str, outcomes: Sequence[Outcome]) -> str:
 
 
 def _panel(left: int, outcome: Outcome) -> Iterator[str]:
-    right, bottom = left + SECONDS * STEP, TOP + HEIGHT
+    right = left + SECONDS * STEP
+    bottom = TOP + HEIGHT
     edge = [float(TOP)] * SECONDS
     for name in NAMES:  # each area reaches to the bottom, and the next one is painted over it
         steps = "".join(f"V{y:.0f}h{STEP}" for y in edge)

@@ -16,7 +16,9 @@ from lb.config.values import Address, KeySource
 from lb.pool import Pool
 
 NAMES = "abcd"
-SECONDS, RATE, CLIENTS = 20, 400, 1000
+SECONDS = 20
+RATE = 400
+CLIENTS = 1000
 WORKERS, WORK_SECONDS = 4, 0.02  # for each unit of weight, so a backend of weight 1 can serve 200 requests a second
 
 logging.getLogger("lb").addHandler(logging.NullHandler())  # ejections are in the picture, and not for the terminal
@@ -71,7 +73,9 @@ def play(algorithm: str, scene: Scene, seed: int) -> Outcome:
     free_at = {name: [0.0] * WORKERS * weight for name, weight in weights.items()}  # a heap of workers for each backend
     counts = {name: [0] * SECONDS for name in NAMES}
     in_flight: list[tuple[float, float, Backend]] = []
-    random, now, latencies = Random(seed), 0.0, []
+    random = Random(seed)
+    now = 0.0
+    latencies = []
     while (now := now + random.expovariate(RATE)) < SECONDS:
         # The responses that have come since the last arrival.
         while in_flight and in_flight[0][0] <= now:

@@ -12,9 +12,13 @@ from simulation.world import Host, World
 
 from ..picture import Part, Strips, Tone
 
-REQUESTS, PAUSE_S, WORK_S = 48, 0.5, 0.1
-SICK_FROM_S, SICK_UNTIL_S = 2, 12
-FAILURES, OPEN_S = 3, 1.8
+REQUESTS = 48
+PAUSE_S = 0.5
+WORK_S = 0.1
+SICK_FROM_S = 2
+SICK_UNTIL_S = 12
+FAILURES = 3
+OPEN_S = 1.8
 BREAKER = f"breaker = {{ failures = {FAILURES}, time = {OPEN_S} }}"
 SETTINGS = {"no breaker": "", "breaker": BREAKER, "+ retries": f"{BREAKER}\nretry.status = 500"}
 LB_TOML = """\
@@ -85,7 +89,9 @@ async def watch(world: World, settings: str) -> tuple[str, str]:
         await asyncio.Event().wait()
 
     world.start("lb", balance)
-    breaker, got, states = await started, "", ""
+    breaker = await started
+    got = ""
+    states = ""
     reader, writer = await asyncio.open_connection("lb", 80)
     for number in range(REQUESTS):
         await asyncio.sleep(number * PAUSE_S - world.loop.time())

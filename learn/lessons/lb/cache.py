@@ -12,8 +12,11 @@ from lb.cache.validation import head_with
 
 from ..picture import Bars, Curves, Part
 
-PAGES, PAGE_BYTES = 500, 100_000
-RATE, WARM_UP_S, SECONDS = 50, 60, 180
+PAGES = 500
+PAGE_BYTES = 100_000
+RATE = 50
+WARM_UP_S = 60
+SECONDS = 180
 SHARES = (0.0, 0.1, 0.2, 0.3, 0.4, 0.5)  # of all pages, for which the cache has room
 LIFETIMES = (1, 2, 5, 10, 30, 60)
 LOADS = {"skewed": [1 / rank for rank in range(1, PAGES + 1)], "even": [1.0] * PAGES}
@@ -48,7 +51,8 @@ def requests(load: str) -> list[bytes]:
 
 def play(urls: Sequence[bytes], size: int, lifetime: int) -> list[float | None]:
     """Ask a cache of `size` bytes for the URLs.  Return for each the age of its hit, or None for a miss."""
-    store, body = Store(size, max_object=PAGE_BYTES), bytes(PAGE_BYTES)
+    store = Store(size, max_object=PAGE_BYTES)
+    body = bytes(PAGE_BYTES)
     head = head_with(200, b"OK", ((b"Cache-Control", b"max-age=%d" % lifetime),), PAGE_BYTES)
     freshness = freshness_of(head, directives_of(head.values, is_cdn=False), date=0)
     ages: list[float | None] = []

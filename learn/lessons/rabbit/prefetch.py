@@ -30,7 +30,8 @@ worker waits a round trip for its next job.  A small limit avoids both."""
 async def share(connection: Connection, prefetch: int) -> tuple[str, float]:
     """Let the workers do all jobs.  Return the letter of each job's worker, and the seconds that all jobs took."""
     done: dict[int, str] = {}
-    all_done, now = asyncio.Event(), asyncio.get_running_loop().time
+    all_done = asyncio.Event()
+    now = asyncio.get_running_loop().time
 
     async def work(letter: str, jobs: Consumer) -> None:
         async for job in jobs:
@@ -54,7 +55,8 @@ async def share(connection: Connection, prefetch: int) -> tuple[str, float]:
 def lesson() -> Iterator[Part]:
     """Run the same jobs under each prefetch limit."""
     yield OPENING
-    letters, seconds = {}, {}
+    letters = {}
+    seconds = {}
     for name, prefetch in PREFETCHES.items():
         letters[name], seconds[name] = with_a_broker(partial(share, prefetch=prefetch), LATENCY_S)
     yield Strips(

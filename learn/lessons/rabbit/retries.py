@@ -11,9 +11,12 @@ from minirabbit.client.channel import Message
 from ..picture import Part, Strips, Tone
 from .stage import with_a_broker
 
-JOBS, POISON = "abXcdefg", "X"
-STEPS, STEP_S = 30, 0.1
-RETRIES, DELAY_MS = 2, 1000
+JOBS = "abXcdefg"
+POISON = "X"
+STEPS = 30
+STEP_S = 0.1
+RETRIES = 2
+DELAY_MS = 1000
 
 
 def dead_letters_to(queue: str) -> dict[str, Any]:
@@ -82,7 +85,8 @@ async def work(connection: Connection, way: str) -> tuple[str, list[int]]:
 def lesson() -> Iterator[Part]:
     """Give the same jobs to a worker in each of the three ways."""
     yield OPENING
-    attempts, notes = {}, {}
+    attempts = {}
+    notes = {}
     for way in WAYS:
         attempts[way], (waiting, dead) = with_a_broker(partial(work, way=way))
         notes[way] = f"{waiting} still waiting, {dead} dead"

@@ -44,7 +44,8 @@ def leader_of(stage: Stage, among: set[int]) -> int | None:
 
 def perform(seed: int) -> Iterator[Line]:
     """Yield the lines of all four scenes."""
-    stage, shown = Stage(seed), 0
+    stage = Stage(seed)
+    shown = 0
     for scene in (election, replication, cut_off, repair):
         scene(stage)
         yield from stage.lines[shown:]

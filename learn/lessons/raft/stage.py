@@ -181,7 +181,8 @@ class Stage:
         """Return False for heartbeats, for appends that only move the commit index, and for repeated replies."""
         if isinstance(message, AppendReply):
             reply = (message.sender, message.term, message.agreed, message.index)
-            told, self._told = reply in self._told, self._told | {reply}
+            told = reply in self._told
+            self._told = self._told | {reply}
             return not told
         return type(message) in WORDS and (not isinstance(message, AppendEntries) or bool(message.entries))
 
@@ -197,7 +198,8 @@ class Stage:
         node = self.nodes[id]
         if node.role is self._roles[id]:
             return
-        before, self._roles[id] = self._roles[id], node.role
+        before = self._roles[id]
+        self._roles[id] = node.role
         words = {
             Role.FOLLOWER: f"S{id} steps down, and follows in term {node.term}",
             Role.PRE_CANDIDATE: f"S{id} has heard from no leader for too long",
@@ -209,7 +211,8 @@ class Stage:
 
     def _show_commit(self, id: int) -> None:
         node = self.nodes[id]
-        before, self._committed[id] = self._committed[id], node.commit_index
+        before = self._committed[id]
+        self._committed[id] = node.commit_index
         if node.commit_index > before and node.role is Role.LEADER:
             self._draw({id: "◆"}, f"a majority has entry {node.commit_index}: S{id} commits it", fg="green")
 

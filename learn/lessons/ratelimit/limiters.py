@@ -44,7 +44,9 @@ For other traffic and other limits, try `mini ratelimit plot --help`."""
 
 def passing_times(arrivals_ms: Sequence[int]) -> dict[str, list[int]]:
     """Return, for each algorithm, the times at which it lets requests pass."""
-    rate, per_ms, burst = LIMIT.rate, LIMIT.per_ms, LIMIT.capacity
+    rate = LIMIT.rate
+    per_ms = LIMIT.per_ms
+    burst = LIMIT.capacity
     admits = {
         "fixed window": plain.FixedWindow(rate, per_ms).admits,
         "sliding log": plain.SlidingWindowLog(rate, per_ms).admits,

@@ -59,10 +59,13 @@ def play_one(trace: Sequence[int], limit: Limit, name: str) -> Played:
 
 def most_within(times: Sequence[int], period_ms: int) -> tuple[int, int]:
     """Return the largest number of the sorted `times` in one half-open period, and the start of the first such period."""
-    most, begin, first = 0, 0, 0
+    most = 0
+    begin = 0
+    first = 0
     for last, time_ms in enumerate(times):
         while time_ms - times[first] >= period_ms:
             first += 1
         if last - first + 1 > most:
-            most, begin = last - first + 1, times[first]
+            most = last - first + 1
+            begin = times[first]
     return most, begin

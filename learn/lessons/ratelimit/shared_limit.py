@@ -16,7 +16,9 @@ from simulation.world import World
 from ..picture import Cell, Part, Strips, Table, Tone
 
 LIMIT = Limit(10, 60_000, algorithm="fixed_window", aligned=False)
-NODES, REQUESTS, GAP_MS = 3, 40, 1
+NODES = 3
+REQUESTS = 40
+GAP_MS = 1
 NETWORK = NetworkOptions(latency_min_s=0.0004, latency_mean_s=0.0003, split=0.0)
 LEGEND: dict[str, tuple[Tone, str]] = {"+": ("green", "admitted"), "x": ("red", "denied")}
 LEGEND |= {str(number + 1): ("grey", "") for number in range(NODES)}

@@ -62,7 +62,8 @@ def svg(title: str, played: Sequence[Played], limit: Limit, length_ms: int) -> s
 def lane(one: Played, line: int, scale: float, limit: Limit, length_ms: int, up: float, down: float) -> list[str]:
     """Draw the bars of one algorithm, with their base at the height `line`."""
     width = (WIDTH - LEFT - RIGHT) / BINS
-    begin, end = LEFT + one.most_from_ms * scale, LEFT + min(length_ms, one.most_from_ms + limit.per_ms) * scale
+    begin = LEFT + one.most_from_ms * scale
+    end = LEFT + min(length_ms, one.most_from_ms + limit.per_ms) * scale
     parts = [
         f'<rect class="span" x="{begin:.1f}" y="{line - UP - 4}" width="{end - begin:.1f}" height="{UP + DOWN + 8}"/>',
         f'<line class="line" x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{line}" y2="{line}"/>',

@@ -26,7 +26,8 @@ def rows(title: str, played: Sequence[Played], limit: Limit, length_ms: int, wid
     deepest = max([1, *(max(binned(one.denied, length_ms, width)) for one in played)])
     lines = [title, "█ admitted, ░▒▓ denied, ┊ the edge of a window", PEAK, ""]
     for one in played:
-        admitted, denied = binned(one.admitted, length_ms, width), binned(one.denied, length_ms, width)
+        admitted = binned(one.admitted, length_ms, width)
+        denied = binned(one.denied, length_ms, width)
         above = drawn(admitted, tallest, HEIGHTS, edges)
         below = drawn(denied, deepest, DENIED, edges)
         over = " !" if one.most > limit.rate else ""
@@ -37,7 +38,8 @@ def rows(title: str, played: Sequence[Played], limit: Limit, length_ms: int, wid
 
 def edge_at(column: int, limit: Limit, length_ms: int, width: int) -> bool:
     """Return whether a window begins within the column."""
-    begin, end = column * length_ms // width, (column + 1) * length_ms // width
+    begin = column * length_ms // width
+    end = (column + 1) * length_ms // width
     return -(-begin // limit.per_ms) * limit.per_ms < end
 
 

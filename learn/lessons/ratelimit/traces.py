@@ -20,7 +20,8 @@ def boundary_burst(limit: Limit, random: Random) -> list[int]:
 
     A fixed window admits both bursts: twice its limit within a moment.
     """
-    period, rate = limit.per_ms, max(1, limit.rate)
+    period = limit.per_ms
+    rate = max(1, limit.rate)
     gap = max(1, period // (20 * rate))
     burst = [number * gap for number in range(rate)]
     bursts = [edge + side + offset for edge in (period, 3 * period) for side in (-rate * gap, 0) for offset in burst]
@@ -34,7 +35,8 @@ def steady(limit: Limit, random: Random) -> list[int]:
 
 def poisson(limit: Limit, random: Random) -> list[int]:
     """Return random requests at 1.2 times the allowed rate, as independent users would send them."""
-    times, now = [], 0.0
+    times = []
+    now = 0.0
     while (now := now + random.expovariate(1.2 * max(1, limit.rate) / limit.per_ms)) < PERIODS * limit.per_ms:
         times.append(int(now))
     return times
@@ -42,9 +44,11 @@ def poisson(limit: Limit, random: Random) -> list[int]:
 
 def spike(limit: Limit, random: Random) -> list[int]:
     """Return requests at half the allowed rate, with a tenfold spike in the middle for a sixth of a period."""
-    period, rate = limit.per_ms, max(1, limit.rate)
+    period = limit.per_ms
+    rate = max(1, limit.rate)
     calm = [number * 2 * period // rate for number in range(PERIODS * rate // 2)]
-    begin, length = period * 8 // 5, period // 6
+    begin = period * 8 // 5
+    length = period // 6
     return sorted(calm + [begin + number * period // (10 * rate) for number in range(10 * rate * length // period)])
 
 

@@ -16,8 +16,11 @@ from ..picture import Curves, Part
 POLICIES = ("allkeys-lru", "allkeys-lfu", "allkeys-random")
 PRODUCTS = 1000
 MAXMEMORY = 24_000  # bytes: room for about 100 keys
-READS_PER_S, SCANNED_PER_S = 20, 60
-MINUTES, SCAN_MINUTE, CHANGE_MINUTE = 6, 2, 4
+READS_PER_S = 20
+SCANNED_PER_S = 60
+MINUTES = 6
+SCAN_MINUTE = 2
+CHANGE_MINUTE = 4
 POINT_S = 20
 
 OPENING = f"""\
@@ -52,7 +55,9 @@ async def hit_rates(world: World, policy: str) -> list[float]:
     world.start("redis", partial(miniredis, appendfsync="no", more=settings))
     await asyncio.sleep(1)
     client = Client(await asyncio.open_connection("redis", PORT))
-    random, orders, hits = Random(1), count(), []
+    random = Random(1)
+    orders = count()
+    hits = []
     products = [b"product:%d" % number for number in range(PRODUCTS)]
     popularity = list(accumulate(1 / rank for rank in range(1, PRODUCTS + 1)))
     for second in range(MINUTES * 60):

@@ -43,7 +43,8 @@ async def crash(world: World, policy: str, power_fails: bool) -> tuple[int, int]
         await asyncio.sleep(5)  # the server loads its log
         return Client(await asyncio.open_connection("redis", PORT))
 
-    client, acknowledged = await connected(), 0
+    client = await connected()
+    acknowledged = 0
     end = world.loop.time() + WRITING_S
     while world.loop.time() < end:
         await client.call("INCR", "counter")

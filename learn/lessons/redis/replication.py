@@ -13,9 +13,11 @@ from simulation.world import World
 
 from ..picture import Part, Strips, Tone
 
-MASTER, REPLICA = "redis-1", "redis-2"
+MASTER = "redis-1"
+REPLICA = "redis-2"
 SHAPE = Shape(Plan(outages=()), persistence="none")
-STEP_S, DELAY_S = 0.25, 0.6
+STEP_S = 0.25
+DELAY_S = 0.6
 STEPS, SPLIT = 56, range(8, 28)  # the steps of a failover, and those of the network partition
 
 
@@ -93,7 +95,9 @@ async def failover(world: World, case: Case) -> str:
     await asyncio.sleep(2)  # the sentinels find each other
 
     # Each write appends its number to a list.  Its letter says what it means if that number is missing at the end.
-    server, letters, began = MASTER, [], world.loop.time()
+    server = MASTER
+    letters = []
+    began = world.loop.time()
     for step in range(STEPS):
         await asyncio.sleep(began + step * STEP_S - world.loop.time())
         if step == SPLIT.start:

@@ -16,7 +16,8 @@ from typing import Any
 import lupa.lua51 as lua
 
 DEPTH_MAX = 1000
-SPARSE_RATIO, SPARSE_SAFE = 2, 10
+SPARSE_RATIO = 2
+SPARSE_SAFE = 10
 
 ESCAPES = {
     **{chr(code): f"\\u{code:04x}" for code in (*range(32), 127)},
@@ -31,7 +32,9 @@ class LuaJson:
     def __init__(self, runtime: Any) -> None:
         self.runtime = runtime
         self.null: Any = None  # the Lua value that stands for null in tables
-        self.sparse_convert, self.sparse_ratio, self.sparse_safe = False, SPARSE_RATIO, SPARSE_SAFE
+        self.sparse_convert = False
+        self.sparse_ratio = SPARSE_RATIO
+        self.sparse_safe = SPARSE_SAFE
         self.encode_depth = self.decode_depth = DEPTH_MAX
         self.precision = 14
 
@@ -98,7 +101,8 @@ class LuaJson:
         for key in table:
             if isinstance(key, bool) or not isinstance(key, int) or key < 1:
                 return 0
-            highest, count = max(highest, key), count + 1
+            highest = max(highest, key)
+            count = count + 1
         if self.sparse_ratio and highest > count * self.sparse_ratio and highest > self.sparse_safe:
             if not self.sparse_convert:
                 raise ValueError("Cannot serialise table: excessively sparse array")

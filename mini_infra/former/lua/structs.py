@@ -30,7 +30,8 @@ class Item:
 
 def items(text: bytes) -> Iterator[Item]:
     """Yield the items of a format.  Raises ValueError."""
-    little, align = True, 1
+    little = True
+    align = 1
     at = 0
 
     def digits(default: int) -> int:

@@ -30,7 +30,10 @@ from mini_infra.testing.server import Server, ServerError
 PROTOCOL_OF_PACKAGE = {"minikafka": "kafka", "minirabbit": "amqp", "miniredis": "redis", "miniredis.sentinel": "redis"}
 USUAL_PORTS = {"postgres": 5432, "http": 80}  # of the services whose protocol has a parser
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
-LONGEST_S, TIMEOUT_S, EVENTUALLY_S, WAIT_S = 2.0, 20.0, 30.0, 100.0
+LONGEST_S = 2.0
+TIMEOUT_S = 20.0
+EVENTUALLY_S = 30.0
+WAIT_S = 100.0
 POLL_S = 0.1
 TIMELINE_LINES_MAX = 36
 
@@ -57,7 +60,9 @@ class Chaos:
         self._remote.open()
         self._hosts = Hosts(self._remote)
         self._supervisor = self._hosts.supervisor
-        self._say, self._command_for, self._trials = say, command_for, trials
+        self._say = say
+        self._command_for = command_for
+        self._trials = trials
         self._adopted: list[Server] = []
         self._service_ports: dict[tuple[str, int], int] = {}
         self._is_injecting = False
@@ -210,7 +215,8 @@ class Chaos:
             raise ValueError(f"the guarantee is one of {list(map(str, Guarantee))}, but it is {guarantee!r}")
         if broken := [name for name in self._hosts.selected(()) if not self._hosts.is_healthy(name)]:
             raise RuntimeError(f"explore() needs hosts without faults, but {broken[0]} has one")
-        only, accept = self._trials or _names("only", only or None), _names("accept", accept or None)
+        only = self._trials or _names("only", only or None)
+        accept = _names("accept", accept or None)
         checked_seconds("wait_s", wait_s)
 
         # A failure outweighs a gap: it is confirmed, whatever else is unknown.
@@ -248,13 +254,15 @@ class Chaos:
         __tracebackhide__ = True
         if self._is_injecting or not self._hosts.workers:
             raise RuntimeError("faults() needs a worker from start(), and cannot be nested")
-        victims, kinds = self._hosts.selected(_names("hosts", hosts)), _names("kinds", kinds) or KINDS
+        victims = self._hosts.selected(_names("hosts", hosts))
+        kinds = _names("kinds", kinds) or KINDS
         kinds = ["partition" if kind == "cut" else kind for kind in kinds]  # "cut" is the released name
         if unknown := [kind for kind in kinds if kind not in KINDS]:
             raise ValueError(f"{unknown[0]!r} is no kind of fault; the kinds are {list(KINDS)}")
         seed = secrets.randbelow(10_000) if seed is None else seed
         limits = checked_seconds("longest", longest), checked_seconds("timeout_s", timeout_s)
-        aims_kills, named = moments is None or bool(moments), _names("moments", moments or None)
+        aims_kills = moments is None or bool(moments)
+        named = _names("moments", moments or None)
         faults = Faults(self._hosts, victims, kinds, aims_kills, named, *limits, seed)
 
         # The block runs the load, and a thread follows the plan.

@@ -45,7 +45,10 @@ class Faults:
         timeout_s: float,
         seed: int,
     ) -> None:
-        self._hosts, self._supervisor, self._longest, self._timeout_s = hosts, hosts.supervisor, longest, timeout_s
+        self._hosts = hosts
+        self._supervisor = hosts.supervisor
+        self._longest = longest
+        self._timeout_s = timeout_s
         self._random = Random(seed)
         self._workers = [name for name in victims if name in hosts.workers]
         nodes = [name for name in victims if name in hosts.nodes]
@@ -64,7 +67,8 @@ class Faults:
         ]
         if not self._round and not self._moments:
             raise ValueError(f"no fault of the kinds {list(kinds)} applies to {victims}")
-        self._load_ended, self._cancelled = threading.Event(), threading.Event()
+        self._load_ended = threading.Event()
+        self._cancelled = threading.Event()
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -134,7 +138,8 @@ class Faults:
         has_work = True
         for verb, names in self._round:
             victim = self._random.choice(names)
-            calm_s, seconds = self._random.uniform(*CALM_S), self._random.uniform(self._longest / 4, self._longest)
+            calm_s = self._random.uniform(*CALM_S)
+            seconds = self._random.uniform(self._longest / 4, self._longest)
             has_work = has_work and self._wait_for_work()
             if not has_work:
                 self._wait(lambda state, _: not state.starting)
@@ -160,11 +165,16 @@ class Faults:
 
     def _wait(self, is_over: Callable[[State, bool], bool], outlast_load: bool = False) -> None:
         """Wait for `is_over(state, is_idle)`.  Give up if the aimed kills make no progress within the timeout."""
-        aims, progress_at, busy_at = None, 0.0, 0.0
+        aims = None
+        progress_at = 0.0
+        busy_at = 0.0
         while not self._cancelled.wait(POLL_S):
-            state, now = self._supervisor.state(), time.monotonic()
+            state = self._supervisor.state()
+            now = time.monotonic()
             if state.kills.aims != aims or (outlast_load and not self._load_ended.is_set()):
-                aims, progress_at, busy_at = state.kills.aims, now, now
+                aims = state.kills.aims
+                progress_at = now
+                busy_at = now
             if state.starting:
                 busy_at = now
             if is_over(state, now > busy_at + IDLE_S) or now > progress_at + self._timeout_s:

@@ -127,7 +127,8 @@ class Hosts:
         return True
 
     def _apply_to_node(self, verb: Verb, name: str, *delay_ms: float) -> None:
-        node, cluster = self.nodes[name], self.clusters.get(name)
+        node = self.nodes[name]
+        cluster = self.clusters.get(name)
         match verb:
             case Verb.START:
                 node.restart()

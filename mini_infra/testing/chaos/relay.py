@@ -71,8 +71,11 @@ class WatchedSide(Side):
         self, relay: WatchedRelay, counter: str, server: Watched, worker: Worker, owner: psutil.Process
     ) -> None:
         super().__init__(relay, counter)
-        self.server, self.worker, self.owner = server, worker, owner
-        self._process, self._is_from_worker = worker.process, counter == "forwarded"
+        self.server = server
+        self.worker = worker
+        self.owner = owner
+        self._process = worker.process
+        self._is_from_worker = counter == "forwarded"
         self.stream: Stream | None = None  # only while the frames can be followed
         self._why_unreadable = ""
         self.is_dropping = self.is_held = False

@@ -18,7 +18,8 @@ TIMEOUT_S = 5.0
 
 async def end_session(member: Member, ports: list[int], properties: dict[str, str]) -> None:
     """Tell each broker, of which only the group's coordinator acts.  `properties` say how a Java client would log in."""
-    group_id, member_id = member.group_id, member.member_id
+    group_id = member.group_id
+    member_id = member.member_id
     request: object = ConsumerGroupHeartbeatRequest(group_id=group_id, member_id=member_id, member_epoch=LEAVING_EPOCH)
     if member.is_classic:
         members = [LeaveGroupRequest.Member(member_id=member_id, group_instance_id=None)]

@@ -48,7 +48,8 @@ class Supervisor(Network):
         self._began = time.monotonic()
         self._timeline: list[tuple[float, str]] = []
 
-        self._kills, self.response_delay_s = Kills(), 0.0
+        self._kills = Kills()
+        self.response_delay_s = 0.0
 
         self._sightings: list[Sighting] | None = None  # a list only during `explore()`
         self._aim: Aim | None = None
@@ -188,12 +189,15 @@ class Supervisor(Network):
 
     def aim_kills(self, victims: list[str], aims: dict[Moment, list[int]]) -> None:
         """Kill one of `victims` for each number in `aims`.  A moment whose kills are still to come keeps those."""
-        self._kills.victims, self.response_delay_s = victims, RESPONSE_DELAY_S
+        self._kills.victims = victims
+        self.response_delay_s = RESPONSE_DELAY_S
         self._kills.aims = aims | self._kills.aims
 
     def disarm(self) -> Kills:
         """End the aimed kills and the delay, and return what they have done."""
-        kills, self._kills, self.response_delay_s = self._kills, Kills(), 0.0
+        kills = self._kills
+        self._kills = Kills()
+        self.response_delay_s = 0.0
         return kills
 
     def _on_moment(self, worker: Worker, moment: Moment) -> None:
@@ -207,7 +211,8 @@ class Supervisor(Network):
 
     def begin_exploring(self, kafka_logins: dict[str, dict[str, str]]) -> None:
         """Record what passes, and end the sessions of dead Kafka consumers."""
-        self._sightings, self._kafka_logins = [], kafka_logins
+        self._sightings = []
+        self._kafka_logins = kafka_logins
 
     def end_exploring(self) -> None:
         self.aim(None)
@@ -229,7 +234,8 @@ class Supervisor(Network):
         return self._bypasses
 
     def take_sightings(self) -> list[Sighting]:
-        sightings, self._sightings = self._sightings, []
+        sightings = self._sightings
+        self._sightings = []
         return sightings or []
 
     def aim(self, aim: Aim | None) -> None:

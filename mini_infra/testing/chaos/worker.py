@@ -12,7 +12,8 @@ import psutil
 
 from lab.processes.lifeline import Lifeline
 
-TAIL_BYTES, TAIL_LINES = 2048, 8
+TAIL_BYTES = 2048
+TAIL_LINES = 8
 OUTPUT_BYTES_MAX = 65536
 
 
@@ -20,7 +21,10 @@ class Worker:
     """A command that can be started again after it has ended.  The output of all its runs goes to one file."""
 
     def __init__(self, name: str, command: Sequence[str], env: Mapping[str, str], cwd: str) -> None:
-        self.name, self._command, self._env, self._cwd = name, command, env, cwd
+        self.name = name
+        self._command = command
+        self._env = env
+        self._cwd = cwd
         self.process: subprocess.Popen[bytes] | None = None
         self._output = tempfile.TemporaryFile("a+b")  # noqa: SIM115  `close` closes it
         self.is_paused = self.is_stopping = self.is_cut = False
@@ -58,7 +62,9 @@ class Worker:
             self._signal_group(signal.SIGKILL)
             self.process.wait()
             self._lifeline.close()
-        self.process, self.is_paused, self.is_stopping = None, False, False
+        self.process = None
+        self.is_paused = False
+        self.is_stopping = False
 
     def stop(self) -> None:
         """Send SIGTERM to the first process only, so that it can shut its children down gracefully."""
@@ -93,7 +99,8 @@ class Worker:
         self.delay_s = delay_ms / 1000
 
     def heal(self) -> None:
-        self.is_cut, self.delay_s = False, 0.0
+        self.is_cut = False
+        self.delay_s = 0.0
 
     def close(self) -> None:
         self.kill()
@@ -132,7 +139,8 @@ class Worker:
         """Return all processes but the lifeline, which must stay awake to end a frozen worker."""
         if not self.process:
             return []
-        descendants, found = set(), []
+        descendants = set()
+        found = []
         with suppress(psutil.Error):
             descendants = {child.pid for child in psutil.Process(self.process.pid).children(recursive=True)}
         for pid in psutil.pids():

@@ -50,7 +50,8 @@ def _is_library_assertion(error: BaseException) -> bool:
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     if not (frames and isinstance(error, AssertionError)):
         return False
-    file, module = frames[-1].f_code.co_filename, frames[-1].f_globals.get("__name__", "")
+    file = frames[-1].f_code.co_filename
+    module = frames[-1].f_globals.get("__name__", "")
     return not (is_the_users(file) or module.startswith(CHECKING_PACKAGES))
 
 
@@ -58,7 +59,8 @@ class CaughtChecks:
     """Gathers the checks that have failed without reaching the top.  `fail` ends the run."""
 
     def __init__(self, applications: Collection[str], fail: Callable[[BaseException], NoReturn]) -> None:
-        self._applications, self._fail = applications, fail
+        self._applications = applications
+        self._fail = fail
         self.places: dict[str, None] = {}
 
     def add(self, error: BaseException | None) -> None:

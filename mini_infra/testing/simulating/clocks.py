@@ -20,7 +20,8 @@ from importlib import import_module
 from typing import Any
 
 EPOCH_S = 1_700_000_000  # as in simulation/machine.py, which cannot be imported this early
-SPIN_READS, SPIN_S = 100_000, 0.1
+SPIN_READS = 100_000
+SPIN_S = 0.1
 REAL_WAITS = {"threading": "_time", "queue": "time", "subprocess": "_time"}
 """The modules in which a fixture waits for something real, and their names for time.monotonic.  They keep the real one."""
 MAC_ADDRESS = 0x02_00_00_00_00_01
@@ -30,7 +31,9 @@ class SetupClock:
     """The virtual time before and after the test.  It moves only if the main thread sleeps, or waits in a busy loop."""
 
     def __init__(self) -> None:
-        self.seconds, self._reads, self._sleep = 0.0, 0, time.sleep
+        self.seconds = 0.0
+        self._reads = 0
+        self._sleep = time.sleep
 
     def read(self) -> float:
         self._reads += 1
@@ -60,7 +63,9 @@ class Forwarder:
     """Calls the simulation's function of its name, or else `outside`.  It does not become a method inside a class."""
 
     def __init__(self, module: Any, name: str, outside: Callable[..., Any]) -> None:
-        self._module, self._name, self._outside = module, name, outside
+        self._module = module
+        self._name = name
+        self._outside = outside
         update_wrapper(self, getattr(module, name))
 
     def __call__(self, *args: Any) -> Any:
@@ -93,7 +98,9 @@ def install() -> None:
     def of_now(real: Callable[[float], Any]) -> Any:
         return staticmethod(lambda seconds=None: real(time.time() if seconds is None else seconds))
 
-    strftime, asctime, seed = time.strftime, time.asctime, random.Random.seed
+    strftime = time.strftime
+    asctime = time.asctime
+    seed = random.Random.seed
     vars(time).update({name: of_now(getattr(time, name)) for name in ("gmtime", "localtime", "ctime")})
     vars(time)["strftime"] = lambda layout, moment=None: strftime(layout, moment or time.localtime())
     vars(time)["asctime"] = lambda moment=None: asctime(moment or time.localtime())

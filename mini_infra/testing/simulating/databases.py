@@ -73,7 +73,8 @@ class Databases:
 
     def _time_function(self, name: str, *args: object) -> Any:
         """Return the result of SQLite's own function, with the virtual time in place of 'now' or of a missing time."""
-        values, position = list(args), TIME_FUNCTIONS[name]
+        values = list(args)
+        position = TIME_FUNCTIONS[name]
         given = str(values[position]).lower() if position < len(values) else "now"
         now = datetime.now(UTC).replace(tzinfo=None).isoformat(timespec="milliseconds")
         if given == "now":
@@ -85,7 +86,8 @@ class Databases:
 
     def _executing(self, connection: Any, statement: str) -> None:
         usage = connection.mini
-        usage.user, usage.statement = self.running_host(), statement
+        usage.user = self.running_host()
+        usage.statement = statement
         usage.has_read = connection.in_transaction and (usage.has_read or bool(READ.match(statement)))
         if COMMIT.match(statement) or (not connection.in_transaction and CHANGE.match(statement)):
             self.on_commit()

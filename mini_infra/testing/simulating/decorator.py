@@ -6,7 +6,8 @@ from functools import wraps
 from typing import Any, NamedTuple
 
 Test = Callable[..., Coroutine[Any, Any, object]]
-TIMEOUT_S, LONG_TIMEOUT_S = 600, 7200
+TIMEOUT_S = 600
+LONG_TIMEOUT_S = 7200
 
 
 class Options(NamedTuple):

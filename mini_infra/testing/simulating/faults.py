@@ -130,7 +130,10 @@ class Faults:
     options: Options  # run.py sets them when the test is called
 
     def __init__(self, hosts: Hosts, story: Story, chosen: Collection[int] | None) -> None:
-        self._hosts, self._world, self._story, self._chosen = hosts, hosts.world, story, chosen
+        self._hosts = hosts
+        self._world = hosts.world
+        self._story = story
+        self._chosen = chosen
         self._steps = Steps(hosts)
         self._injector = Injector(hosts, self._steps)
         self.happened: list[int] = []
@@ -162,7 +165,8 @@ class Faults:
 
     async def _wait_until_due(self, block: Block, target: Target, quiet_s: float, random: Random) -> float:
         """Wait for `quiet_s`, or for a drawn number of steps.  Return the seconds of the quiet period that are left."""
-        due, quiet_until = asyncio.Event(), self._world.loop.now + quiet_s
+        due = asyncio.Event()
+        quiet_until = self._world.loop.now + quiet_s
         could_stall_burst = target is Target.SERVERS and self._candidates(block, Target.APPLICATION)
         ignores_steps = could_stall_burst and random.random() >= EARLY_SERVER_CHANCE
         steps_left = math.inf if ignores_steps else random.randint(*QUIET_STEPS)
@@ -281,7 +285,8 @@ class Faults:
 
     async def wind_down(self) -> None:
         """Wait for what outlasts a block's body: the application's first fault, long outages, and graceful shutdowns."""
-        block, loop = self._blocks[-1], self._world.loop
+        block = self._blocks[-1]
+        loop = self._world.loop
         block.hosts = workers = self._candidates(block, Target.APPLICATION)  # no further fault picks a server
 
         def awaits_first_fault() -> bool:
@@ -300,7 +305,9 @@ class Faults:
         """End the block, and undo its active faults."""
         for nemesis in self._nemeses:
             nemesis.cancel()
-        self._nemeses, self._steps.listeners, self._steps.trigger = [], [], None
+        self._nemeses = []
+        self._steps.listeners = []
+        self._steps.trigger = None
         for number in list(self._active):
             self._undo(number)
 

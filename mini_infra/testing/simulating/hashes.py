@@ -56,7 +56,8 @@ def _forget(key: int) -> None:
 def _around_collection(phase: str, info: object) -> None:
     """The collector clears weak references before it runs finalizers, which may still hash an object, or revive it."""
     global _collected
-    garbage, _collected = _collected, {} if phase == "start" else None
+    garbage = _collected
+    _collected = {} if phase == "start" else None
     if garbage:
         for thing in gc.get_objects():
             if id(thing) in garbage:

@@ -19,8 +19,10 @@ from mini_infra.testing.simulating.story import Story
 from simulation.process import OUTSIDE, Process
 from simulation.world import Host, World
 
-RESTART_S, GRACE_S = 1.0, 30.0
-STEADY_S, CRASH_LOOP = 10.0, 3
+RESTART_S = 1.0
+GRACE_S = 30.0
+STEADY_S = 10.0
+CRASH_LOOP = 3
 ENDS_THE_TEST = pytest.skip.Exception, pytest.exit.Exception, KeyboardInterrupt, bdb.BdbQuit
 Path = tuple[str, str]
 
@@ -40,7 +42,9 @@ class Hosts:
     """The application's hosts and the servers'.  `fail` ends the run with an exception."""
 
     def __init__(self, world: World, story: Story, fail: Callable[[BaseException], NoReturn]) -> None:
-        self.world, self._story, self.fail = world, story, fail
+        self.world = world
+        self._story = story
+        self.fail = fail
         self.applications: list[str] = []
         self.on_added: Callable[[str], None] = lambda name: None
         self.lives: dict[str, Lives] = {}
@@ -87,6 +91,7 @@ class Hosts:
         if check := failed_check(error):
             self.fail(check)
         self.kill(name)
+
         # A shutdown often ends with an exit code or a cancellation.  Those are no `Exception`.
         if isinstance(error, Exception) if was_stopped else not is_clean:
             lives = self.lives[name]

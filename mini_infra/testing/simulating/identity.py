@@ -14,7 +14,9 @@ from typing import Any, NamedTuple
 
 FIRST_PID = 5_000_000
 """This is above the limits of Linux and macOS, so a simulated id never names a real process."""
-real_pid, real_tasks, _real_kill = os.getpid, asyncio.all_tasks, os.kill
+real_pid = os.getpid
+real_tasks = asyncio.all_tasks
+_real_kill = os.kill
 
 
 class Identity(NamedTuple):
@@ -55,7 +57,8 @@ def _kill(pid: int, number: int) -> None:
 def _answering(real: Callable[..., object], answer: Callable[[Identity, Any], object]) -> Callable[..., object]:
     @wraps(real)
     def function(*args: object, **options: object) -> object:
-        result, own = real(*args, **options), running()
+        result = real(*args, **options)
+        own = running()
         return answer(own, result) if own else result
 
     return staticmethod(function)  # like a function in C, it must not become a method inside a class

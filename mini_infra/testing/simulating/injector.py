@@ -44,11 +44,14 @@ class Injector:
     """Carries out actions on the hosts of one run."""
 
     def __init__(self, hosts: Hosts, steps: Steps) -> None:
-        self._hosts, self._world, self._steps = hosts, hosts.world, steps
+        self._hosts = hosts
+        self._world = hosts.world
+        self._steps = steps
 
     def inject(self, action: Action, victim: str, moment: Moment, random: Random) -> Injected:
         """Begin a fault now.  `moment` is only for the report."""
-        hosts, when = self._hosts, WHEN[moment]
+        hosts = self._hosts
+        when = WHEN[moment]
         match action:
             case Action.KILL:
                 return Injected(f"{victim} is killed{when}.", f"{victim} starts again.", self._kill(victim))
@@ -109,7 +112,8 @@ class Injector:
         return self._partition(victim, between([victim], others), f"{victim} is cut off from {whom}.")
 
     def _split(self, victim: str, client: str) -> Injected:
-        everybody, peers = self._hosts.everybody, self._hosts.peers_of(victim)
+        everybody = self._hosts.everybody
+        peers = self._hosts.peers_of(victim)
         paths = between([victim], [name for name in everybody if name != client])
         if peers != everybody:  # the victim is a node of a cluster
             paths += between([client], [name for name in peers if name != victim])

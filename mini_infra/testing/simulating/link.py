@@ -44,6 +44,7 @@ class Link:
         is_replay = config.option.mini_replay is not None
         added = [word for option, word in OTHER_PLUGINS.items() if hasattr(config.option, option)]
         arguments = [*(str(word) for word in config.invocation_params.args if word != "--"), *added]
+
         # The simulated network has no proxy, and outside a replay nobody could answer a debugger.
         environment = {name: value for name, value in environment.items() if not name.lower().endswith("_proxy")}
         environment |= {"PYTHONHASHSEED": "0"} | ({} if is_replay else {"PYTHONBREAKPOINT": "0"})
@@ -67,7 +68,8 @@ class Link:
 
     def ask(self, test: str, run: Run) -> Outcome:
         """Let the worker carry out one run of a test, and return its outcome."""
-        line, file = b"", self._folder / "printed"
+        line = b""
+        file = self._folder / "printed"
         try:
             with suppress(ConnectionError):
                 self._channel.write(json.dumps([test, *run]).encode() + b"\n")

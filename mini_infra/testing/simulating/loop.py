@@ -66,7 +66,8 @@ class ApplicationLoop(SimulatedLoop):
         _check({**options, "sock": sock not in self._connected and sock})
         if not sock:
             return await super().create_connection(protocol_factory, host, port)
-        transport, protocol = self._connected.pop(sock), protocol_factory()
+        transport = self._connected.pop(sock)
+        protocol = protocol_factory()
         sock.close()
         waiting = transport.get_protocol()
         transport.start(protocol)

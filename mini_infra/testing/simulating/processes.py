@@ -45,7 +45,8 @@ class Memory:
         others = {name: sys.modules.pop(name) for name in self._names if name in sys.modules}
         sys.modules.update(self._modules)
         self._modules, self._module_count = others, len(sys.modules)
-        environment, self._environment = self._environment, vars(os.environ)["_data"]
+        environment = self._environment
+        self._environment = vars(os.environ)["_data"]
         vars(os.environ)["_data"] = vars(os.environb)["_data"] = environment
 
 

@@ -56,7 +56,8 @@ class Guards:
         self._only_hosts: Collection[str] | None = None
         sys.addaudithook(lambda event, args: self._check(event, args) if event in AUDITED else None)
         vars(time)["sleep"] = lambda seconds: refuse(*SLEEP)  # the end of the simulation puts the real one back
-        guards, start = self, threading.Thread.start
+        guards = self
+        start = threading.Thread.start
         threading.Thread.start = lambda self: start(self) if guards._only_hosts else refuse(*THREAD)  # type: ignore[method-assign]
         for name in SOCKET_METHODS:  # they would look a name up before their audit event
             setattr(socket.socket, name, self._checked(name))

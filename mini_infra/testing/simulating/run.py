@@ -41,7 +41,8 @@ from simulation.world import World
 LATENCIES_S = 0.0002, 0.001, 0.005
 CALLBACKS_PER_SECOND_MAX = 500_000
 COLLECT_EVERY_S = 10
-ERROR_LINES_MAX, WAITING_MAX = 12, 6
+ERROR_LINES_MAX = 12
+WAITING_MAX = 6
 BUSY = "A busy loop: {} callbacks have run within one virtual second.  Time passes only while all tasks wait."
 BLOCKED = "{} has not reached an `await` for {} real seconds.  It is in a busy loop, or waits for a lock of threads."
 CAUGHT = "A check has failed, but was caught or cut short: {}"
@@ -52,7 +53,9 @@ class Running:
     """The run of `item` in this process.  Its outcome is written to the file `result`."""
 
     def __init__(self, item: pytest.Item, run: Run, result: Path) -> None:
-        self.item, self._result, self._is_replay = item, result, item.config.option.mini_replay is not None
+        self.item = item
+        self._result = result
+        self._is_replay = item.config.option.mini_replay is not None
         network = NetworkOptions(latency_mean_s=random.Random(run.seed).choice(LATENCIES_S), split=0.02)
         disk = DiskOptions(stall=0.0)
         self._world = World(run.seed, network=network, disk=disk, trace_lines=0, loop_class=ApplicationLoop)
@@ -91,7 +94,8 @@ class Running:
 
     def simulate(self, request: Any, test: Callable[[Sim], Coroutine[Any, Any, object]], options: Options) -> None:
         """Run the test in the world, with the machine hidden.  Return if it has not raised, so that plugins can judge too."""
-        loop, network = self._world.loop, self._world.network
+        loop = self._world.loop
+        network = self._world.network
         self._faults.options = options
         if options.long_outages:
             network.options = network.options.with_linux_timeouts()
@@ -193,20 +197,27 @@ class Running:
         for error in world.loop.errors:
             is_servers = error.host not in (*self._hosts.applications, OUTSIDE)
             if verdict == "passed" and is_servers and error.exception:
-                verdict, cause = "failed", f"unhandled {type(error.exception).__name__}"
+                verdict = "failed"
+                cause = f"unhandled {type(error.exception).__name__}"
                 lines = [f"The server {error.host} has failed.  This is a bug in mini."]
                 lines += "".join(traceback.format_exception(error.exception, limit=-3)).splitlines()
             elif verdict == "passed" and (check := failed_check(error.exception)):
                 lines, cause = _described(check)
-                verdict, lines = "failed", ["A task has failed.", *lines]
+                verdict = "failed"
+                lines = ["A task has failed.", *lines]
             elif error.exception:
                 self._story.warn(error.host, f"{error.message}: {error.exception!r}", type(error.exception), error.time)
+
+        # A doubt may explain a failure.  It fails a run only with strict=True.
         doubts = [CAUGHT.format(place) for place in self._caught.places if place not in lines]
         doubts += self._hosts.processes.stale_imports(self._test_module)
         if verdict == "failed":
             lines += [f"\n{each}" for each in (*doubts, *self._hosts.processes.surviving_state(self._test_module))]
         elif verdict == "passed" and doubts and self._faults.options.strict:
-            verdict, lines, cause = "failed", [*doubts, "That fails a test with strict=True."], doubts[0]
+            verdict = "failed"
+            lines = [*doubts, "That fails a test with strict=True."]
+            cause = doubts[0]
+
         story = self._story.told(None if self._is_replay else LINES_MAX)
         hashes = [*self._hashes, world.trace.hash()]
         return Outcome(

@@ -41,11 +41,13 @@ class Search:
     def judge(self, request: pytest.FixtureRequest, test: object, options: Options) -> None:
         """Run a test under each seed.  At the first seed that does not pass, raise what pytest expects."""
         __tracebackhide__ = True
-        item, replay = request.node, self._option.mini_replay
+        item = request.node
+        replay = self._option.mini_replay
         if not (self._link and self._link.is_open):
             self._link = self._new_link()
         ask = partial(self._link.ask, name_in_file(item))
-        seeds, outcomes = self._option.mini_seeds or options.seeds, []
+        seeds = self._option.mini_seeds or options.seeds
+        outcomes = []
         for run in [replay] if replay else map(Run, seeds):
             outcome = ask(run)
             if outcome.verdict == "skipped":
@@ -96,7 +98,8 @@ def with_fewer_faults(run: Run, outcome: Outcome, ask: Callable[[Run], Outcome])
         tried.add(tuple(faults))
         result = ask(fewer := Run(run.seed, faults))
         if is_same := (result.verdict, result.cause) == (outcome.verdict, outcome.cause):
-            run, outcome = fewer, result
+            run = fewer
+            outcome = result
         return is_same
 
     faults = outcome.faults

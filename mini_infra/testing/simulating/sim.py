@@ -24,8 +24,10 @@ from mini_infra.testing.simulating.refusals import refuse
 from mini_infra.testing.simulating.story import Story
 
 Cluster = TypeVar("Cluster", bound=lab.Servers)
-POLL_S, READY_POLL_S = 0.25, 0.05
-EVENTUALLY_S, LONG_EVENTUALLY_S = 120, 1200
+POLL_S = 0.25
+READY_POLL_S = 0.05
+EVENTUALLY_S = 120
+LONG_EVENTUALLY_S = 1200
 FIXED_SETTINGS = re.compile(
     r"port|bind|dir|log\.dirs|http|resp|peer|.*listeners.*|management.*port|tls-.*|ssl.*|security\..*"
 )
@@ -36,7 +38,10 @@ class Sim:
     """Starts servers and the application's hosts, and breaks them.  `settings` are those of the fixture mini_settings."""
 
     def __init__(self, hosts: Hosts, faults: Faults, story: Story, settings: Mapping[str, Settings]) -> None:
-        self._hosts, self._faults, self._story, self._settings = hosts, faults, story, settings
+        self._hosts = hosts
+        self._faults = faults
+        self._story = story
+        self._settings = settings
         self._world = hosts.world
 
     # -- servers ------------------------------------------------------------------------------------------------------
@@ -50,8 +55,10 @@ class Sim:
     async def redis_ha(self, *, size: int = 3, settings: Settings | None = None) -> list[tuple[str, int]]:
         """Start `size` Redis servers and three sentinels.  Return the sentinels' addresses; they watch `mymaster`."""
         settings = self._settings_of("redis", settings)
-        servers, sentinels = lab.numbered("ha", _checked(size)), lab.numbered("sentinel", 3)
-        arguments, password = Redis._words(settings), str(settings.get("requirepass", ""))
+        servers = lab.numbered("ha", _checked(size))
+        sentinels = lab.numbered("sentinel", 3)
+        arguments = Redis._words(settings)
+        password = str(settings.get("requirepass", ""))
         await self._start("redis_ha", partial(lab.Redis, self._world, servers, sentinels, arguments, password))
         return [(name, lab.SENTINEL_PORT) for name in sentinels]
 
@@ -153,7 +160,8 @@ class Sim:
         """
         if timeout_s is None:
             timeout_s = LONG_EVENTUALLY_S if self._faults.options.long_outages else EVENTUALLY_S
-        last, needs_no_result = "no answer", only_asserts(condition)
+        last = "no answer"
+        needs_no_result = only_asserts(condition)
         try:
             async with asyncio.timeout(timeout_s) as timeout:
                 while True:
@@ -249,7 +257,8 @@ class Sim:
 
     def _paths(self, names: tuple[str, ...]) -> list[Path]:
         """Return the paths between these hosts and their other peers.  If a host has none left, it is isolated alone."""
-        side, paths = self._selected(names), []
+        side = self._selected(names)
+        paths = []
         for name in side:
             peers = self._hosts.peers_of(name)
             paths += between([name], [peer for peer in peers if peer not in names] or peers)

@@ -14,7 +14,8 @@ from typing import Any
 
 from mini_infra.testing.simulating.databases import DATABASES
 
-CALL_S, RETRY_S = 0.0002, 0.01
+CALL_S = 0.0002
+RETRY_S = 0.01
 
 
 @dataclass(eq=False)

@@ -18,7 +18,9 @@ from mini_infra.our_packages import NAMES
 from simulation.process import OUTSIDE, running_host
 from simulation.world import World
 
-LINES_MAX, WIDTH, FRAMES_MAX = 24, 120, 3
+LINES_MAX = 24
+WIDTH = 120
+FRAMES_MAX = 3
 SERVER_LOGGERS = ("minikafka", "miniredis", "minirabbit", "kvstore", "sentinel", "raft", "serving")
 TOLD_EVENTS = {
     "minikafka": ("controller elected", "leader elected", "no leader", "rebalanced"),
@@ -64,7 +66,8 @@ class Story(logging.Handler):
         self.starting: set[str] = set()  # the first elections of these hosts are no news
         self.on_logged: Callable[[BaseException | None], None] = lambda error: None
         for logger in map(logging.getLogger, SERVER_LOGGERS):
-            logger.handlers, logger.propagate = [self], False
+            logger.handlers = [self]
+            logger.propagate = False
             logger.setLevel(logging.INFO)
         # The application may set up its logging as it likes, so its records are seen where they are made.
         self._make_record = logging.getLogRecordFactory()
@@ -79,10 +82,8 @@ class Story(logging.Handler):
         if line := self._warnings.get((host, kind or text)):
             line.count += 1
             return
-        time, text = (
-            self._world.loop.now if time is None else time,
-            printable(" ".join(TRACEBACK.sub("", text).split())),
-        )
+        time = self._world.loop.now if time is None else time
+        text = printable(" ".join(TRACEBACK.sub("", text).split()))
         line = self._warnings[host, kind or text] = Line(time, WARNING, "test" if host == OUTSIDE else host, text)
         self._lines.append(line)
 

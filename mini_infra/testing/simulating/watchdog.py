@@ -17,8 +17,11 @@ class Watchdog:
     """
 
     def __init__(self, progress: Callable[[], int], stuck: Callable[[int], NoReturn] | None) -> None:
-        self._progress, self._stuck, self._worker = progress, stuck, os.getppid()
-        self._last, self._seconds = -1, 0
+        self._progress = progress
+        self._stuck = stuck
+        self._worker = os.getppid()
+        self._last = -1
+        self._seconds = 0
         signal.signal(signal.SIGALRM, self._look)
         signal.setitimer(signal.ITIMER_REAL, 1, 1)
         self._look()

@@ -35,7 +35,9 @@ class Worker:
     """The plugin that takes the place of pytest's loop over the tests."""
 
     def __init__(self, file: str, folder: Path, channel: int) -> None:
-        self._file, self._folder, self._channel = file, folder, channel
+        self._file = file
+        self._folder = folder
+        self._channel = channel
         self._items: dict[str, pytest.Item] = {}
         self._problems: list[str] = []
         self._running: Any = None
@@ -114,7 +116,8 @@ class Worker:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, object, object]:
         """Refuse the fixtures that cannot work, and let `simulated` run the test in this process."""
-        name, function = fixturedef.argname, inspect.unwrap(fixturedef.func)
+        name = fixturedef.argname
+        function = inspect.unwrap(fixturedef.func)
         if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
             refusals.refuse(f"The async fixture {name}", "It would run on another event loop.  Await it in the test.")
         if name.startswith("_mini_servers"):

@@ -52,6 +52,7 @@ def uniform(pools: list[Pool], old: Mapping[str, Partitions]) -> Generator[int, 
     for member, partitions in old.items():
         owners.update(dict.fromkeys(partitions, member))
         yield len(partitions)
+
     # A partition stays with its member if that still subscribes to the topic.
     shares: list[tuple[Targets, list[Partition]]] = []
     for pool in sorted(pools, key=lambda pool: len(pool.members)):  # those with little choice come first
@@ -66,6 +67,7 @@ def uniform(pools: list[Pool], old: Mapping[str, Partitions]) -> Generator[int, 
             loads[member] += len(kept)
             yield len(kept) + 1
         shares.append((held, free))
+
     # A move in one pool may make room for a move in another, so repeat until nothing moves.
     moved = True
     while moved:

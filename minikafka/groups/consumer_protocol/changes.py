@@ -28,7 +28,8 @@ class Change:
     """All that one request or one timer changes in `group`.  Its records are appended in one batch."""
 
     def __init__(self, membership: Membership, group: ConsumerGroup) -> None:
-        self.membership, self.group = membership, group
+        self.membership = membership
+        self.group = group
         self._steps: list[tuple[int, str, Any, Any]] = []  # kind, name, old value, new value
         self._registered = membership.groups.get(group.group_id)  # not `group`, if that is new
 
@@ -54,7 +55,9 @@ class Change:
 
         successor   the classic group that has the group's id from now on
         """
-        membership, group, before = self.membership, self.group, self._registered
+        membership = self.membership
+        group = self.group
+        before = self._registered
         records = [record_of(group.group_id, kind, name, new) for kind, name, _, new in self._steps]
         if isinstance(before, Group):  # an empty classic group changes its protocol
             records.insert(0, group_tombstone(group.group_id))
@@ -76,7 +79,8 @@ class Change:
 
 def make_classic(membership: Membership, group: ConsumerGroup, settled: OnOutcome = ignore) -> Group:
     """Delete the records of an empty group, and return the classic group that keeps its offsets."""
-    change, successor = Change(membership, group), Group(group.group_id, membership.now.wall_ms)
+    change = Change(membership, group)
+    successor = Group(group.group_id, membership.now.wall_ms)
     for kind, entries in group.entries.items():
         for name in list(entries):
             change.put(kind, name, None)

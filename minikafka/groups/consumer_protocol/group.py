@@ -59,11 +59,13 @@ class ConsumerGroup:
             PATTERN: self.patterns,
             EPOCH: {},
         }
+
         # What `put` derives from the entries.
         self.epoch = self.topics_hash = self.assignment_epoch = 0
         self.owners: dict[Partition, str] = {}
         self.static_members: dict[str, str] = {}
         self._subscribed: Counter[str] = Counter()
+
         # What planning.py keeps between two heartbeats.
         self.planning: Generator[int, None, Any] | None = None
         self.planned_offset: int | None = None

@@ -50,7 +50,8 @@ class Heartbeats:
     """The members of one coordinator's groups that use the consumer protocol.  `image` returns the cluster's metadata."""
 
     def __init__(self, membership: Membership, image: Callable[[], MetadataImage]) -> None:
-        self.membership, self.image = membership, image
+        self.membership = membership
+        self.image = image
 
     def heartbeat(self, request: Request, caller: Caller, reply: Callable[[Response], None]) -> None:
         """Answer a heartbeat when its changes are committed.  Raises KafkaError before it changes anything."""
@@ -83,8 +84,10 @@ class Heartbeats:
     # -- joining and staying ------------------------------------------------------------------------------------------
 
     def _update_member(self, change: Change, request: Request, caller: Caller) -> Response:
-        group, member_id = change.group, request.member_id
+        group = change.group
+        member_id = request.member_id
         reported = None if request.topic_partitions is None else as_set(request.topic_partitions)
+
         # 1 check, 2 subscribe, 3 plan
         if request.member_epoch == JOIN:
             self._admit(change, request)
@@ -92,8 +95,10 @@ class Heartbeats:
             check_epoch(group.check_member(member_id, request.instance_id), request.member_epoch, reported)
         subscribe(change, request, caller)
         update_target(change, self.image())
+
         # 4 reconcile
-        before, target = group.current.get(member_id, Current()), group.targets.get(member_id, frozenset())
+        before = group.current.get(member_id, Current())
+        target = group.targets.get(member_id, frozenset())
         after = reconciled(
             before,
             target,
@@ -103,6 +108,7 @@ class Heartbeats:
         )
         change.put(CURRENT, member_id, after)
         self.keep_alive(group, member_id, revokes=after is not before and bool(after.revoking))
+
         # 5 answer.  A member sends all fields after an error, because it may have missed an assignment.
         response = Response(
             member_id=member_id, member_epoch=after.epoch, heartbeat_interval_ms=self._interval_ms(group)
@@ -120,7 +126,9 @@ class Heartbeats:
 
         Raises GROUP_MAX_SIZE_REACHED or UNRELEASED_INSTANCE_ID.
         """
-        group, member_id, most = change.group, request.member_id, self.membership.settings.consumer_group_size_max
+        group = change.group
+        member_id = request.member_id
+        most = self.membership.settings.consumer_group_size_max
         holder = group.static_members.get(request.instance_id or "")
         if holder is None and member_id not in group.members and len(group.members) >= most:
             raise KafkaError(
@@ -154,7 +162,8 @@ class Heartbeats:
         self, group: ConsumerGroup, request: LeaveGroupRequest, reply: Callable[[LeaveGroupResponse], None]
     ) -> None:
         """Answer a LeaveGroup, with which a tool removes members.  It may name a static one by its instance id alone."""
-        change, results = Change(self.membership, group), []
+        change = Change(self.membership, group)
+        results = []
         for each in request.members:
             result = LeaveGroupResponse.Member(member_id=each.member_id, group_instance_id=each.group_instance_id)
             member_id = each.member_id or group.static_members.get(each.group_instance_id or "", "")
@@ -223,7 +232,9 @@ def check_epoch(current: Current, epoch: int, reported: Partitions | None) -> No
 def subscribe(change: Change, request: Request, caller: Caller) -> None:
     """Store what a heartbeat says about its member.  Raise the group epoch if the member or its subscription is new."""
     known = change.group.members.get(request.member_id)
-    old, names, pattern = known or Member(), request.subscribed_topic_names, request.subscribed_topic_regex
+    old = known or Member()
+    names = request.subscribed_topic_names
+    pattern = request.subscribed_topic_regex
     timeout_ms = request.rebalance_timeout_ms
     new = Member(
         instance_id=request.instance_id or old.instance_id,

@@ -40,7 +40,8 @@ class Plan(NamedTuple):
 
 def update_target(change: Change, image: MetadataImage) -> None:
     """Begin to plan if the group or the cluster's metadata has changed.  A small group has its new target afterwards."""
-    group, membership = change.group, change.membership
+    group = change.group
+    membership = change.membership
     if group.planning is None and (group.epoch > group.assignment_epoch or group.planned_offset != image.offset):
         group.planned_offset = image.offset
         group.planning = plan(group, image, membership.settings.assignors, membership.now.wall_ms)
@@ -51,7 +52,9 @@ def update_target(change: Change, image: MetadataImage) -> None:
 
 def run_slice(change: Change) -> None:
     """Plan for one slice.  Then adopt the plan, or set a timer for the next slice."""
-    group, membership, work = change.group, change.membership, 0
+    group = change.group
+    membership = change.membership
+    work = 0
     assert group.planning is not None
     try:
         while work < SLICE:
@@ -78,7 +81,10 @@ def plan(
     group: ConsumerGroup, image: MetadataImage, assignors: tuple[str, ...], wall_ms: int
 ) -> Generator[int, None, Plan]:
     """Compute the target for the members that the group has now.  Yield the work that is done."""
-    epoch, members, old = group.epoch, dict(group.members), dict(group.targets)
+    epoch = group.epoch
+    members = dict(group.members)
+    old = dict(group.targets)
+
     # Match new patterns, and all of them if a topic was created or deleted.
     patterns: dict[str, Matches] = {}
     for text in dict.fromkeys(each.subscribed_topic_regex for each in members.values()):
@@ -94,6 +100,7 @@ def plan(
         except KafkaError as error:  # an older release has accepted and stored this pattern
             logger.warning("The group %.100r gets no new topics for a pattern.  %s", group.group_id, error)
             matches.topics = known.topics if known else []
+
     # If neither the group nor its topics have changed, the target stays.
     pools = yield from pools_of(members, patterns, image)
     topics = sorted(topic for pool in pools for topic in pool.sizes.items())
@@ -133,7 +140,8 @@ def pools_of(
 
     pools: dict[tuple[int, ...], Pool] = {}
     for name in sorted(subscriptions):
-        topic, positions = image.topic(name), tuple(subscriptions[name])
+        topic = image.topic(name)
+        positions = tuple(subscriptions[name])
         if topic is None:
             continue
         if positions not in pools:
@@ -154,7 +162,8 @@ def adopt(change: Change, plan: Plan) -> None:
     """Make a plan the group's target.  Members may have come and gone since it was begun."""
     group = change.group
     for text in [*group.patterns, *plan.patterns]:
-        old, new = group.patterns.get(text), plan.patterns.get(text)
+        old = group.patterns.get(text)
+        new = plan.patterns.get(text)
         if old is None or new is None or old.topics != new.topics:
             change.put(PATTERN, text, new)
     if plan.targets is None:

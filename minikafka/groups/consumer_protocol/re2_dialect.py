@@ -54,12 +54,14 @@ IN_A_CLASS = re.compile(rf"\[:(?P<posix>.*?):\]|{NAMED_CLASS}|(?P<low>{CHARACTER
 
 def translated(pattern: str) -> str:
     """Return Python's pattern for one of RE2.  Raises NotUnderstood, or another ValueError with the reason."""
-    pieces, at = [], 0
+    pieces = []
+    at = 0
     ignores_case = [False]  # for the whole pattern, and for each group that is open
     while at < len(pattern):
         if (found := PIECE.match(pattern, at)) is None:
             raise NotUnderstood(pattern[at:])
-        piece, at = found[0], found.end()
+        piece = found[0]
+        at = found.end()
         match found.lastgroup:
             case "lookaround":
                 raise ValueError("RE2, the dialect of Kafka's brokers, cannot look ahead or behind")
@@ -87,7 +89,8 @@ def translated(pattern: str) -> str:
 
 def _class(pattern: str, at: int, ignores_case: bool) -> tuple[set[str], int]:
     """Return the members of the class that begin at `at`, and the position behind it.  The first member may be a `]`."""
-    members, start = set(), at
+    members = set()
+    start = at
     while at == start or not pattern.startswith("]", at):
         if at == len(pattern):
             raise ValueError("a [ is not closed")
@@ -103,7 +106,8 @@ def _members(found: re.Match[str], ignores_case: bool) -> set[str]:
     """Return what a character, a range or a named class matches."""
     kind = str(found.lastgroup)
     if kind not in CLASSES:
-        low, high = _code(found["low"]), _code(found[kind])
+        low = _code(found["low"])
+        high = _code(found[kind])
         if not low <= high <= sys.maxunicode:
             raise ValueError(f"{found[0]:.20} is no character or range")
         return _case_variants("".join(map(chr, range(low, min(high + 1, 0x7F)))), ignores_case)

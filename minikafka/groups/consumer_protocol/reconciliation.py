@@ -68,7 +68,8 @@ def reconciled(
 
     # 2. Take away what is not in its target.  The epoch stays, so that the member can commit its last offsets.  But if it
     #    has just given up other partitions, the epoch rises by one, so that a late commit for those is refused.
-    kept, revoking = current.assigned & target, current.assigned - target
+    kept = current.assigned & target
+    revoking = current.assigned - target
     if may_still_read(revoking):
         return Current(current.epoch + bool(current.revoking), current.epoch, UNREVOKED, kept, revoking)
 

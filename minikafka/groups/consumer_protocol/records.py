@@ -70,14 +70,16 @@ def restore(group: ConsumerGroup, records: Mapping[bytes, bytes]) -> Iterator[No
     """Fill a group from the last value of each of its keys, and yield after each.  Raises WireError."""
     for key_bytes, value_bytes in records.items():
         key = decode_key(key_bytes)
-        kind, field = key.__api_key__, NAMED_BY[key.__api_key__]
+        kind = key.__api_key__
+        field = NAMED_BY[key.__api_key__]
         value: Any = decode_versioned(VALUES[kind], value_bytes)
         if kind == TARGET_EPOCH:
             value = value.assignment_epoch
         elif kind == TARGET:
             value = as_set(value.topic_partitions)
         elif kind == CURRENT:
-            assigned, revoking = as_set(value.assigned_partitions), as_set(value.partitions_pending_revocation)
+            assigned = as_set(value.assigned_partitions)
+            revoking = as_set(value.partitions_pending_revocation)
             value = Current(value.member_epoch, value.previous_member_epoch, value.state, assigned, revoking)
         group.put(kind, getattr(key, field) if field else "", value)
         yield

@@ -31,7 +31,8 @@ class TopicPattern:
     """A compiled pattern.  Raises re.error, ValueError or RecursionError."""
 
     def __init__(self, text: str) -> None:
-        self.text, self._steps = text, 0
+        self.text = text
+        self._steps = 0
         self._step = parse(re.compile(translated(text), re.ASCII).pattern, self._count).step
 
     def _count(self, steps: int) -> None:
@@ -41,7 +42,8 @@ class TopicPattern:
 
     def select(self, names: list[str]) -> Generator[int, None, list[str]]:
         """Return the names that match, sorted.  Yield the steps that each has taken."""
-        found, given_up = [], 0
+        found = []
+        given_up = 0
         yield 10 * len(self.text)  # for compiling it
         for name in names:
             self._steps = 0

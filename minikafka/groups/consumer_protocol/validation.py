@@ -17,7 +17,8 @@ TEXT_MAX = 8000
 
 def check_heartbeat(request: ConsumerGroupHeartbeatRequest, assignors: tuple[str, ...]) -> None:
     """Raise INVALID_REQUEST, UNSUPPORTED_ASSIGNOR or INVALID_REGULAR_EXPRESSION."""
-    epoch, joins = request.member_epoch, request.member_epoch == JOIN
+    epoch = request.member_epoch
+    joins = request.member_epoch == JOIN
     ids = request.group_id, request.member_id, request.instance_id, request.rack_id
     texts = (*ids, *(request.subscribed_topic_names or ()))
     unsubscribed = request.subscribed_topic_names is None and request.subscribed_topic_regex is None

@@ -27,6 +27,7 @@ def listpack_of(block: Block) -> bytes | None:
     ids, entries = block.read()
     names = block.names
     rows = len(ids)
+
     # An entry is stored as its reply: four lines, and then a header and a word for each name and each value.
     lines = b"".join(entries).split(b"\r\n")
     height = 4 + 4 * len(names)
@@ -35,12 +36,14 @@ def listpack_of(block: Block) -> bytes | None:
         return None
     if any(set(lines[5 + 4 * index :: height]) != {name} for index, name in enumerate(names)):
         return None
+
     # An id is written as its differences to the block's first id.
     first_ms, first_sequence = split_id(block.first_id)
     ms = [(entry_id >> SEQUENCE_BITS) - first_ms for entry_id in ids]
     sequences = [(entry_id & PART_MAX) - first_sequence for entry_id in ids]
     if max(ms[-1], first_sequence, *sequences) >= PART_LIMIT:
         return None
+
     # Fill the table column by column.
     width = len(names) + 4
     table = [plain_listpack.encode_entry(SAME_NAMES)] * (rows * width)
@@ -61,6 +64,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
         name_count = int(elements[2])
     except (Damaged, IndexError, ValueError):
         return None
+
     # Check the header, and the two columns that are the same in every row.
     names = elements[3 : 3 + name_count]
     table = elements[4 + name_count :]
@@ -71,6 +75,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
         return None
     if set(table[::width]) != {SAME_NAMES} or set(table[width - 1 :: width]) != {b"%d" % (width - 1)}:
         return None
+
     # The ids must ascend.
     first_id = int.from_bytes(id_bytes)
     first_ms, first_sequence = split_id(first_id)
@@ -81,6 +86,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
     ids = [each_ms << SEQUENCE_BITS | sequence for each_ms, sequence in zip(ms, sequences, strict=True)]
     if not previous_id < first_id <= ids[0] or not all(map(lt, ids, ids[1:])):
         return None
+
     # Build the entries from the columns.
     id_texts = [b"%d-%d" % parts for parts in zip(ms, sequences, strict=True)]
     columns = [id_texts, *(table[3 + index :: width] for index in range(name_count))]

@@ -284,7 +284,7 @@ HISTORIES = {
 PLANTED_BUGS = {
     "the markers of transactions swap their numbers": Misread(
         "a rolling upgrade",
-        (Change(ROOT / "minikafka/records/marker.py", "ABORT, COMMIT = 0, 1", "ABORT, COMMIT = 1, 0"),),
+        (Change(ROOT / "minikafka/records/marker.py", "ABORT = 0\nCOMMIT = 1", "ABORT = 1\nCOMMIT = 0"),),
         "has other (records|offsets)",
     )
 }

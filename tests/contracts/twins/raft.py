@@ -90,6 +90,10 @@ PLANTED_BUGS = {
     "a vote from before a start is not written again": (
         Groups,
         0,
-        Change(GroupStorage.replay, "self._state, self._state_at =", "_ ="),
+        Change(
+            GroupStorage.replay,
+            "self._state = [self.group_id, STATE, *fields]\n            self._state_at = position",
+            "pass",
+        ),
     ),
 }

@@ -35,7 +35,7 @@ BUGS = [
     Bug("lb", 2, "the headers are a dictionary", "may repeat",
         {"in message.headers if name not in": "in dict(message.headers).items() if name not in"}),
     Bug("lb", 2, "the path is cleaned", "target", {"{method} {target} HTTP": "{method} {target.replace('//', '/')} HTTP"}),
-    Bug("lb", 3, "the weights are ignored", "weighted round robin", {"= port, weight": "= port, 1"}),
+    Bug("lb", 3, "the weights are ignored", "weighted round robin", {"self.weight = weight": "self.weight = 1"}),
     Bug("lb", 4, "a failed request is never counted off", "has failed",
         {"        finally:\n": "        except ZeroDivisionError:\n            pass\n        else:\n"}),
     Bug("lb", 4, "the division rounds down", "divided by", {"each.connections / each": "each.connections // each"}),
@@ -93,7 +93,7 @@ BUGS = [
     Bug("redis", 6, "changes are lost between the snapshot and the stream", "reach",  # in any resync
         {"self.replicas[replica] = -1": "await asyncio.sleep(0.005); self.replicas[replica] = -1"}),
     Bug("redis", 6, "a full resync is merged into the old data", "catches up",
-        {"= OrderedDict(values), expires_at": "= self.values | values, expires_at"}),
+        {"= OrderedDict(values)": "= self.values | values"}),
     Bug("redis", 7, "WAIT counts the connected replicas", "WAIT returns",
         {"acknowledged >= offset for": "acknowledged >= 0 for"}),
     Bug("redis", 7, "a replica acknowledges its own offset", "counts a restarted replica",

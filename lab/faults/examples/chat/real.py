@@ -20,7 +20,8 @@ from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
 from lab.processes.examples.chat import EXAMPLE
 
-STORE, ACKNOWLEDGE = "await inboxes.send(await user_of(socket)", 'await socket.send_json({"acknowledged"'
+STORE = "await inboxes.send(await user_of(socket)"
+ACKNOWLEDGE = 'await socket.send_json({"acknowledged"'
 POINTS = {
     "message-not-acknowledged": ("app.py", ACKNOWLEDGE),
     "message-not-stored": ("app.py", STORE),
@@ -40,7 +41,9 @@ PATTERNS = {
     "late-ack": [Edit("app.py", STORE, f"await socket.send_json(dict(acknowledged=message.id))\n{STORE}")],
 }
 NAMES, GROUP = ("ann", "bob", "cat", "dan"), ("ann", "bob", "dan")  # the last user polls
-PAUSE_S, PATIENCE_S, MESSAGES_EACH_FAULT = 0.05, 30.0, 10
+PAUSE_S = 0.05
+PATIENCE_S = 30.0
+MESSAGES_EACH_FAULT = 10
 
 
 @dataclass
@@ -129,7 +132,8 @@ async def one_round(stage: Stage, report: Report, fault: str, users: list[User],
 def check(report: Report, users: list[User]) -> None:
     """Compare what each user has seen with what was sent, and note the differences."""
     for user in users:
-        meant, times = report.meant_for(user), Counter(user.seen)
+        meant = report.meant_for(user)
+        times = Counter(user.seen)
         report.missed |= meant - times.keys()
         report.doubled |= {id for id in times if times[id] > 1}
         recording.lost(report.missed)

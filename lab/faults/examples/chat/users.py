@@ -10,7 +10,8 @@ from lab.faults import recording
 from lab.faults.frame import Violated, cancel
 from lab.processes.kv import Response, http
 
-SILENCE_S, RETRY_S = 4.0, 0.2
+SILENCE_S = 4.0
+RETRY_S = 0.2
 
 
 class User:
@@ -22,10 +23,13 @@ class User:
     """
 
     def __init__(self, name: str, address: tuple[str, int]) -> None:
-        self.name, self._address = name, address
+        self.name = name
+        self._address = address
         self.outbox: list[dict[str, str]] = []
         self.seen: list[str] = []
-        self.node, self._after, self._cookie = "", "0-0", ""
+        self.node = ""
+        self._after = "0-0"
+        self._cookie = ""
 
     async def ask(self, path: str, body: object = None) -> Response:
         """Send a POST, or a GET if there is no body.  Raises OSError, and Violated if the request is refused."""

@@ -41,7 +41,9 @@ PATTERNS = {
     "dead-queue": [Edit("broker.py", 'FORWARDS | {"x-dead-letter-routing-key": "dead", ', "QUORUM | {")],
 }
 PUZZLES = ("prime", "anagram", "anagram", "flaky", "broken")
-PAUSE_S, PATIENCE_S, VERDICTS_EACH_FAULT = 0.1, 60.0, 5
+PAUSE_S = 0.1
+PATIENCE_S = 60.0
+VERDICTS_EACH_FAULT = 5
 
 
 @dataclass
@@ -105,7 +107,8 @@ async def one_fault(stage: Stage, fault: str, random: Random) -> None:
 
 async def until_all_have_ended(stage: Stage, report: Report) -> None:
     """Read the verdicts and the dead-letter queue, until they have every confirmed submission or the time is over."""
-    now, aio_pika = asyncio.get_running_loop().time, import_module("aio_pika")
+    now = asyncio.get_running_loop().time
+    aio_pika = import_module("aio_pika")
     deadline = now() + PATIENCE_S / 2
     async with await aio_pika.connect(stage.addresses["rabbit-cluster"].split(",")[0]) as connection:
         dead = await (await connection.channel()).get_queue("dead")

@@ -45,7 +45,8 @@ def books(data: Path) -> dict[str, tuple[int, int]]:
 
 def wrong_books(data: Path, before: Mapping[str, tuple[int, int]], orders: Mapping[str, Request]) -> Iterator[str]:
     """Yield each customer and item that has not given exactly what its confirmed orders say."""
-    due, ended = Counter[str](), states(data)
+    due = Counter[str]()
+    ended = states(data)
     for order_id, order in orders.items():
         if ended.get(order_id) == "confirmed":
             due.update({order.customer: order.quantity * PRICES_CENTS[order.item], order.item: order.quantity})

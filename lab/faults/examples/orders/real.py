@@ -43,7 +43,10 @@ PATTERNS = {
     "compensation": [Edit("payments.py", "-order.cents", "0")],
 }
 WISHES = (("ada", "pen"), ("ada", "pen"), ("cleo", "pen"), ("bob", "piano"))  # cleo has little, and pianos are out
-USERS, PAUSE_S, ORDERS_EACH_FAULT, PATIENCE_S = 2, 0.15, 4, 60.0
+USERS = 2
+PAUSE_S = 0.15
+ORDERS_EACH_FAULT = 4
+PATIENCE_S = 60.0
 ENDS = ("confirmed", "cancelled")
 
 
@@ -71,7 +74,8 @@ class Report(frame.Report):
 
 async def place(stage: Stage, report: Report, key: str, request: Request) -> str:
     """Send an order until it is answered, and return its id."""
-    body, fields = json.dumps(request._asdict()).encode(), {"Content-Type": "application/json", "Idempotency-Key": key}
+    body = json.dumps(request._asdict()).encode()
+    fields = {"Content-Type": "application/json", "Idempotency-Key": key}
     while True:
         await asyncio.sleep(PAUSE_S)
         with suppress(OSError):
@@ -100,7 +104,8 @@ def have_ended(stage: Stage, order_ids: list[str]) -> bool:
 
 async def new_sagas_end(stage: Stage, report: Report, when: str) -> None:
     """Wait until some more orders have been placed, and their sagas have ended.  Raises Violated."""
-    first, last = len(report.orders), len(report.orders) + ORDERS_EACH_FAULT
+    first = len(report.orders)
+    last = len(report.orders) + ORDERS_EACH_FAULT
     await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, PATIENCE_S)
     new = list(report.orders)[first:last]
     await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), PATIENCE_S)
@@ -170,7 +175,9 @@ async def play(
     seconds: float | None = None,
 ) -> Report:
     """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
-    report, faults, stop = Report(), random.sample(FAULTS, len(FAULTS)), asyncio.Event()
+    report = Report()
+    faults = random.sample(FAULTS, len(FAULTS))
+    stop = asyncio.Event()
     edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
     async with staged(EXAMPLE, folder, edits, brokers) as stage:
         before = checker.books(stage.data)

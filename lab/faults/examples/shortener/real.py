@@ -37,7 +37,9 @@ PATTERNS = {
     "last-tick": [Edit("ids.py", "max(now, self._tick + 1)", "now")],
     "store": [Edit("links.py", 'self._ask_store("PUT", f"{code}?pw=quorum", url)', 'self._cache.set(f"link:{code}", url)')],
 }  # fmt: skip
-USERS, PAUSE_S, LINKS_EACH_FAULT = 2, 0.05, 8
+USERS = 2
+PAUSE_S = 0.05
+LINKS_EACH_FAULT = 8
 
 
 @dataclass
@@ -110,7 +112,8 @@ async def play(
     seconds: float | None = None,
 ) -> Report:
     """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
-    report, faults = Report(), random.sample(FAULTS, len(FAULTS))
+    report = Report()
+    faults = random.sample(FAULTS, len(FAULTS))
     edits = [*HARSHER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
     async with staged(EXAMPLE, folder, edits) as stage:
         users = [asyncio.create_task(use(stage, report, f"user-{each}", frame.fork(random))) for each in range(USERS)]

@@ -36,14 +36,18 @@ from lab.faults.kafka import admin, wire
 from lab.faults.kafka.outage import can_work
 
 INCIDENTS = ("without_folder", "made_again", "compacted", "outgrown", "damaged")
-TOPIC, SHORT = "kept", "short"
+TOPIC = "kept"
+SHORT = "short"
 GROUPS = 40
 RETENTION_BYTES = 2000
 SEGMENT_BYTES_MAX = 1200
 """An upper bound for the size of a segment whose index is full after two batches."""
 SMALL_SEGMENTS = {"segment.index.bytes": "36", "index.interval.bytes": "0"}
-TOPIC_EXISTS, UNKNOWN_TOPIC = 36, 3
-PATIENCE_S, LOOK_S, ANSWER_S = 60.0, 0.05, 3.0
+TOPIC_EXISTS = 36
+UNKNOWN_TOPIC = 3
+PATIENCE_S = 60.0
+LOOK_S = 0.05
+ANSWER_S = 3.0
 TIMESTAMP_MS = 1_700_000_000_000
 
 Files = dict[str, bytes]
@@ -98,8 +102,11 @@ class Operator:
     def __init__(
         self, cluster: Cluster, random: Random, incidents: tuple[str, ...], replicas: int = 3, slowness: int = 1
     ) -> None:
-        self.replicas, self.slowness = replicas, slowness
-        self.cluster, self.random, self.incidents = cluster, random, incidents
+        self.replicas = replicas
+        self.slowness = slowness
+        self.cluster = cluster
+        self.random = random
+        self.incidents = incidents
         self.life = Life()
         self.report = Report()
         self._numbers = 0
@@ -122,7 +129,8 @@ class Operator:
     # -- incidents ----------------------------------------------------------------------------------------------------
 
     async def without_folder(self) -> None:
-        node, alone = self.random.choice(self.brokers_of(TOPIC)), self.random.random() < 0.5
+        node = self.random.choice(self.brokers_of(TOPIC))
+        alone = self.random.random() < 0.5
         others = [each for each in self.cluster.nodes() if each != node]
         if alone:
             for other in others:
@@ -161,6 +169,7 @@ class Operator:
         for each in (node, *stopped):
             self.cluster.start(each)
             await self.sleep(0.0, 3.0)
+
         # With min.insync.replicas=1, `node` may be the only eligible replica.  It then asks for an unclean election,
         # which loses nothing here, because no record was written since all replicas were in sync.
         if stopped and self.cluster.min_isr(TOPIC) == 1:
@@ -239,9 +248,12 @@ class Operator:
 
     def compacted_segments(self) -> tuple[Files, bytes]:
         """Return segments with gaps inside and at their ends, and the concatenation of all their batches."""
-        files, everything, offset = {}, b"", 0
+        files = {}
+        everything = b""
+        offset = 0
         for _ in range(self.random.randint(2, 4)):
-            base, content = offset, b""
+            base = offset
+            content = b""
             for _ in range(self.random.randint(1, 4)):
                 offset += self.random.randint(0, 5)
                 content += wire.batch_at(offset, [b"compacted"], TIMESTAMP_MS)

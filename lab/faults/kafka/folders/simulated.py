@@ -85,11 +85,13 @@ class HandledCluster(SimulatedCluster):
         disk.rename(folder + AWAY, folder)
 
     def read(self, node: int, folder: str, topic: str) -> Files:
-        disk, path = self.disk(node), join(folder, f"{topic}-0")
+        disk = self.disk(node)
+        path = join(folder, f"{topic}-0")
         return {name: disk.read(join(path, name)) for name in disk.listdir(path)} if disk.exists(path) else {}
 
     def write(self, node: int, folder: str, topic: str, files: Files) -> None:
-        disk, path = self.disk(node), join(folder, f"{topic}-0")
+        disk = self.disk(node)
+        path = join(folder, f"{topic}-0")
         disk.mkdir(path)
         for name in disk.listdir(path):
             disk.unlink(join(path, name))

@@ -96,7 +96,8 @@ class GroupHistory:
                 f"{partition} after generation {asked.generation} had begun"
             )
         self._acknowledged += 1
-        commit.answered, commit.by = self._acknowledged, broker
+        commit.answered = self._acknowledged
+        commit.by = broker
         self._proved(broker, asked)
 
     def was_refused(self, partition: int, commit: Commit) -> None:

@@ -26,8 +26,11 @@ from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.wire import Membership
 from mini_former import keep_former_names
 
-ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE = 22, 25, 27
-MEMBER_ID_REQUIRED, FENCED_INSTANCE = 79, 82
+ILLEGAL_GENERATION = 22
+UNKNOWN_MEMBER = 25
+REBALANCE = 27
+MEMBER_ID_REQUIRED = 79
+FENCED_INSTANCE = 82
 OUT_OF_STEP = (ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE, FENCED_INSTANCE)
 """The errors which say that the group has gone on without this member, or is about to."""
 
@@ -73,7 +76,8 @@ class Member(Reading):
         group: GroupHistory,
     ) -> None:
         super().__init__(name, place, pace, random, len(group.consumed), history)
-        self.ways, self.group = ways, group
+        self.ways = ways
+        self.group = group
         self.me = Membership(instance=name if ways.static else None)
         self.held_as = self.me  # the membership that got `owned`; `me` is reset when the member is evicted
         self.before: list[tuple[Membership, int, int]] = []  # (membership, partition, offset) one generation ago
@@ -232,7 +236,8 @@ class Member(Reading):
         return await self._commit_as(self.me, partition, self.positions[partition])
 
     async def _commit_as(self, by: Membership, partition: int, offset: int) -> bool:
-        asked, commit = self.group.mark(), self.group.commits(partition, by.generation, offset)
+        asked = self.group.mark()
+        commit = self.group.commits(partition, by.generation, offset)
         body = wire.offset_commit_request(self.group.name, TOPIC, partition, offset, by)
         result = await self._ask(wire.OFFSET_COMMIT, body)
         if result is None:
@@ -273,8 +278,13 @@ class Crew:
         group: GroupHistory,
         kind: type[Member] = Member,
     ) -> None:
-        self.place, self.pace, self.random, self.ways = place, pace, random, ways
-        self.history, self.group, self.kind = history, group, kind
+        self.place = place
+        self.pace = pace
+        self.random = random
+        self.ways = ways
+        self.history = history
+        self.group = group
+        self.kind = kind
         self.members: dict[asyncio.Task[None], Member] = {}
         self.read = self.shares = self.resumed = self.started = 0
         self.counts: dict[str, int] = {}

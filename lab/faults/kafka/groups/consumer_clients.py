@@ -23,8 +23,13 @@ from lab.faults.kafka.groups.consumer_wire import Assignment, Subscription
 from lab.faults.kafka.transactions.wire import Request
 from lab.faults.kafka.wire import Membership
 
-JOIN, LEAVE, LEAVE_FOR_A_WHILE = 0, -1, -2
-GROUP_NOT_FOUND, FENCED_EPOCH, UNRELEASED_INSTANCE, STALE_EPOCH = 69, 110, 111, 113
+JOIN = 0
+LEAVE = -1
+LEAVE_FOR_A_WHILE = -2
+GROUP_NOT_FOUND = 69
+FENCED_EPOCH = 110
+UNRELEASED_INSTANCE = 111
+STALE_EPOCH = 113
 JOIN_AGAIN = (UNKNOWN_MEMBER, GROUP_NOT_FOUND, FENCED_INSTANCE, FENCED_EPOCH, UNRELEASED_INSTANCE)
 REFUSED_COMMIT = (UNKNOWN_MEMBER, GROUP_NOT_FOUND, STALE_EPOCH)
 SUBSCRIPTIONS = (TOPIC, ""), (None, "ch[a-z]+s"), (None, "")
@@ -64,7 +69,8 @@ class ConsumerMember(Member):
         self.group.is_out(self.me.member)
         member_id = f"{self.name}/{self.random.getrandbits(32):x}" if new_id else self.me.member
         self.me = replace(self.me, generation=JOIN, member=member_id)
-        self.assigned, self.owned = Assignment(), []
+        self.assigned = Assignment()
+        self.owned = []
         self.held: set[int] = set()
         self.topic_id = b""
         self.reported: set[int] | None = None  # None: the next heartbeat has all fields
@@ -89,6 +95,7 @@ class ConsumerMember(Member):
             return True
         self._heartbeat_at = now + self.ways.heartbeat_s
         await self._change_sometimes()
+
         # Send only what has changed.
         reported, self.reported, asked = self.reported, None, self.group.marks()
         owned = None if reported == self.held else Assignment(self.topic_id, tuple(sorted(self.held)))
@@ -133,7 +140,8 @@ class ConsumerMember(Member):
 
     async def _give_up_revoked(self) -> None:
         """Give up the revoked partitions, after a drawn delay."""
-        revoked, now = self.held.difference(self.assigned.partitions), asyncio.get_running_loop().time()
+        revoked = self.held.difference(self.assigned.partitions)
+        now = asyncio.get_running_loop().time()
         if revoked and self.give_up_at is None:
             self.give_up_at = now + self.ways.rebalance_s * (0 if self.place.draining else self.random.choice(DELAYS))
         if self.give_up_at is None or now < self.give_up_at:
@@ -146,7 +154,8 @@ class ConsumerMember(Member):
             self.owned.remove(partition)
         self.held -= revoked
         self.group.gave_up(self.me.member, revoked)
-        self.give_up_at, self._heartbeat_at = None, now
+        self.give_up_at = None
+        self._heartbeat_at = now
 
     async def _work(self) -> None:
         """Resume one new partition, or else read or commit one.  Partitions that the operator adds have no records."""
@@ -161,7 +170,8 @@ class ConsumerMember(Member):
         if by is not self.me and by.generation >= self.me.generation:
             return True
         history = self.group.of[partition]
-        asked, commit = history.mark(), history.commits(partition, by.generation, offset)
+        asked = history.mark()
+        commit = history.commits(partition, by.generation, offset)
         result = await self._call(consumer_wire.commit(self.group.name, by, TOPIC, partition, offset))
         if result is not None:
             node, error, _ = result

@@ -71,7 +71,8 @@ def read_heartbeat(answer: Reader) -> tuple[int, tuple[int, Assignment | None]]:
     if error := answer.take("h"):
         return error, (0, None)
     answer.raw(1), answer.raw(answer.take("b") - 1)  # no error message, and the member id
-    epoch, _ = answer.take("i"), answer.take("i")
+    epoch = answer.take("i")
+    _ = answer.take("i")
     if answer.take("b") < 0:
         return 0, (epoch, None)
     if answer.raw(1) == EMPTY:

@@ -75,9 +75,11 @@ class Joined:
 
 def join_group(answer: Reader) -> Joined:
     answer.take("i")
-    error, generation = answer.take("h"), answer.take("i")
+    error = answer.take("h")
+    generation = answer.take("i")
     answer.string()
-    leader, member = answer.string(), answer.string()
+    leader = answer.string()
+    member = answer.string()
     members = []
     for _ in answer.times():
         members.append(answer.string() or "")

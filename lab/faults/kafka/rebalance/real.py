@@ -19,7 +19,8 @@ from lab.faults.kafka.real import TOPIC, DrillNemesis, Plan, play
 from lab.faults.real import by_name
 from lab.processes.child import Child, our_program
 
-EMPTIED, NEWCOMER = 1, 4
+EMPTIED = 1
+NEWCOMER = 4
 THROTTLE = 1_000_000
 MOVE_S = 120.0
 """How long one rebalance may take."""

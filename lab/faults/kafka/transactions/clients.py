@@ -34,12 +34,15 @@ from lab.faults.kafka.transactions.wire import (
 )
 from mini_former import keep_former_names
 
-INPUT, OUTPUT, TABLE = "input", ("output", 0), ("table", 0)
+INPUT = "input"
+OUTPUT = ("output", 0)
+TABLE = ("table", 0)
 POISON = b"aborted"
 """The value of records whose transaction never commits."""
 TIMEOUT_MS = 4000
 RECORDS_MAX = 12  # in one transaction
-GROUP, TRANSACTION = b"\0", b"\1"
+GROUP = b"\0"
+TRANSACTION = b"\1"
 RETRIABLE = {*MAY_BE_REPEATED, 51, 88}  # CONCURRENT_TRANSACTIONS, UNSTABLE_OFFSET_COMMIT
 ENDS_SESSION = {
     47: "INVALID_PRODUCER_EPOCH",
@@ -206,7 +209,8 @@ class Worker(Transactor):
 
     async def _transform(self, source: Place) -> None:
         """Go on from the committed offset, and return in the middle of some transaction."""
-        partition, known = source[1], self.ledger.offsets
+        partition = source[1]
+        known = self.ledger.offsets
         position = max(0, await self.committed_offset(self.name, source))
         if position < known.get((self.name, source), 0):
             raise Violated(f"the offset of {self.name} went back from {known[self.name, source]} to {position}")

@@ -87,13 +87,16 @@ class Course:
     """One run against a cluster that is up."""
 
     def __init__(self, cluster: RealCluster, random: Random) -> None:
-        self.cluster, self.random, self.report = cluster, random, Report()
+        self.cluster = cluster
+        self.random = random
+        self.report = Report()
         self.worker = Child(
             NAME,
             our_program("lab.faults.kafka.transactions.real_worker", cluster.bootstrap),
             cluster.folder / "worker.log",
         )
-        self.feeding, self.striking = True, False
+        self.feeding = True
+        self.striking = False
 
     async def run(self, drill: Plan, seconds: float | None, rounds: int | None = None) -> None:
         """Kill the worker and brokers for `seconds` or `rounds`, then let the worker finish.  Raises Violated, ChildError."""
@@ -119,7 +122,9 @@ class Course:
         await self.cluster.wait_until(what, reached, PATIENCE_S)
 
     async def _feed_and_read(self) -> None:
-        kafka, report, client = confluent(), self.report, CLIENT | {"bootstrap.servers": self.cluster.bootstrap}
+        kafka = confluent()
+        report = self.report
+        client = CLIENT | {"bootstrap.servers": self.cluster.bootstrap}
         producer = kafka.Producer(client | PRODUCER | {"enable.idempotence": True})
         reading = {"group.id": "judge", "enable.auto.commit": False, "isolation.level": "read_committed"}
         with closing(kafka.Consumer(client | reading)) as consumer:

@@ -10,14 +10,18 @@ import sys
 
 from lab.faults.kafka.real_clients import CLIENT, confluent
 
-INPUT, OUTPUT, NAME = "input", "output", "worker"
+INPUT = "input"
+OUTPUT = "output"
+NAME = "worker"
 
 
 def work(bootstrap: str) -> None:
     """Copy records forever.  Raises KafkaException."""
-    kafka, client = confluent(), CLIENT | {"bootstrap.servers": bootstrap}
+    kafka = confluent()
+    client = CLIENT | {"bootstrap.servers": bootstrap}
     producer = kafka.Producer(client | {"transactional.id": NAME, "transaction.timeout.ms": 20_000})
     producer.init_transactions()
+
     # As a static member, it replaces the dead process at once, without waiting for that one's session to end.
     member = {"group.id": NAME, "group.instance.id": NAME, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
     consumer = kafka.Consumer(client | member)

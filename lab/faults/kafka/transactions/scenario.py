@@ -135,11 +135,17 @@ class Run:
         calm_s: float = CALM_S,
         moves: bool = False,
     ) -> None:
-        self.replicas, self.outage, self.calm_s = replicas, outage, calm_s
-        self.cluster, self.weather, self.pace, self.random = cluster, weather, pace, random
+        self.replicas = replicas
+        self.outage = outage
+        self.calm_s = calm_s
+        self.cluster = cluster
+        self.weather = weather
+        self.pace = pace
+        self.random = random
         self.over = self.draining = False
         self.ledger = Ledger(cluster.wall_ms)
         self.inputs = [0] * WORKERS  # the number of records in each partition
+
         # An offset in the output, and how many inputs of each partition come before it.
         self._checked = self._output_start = 0, [0] * WORKERS
         self._clients: list[Transactor] = []
@@ -238,7 +244,8 @@ class Run:
         feeder = self._client(Transactor, "feeder")
         await feeder.start(feeder.name, protocol=2)
         while not self.draining:
-            partition, count = self.random.randrange(WORKERS), self.random.randint(1, 3)
+            partition = self.random.randrange(WORKERS)
+            count = self.random.randint(1, 3)
             identity = feeder.session.producer_id, feeder.session.epoch, self.inputs[partition]
             batch = wire.batch_of([b"input"] * count, self.cluster.wall_ms(), identity)
             body = wire.produce_request(INPUT, partition, batch, self.pace.produce_timeout_ms)
@@ -247,7 +254,9 @@ class Run:
             await asyncio.sleep(self.random.uniform(*self.pace.think_s))
 
     async def _follow_output(self) -> None:
-        reader, offset, counts = self._client(Transactor, "reader"), 0, [0] * WORKERS
+        reader = self._client(Transactor, "reader")
+        offset = 0
+        counts = [0] * WORKERS
         while True:
             fetched = await reader.call(OUTPUT, fetch_committed(OUTPUT, offset, self.pace.fetch_wait_ms))
             count_outputs(list(fetched.records.values()), counts)
@@ -264,7 +273,8 @@ class Run:
 
     async def _read(self, node: int, partition: Place, offset: int = 0) -> list[Pair]:
         """Return the committed records of one replica, from `offset` to where the longest replica ends."""
-        records, end = list[Pair](), 0
+        records = list[Pair]()
+        end = 0
         async with in_time(f"a hanging transaction of {partition} on broker {node}", self.calm_s):
             while offset < end or offset < (end := max(map(end_of, self.cluster.logs(*partition).values()))):
                 responses = await self._checker.exchange(
@@ -302,7 +312,8 @@ class Run:
 
     async def _pass_the_horizon(self) -> None:
         """Move the clocks on, and make the table dirty with an aborted record, until only the last values are left."""
-        checker, values = self._checker, sum(value is not None for value in self._last_rows().values())
+        checker = self._checker
+        values = sum(value is not None for value in self._last_rows().values())
         async with in_time("the table to be compacted", self.calm_s):
             while True:
                 self.cluster.jump_clocks(DELETE_RETENTION_MS + 1)
@@ -322,5 +333,6 @@ def end_of(log: bytes) -> int:
     position = end = 0
     while position < len(log):
         base, length, _, _, _, _, delta, *_ = wire.BATCH.unpack_from(log, position)
-        position, end = position + wire.BATCH_HEAD + length, base + delta + 1
+        position = position + wire.BATCH_HEAD + length
+        end = base + delta + 1
     return end

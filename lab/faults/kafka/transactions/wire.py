@@ -18,9 +18,15 @@ from lab.faults.kafka import wire
 from lab.faults.kafka.compression import CODEC_MASK, unpack
 from lab.faults.kafka.wire import Reader, unvarint, varint
 
-ADD_PARTITIONS, ADD_OFFSETS, END_TXN, TXN_OFFSET_COMMIT = 24, 25, 26, 28
-NO_TAGS, NULL, ONE = b"\0", b"\0", b"\2"
-TRANSACTIONAL, CONTROL = 0x10, 0x20
+ADD_PARTITIONS = 24
+ADD_OFFSETS = 25
+END_TXN = 26
+TXN_OFFSET_COMMIT = 28
+NO_TAGS = b"\0"
+NULL = b"\0"
+ONE = b"\2"
+TRANSACTIONAL = 0x10
+CONTROL = 0x20
 PRODUCE_TIMEOUT_MS = 1000
 
 Place = tuple[str, int]
@@ -159,7 +165,8 @@ def without_aborted(data: bytes, aborted: list[tuple[int, int]], offset: int) ->
     """
     records: dict[int, Pair] = {}
     skipped: set[int] = set()
-    position, next_offset = 0, offset
+    position = 0
+    next_offset = offset
     while position < len(data):
         base, length, _, _, _, attributes, delta, _, _, producer, _, _, count = wire.BATCH.unpack_from(data, position)
         next_offset = base + delta + 1

@@ -7,7 +7,8 @@ from lab.up.traffic.snapshots import Holder, take_snapshot
 from lab.up.traffic.stage import Stage
 
 FROZEN_S = 2
-DROPS, IN_HAND = 2, 3
+DROPS = 2
+IN_HAND = 3
 NEVER_PACKED = "never packed"
 
 
@@ -42,7 +43,8 @@ async def drop_the_worker(stage: Stage) -> None:
             rabbit.drop_worker()
         await take_snapshot(stage, "during", consumer)
         # An order that returns to the queue gets its old place.  So it is packed before any order that is sent from now on.
-        sent, next_order = set(rabbit.ledger.acknowledged), rabbit.ledger.next
+        sent = set(rabbit.ledger.acknowledged)
+        next_order = rabbit.ledger.next
         await stage.until(lambda: max(rabbit.packed, default=0) > next_order, "a new consumer has caught up")
         dropped = sent - set(rabbit.packed)
         stage.flow.counts[NEVER_PACKED] = len(dropped)

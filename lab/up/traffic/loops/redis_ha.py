@@ -31,7 +31,8 @@ async def servers(stage: Stage) -> list[Holder]:
 async def cut_the_master_off(stage: Stage) -> None:
     """Cut the master off until it is replaced.  It stays a master for some seconds after that, and the round waits."""
     async with stage.client(RedisWithSentinels) as client:
-        former, found = client.master["name"], (await directives_of(client.redis))[MIN_REPLICAS.name]
+        former = client.master["name"]
+        found = (await directives_of(client.redis))[MIN_REPLICAS.name]
         if found != client.position(MIN_REPLICAS):
             raise Spoiled(f"{former} has its own {MIN_REPLICAS.name} {found}")
     await stage.do("cut", former)

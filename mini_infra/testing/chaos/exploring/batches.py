@@ -20,6 +20,7 @@ def hit_in_a_batch(harness: Harness, run: Run, first_write: Step, step: Step) ->
     """Inject the trial's fault at `step`, and return whether it has hit.  If not, `run.why_not` gets the reason."""
     fault = run.trial.fault
     supervisor = harness.supervisor
+
     # A job that an earlier trial has left behind should not meet a second fault.
     until(lambda: not harness.backlog() - harness.baseline, TIMING.idle_s)
     for _ in range(TRIES_PER_WORKER * len(harness.hosts.workers)):

@@ -10,13 +10,15 @@ from mini_infra.testing.chaos.exploring.trials import Run, Trial
 from mini_infra.testing.chaos.moments import When
 from mini_infra.testing.chaos.steps import Fault, Sighting
 
-JOBS_OF_A_RUN, ROUNDS_MAX = 2, 4
+JOBS_OF_A_RUN = 2
+ROUNDS_MAX = 4
 FAILED_STARTS_MAX = 5
 
 
 def run_without_faults(harness: Harness) -> tuple[Run, list[str]]:
     """Teach `harness` the steps.  Return the restart, which is judged like a trial, and the writes of one run only."""
-    workers, run = harness.hosts.workers, Run(Trial(Fault.RESTART, ""), is_hit=True)
+    workers = harness.hosts.workers
+    run = Run(Trial(Fault.RESTART, ""), is_hit=True)
     harness.say("Learning the steps of a job ...")
     _wait_for_first_jobs(harness)
     if len(workers) > 1:  # the first run lasts until each has worked, and a poll or a heartbeat must not count as that

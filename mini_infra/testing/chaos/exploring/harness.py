@@ -55,12 +55,16 @@ class Harness:
     """The processes of one exploration.  `say` shows the progress."""
 
     def __init__(self, hosts: Hosts, jobs: Jobs, say: Callable[[str], None]) -> None:
-        self.hosts, self.supervisor, self.jobs, self.say = hosts, hosts.supervisor, jobs, say
+        self.hosts = hosts
+        self.supervisor = hosts.supervisor
+        self.jobs = jobs
+        self.say = say
         self._sightings: list[Sighting] = []
 
         # The runs without faults set these.
         self.steps: list[Step] = []
-        self.idle, self.records = Idle([], []), Records(Counter(), Counter())
+        self.idle = Idle([], [])
+        self.records = Records(Counter(), Counter())
         self.baseline: Backlog = Counter()
         self.first_jobs = range(0)  # they are not judged: a worker may rightly miss what comes before it subscribes
         self.job_s = 0.0  # from the call of `send` until `done` lists the job

@@ -15,7 +15,9 @@ OUTPUT_LINES = 12
 
 def run_trial(harness: Harness, run: Run) -> None:
     """Inject the fault, and let the workers recover.  Try again if a job of an earlier trial may have met the fault."""
-    trial, before, events = run.trial, harness.backlog(), len(harness.supervisor.timeline())
+    trial = run.trial
+    before = harness.backlog()
+    events = len(harness.supervisor.timeline())
     workers = [trial.host] if trial.step else harness.hosts.workers
     output = {worker: harness.supervisor.output_size(worker) for worker in workers}
     has_one_job = trial.step and not trial.batch_at and trial.fault not in WITH_SECOND_WORKER
@@ -50,7 +52,9 @@ def run_trial(harness: Harness, run: Run) -> None:
 
 def _inject(harness: Harness, run: Run) -> bool:
     """Send jobs until the fault has hit, and end the fault.  Return False if it has not hit."""
-    fault, host, step = run.trial.fault, run.trial.host, run.trial.step
+    fault = run.trial.fault
+    host = run.trial.host
+    step = run.trial.step
     if fault is Fault.RESTART:
         harness.restart(harness.hosts.workers)
         return True

@@ -14,7 +14,8 @@ class Jobs:
     def __init__(self, send: Callable[[int], object], done: Callable[[], Iterable[Any]]) -> None:
         if not all(callable(each) and not inspect.iscoroutinefunction(each) for each in (send, done)):
             raise TypeError("send and done must be functions, and cannot be async")
-        self._send, self._done = send, done
+        self._send = send
+        self._done = done
         self.sent: set[int] = set()  # the jobs whose `send` has returned
         self.errors: dict[int, BaseException] = {}  # and those whose `send` has raised
         self.effects: Counter[int] = Counter()

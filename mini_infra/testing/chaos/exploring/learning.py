@@ -66,7 +66,8 @@ def learn(first: list[Sighting], second: list[Sighting], idle: Idle) -> Learned:
 
     steps: dict[tuple[str, str, str], Step] = {}
     for seen in filter(names.__contains__, runs[1]):
-        role, key = seen.request.role, (seen.worker, seen.server, names[seen])
+        role = seen.request.role
+        key = (seen.worker, seen.server, names[seen])
         outcomes = set(Outcome) - {Outcome.ERROR} - idle.outcomes(seen) if role is Role.WRITE else {Outcome.DATA}
         hands_job = role is not Role.WRITE or (bool(idle.outcomes(seen)) and seen.outcome is Outcome.DATA)
         steps.setdefault(key, Step(*key, frozenset(outcomes), hands_job, role is not Role.DELIVERY, seen.by_child))

@@ -15,7 +15,9 @@ from minirabbit.errors import AmqpError
 from minirabbit.wire import methods
 from minirabbit.wire.declaring import METHODS
 
-METHOD, HEADER, BODY = 1, 2, 3
+METHOD = 1
+HEADER = 2
+BODY = 3
 SETTLING = {methods.BasicAck: "ack", methods.BasicNack: "nack", methods.BasicReject: "reject"}
 COMMIT = Request.of(Role.WRITE, "tx.commit")
 
@@ -99,7 +101,8 @@ class Amqp(Protocol):
 def _frame(stream: Stream) -> Parser[tuple[int, int, bytes]]:
     if (yield from stream.peek(4)) == b"AMQP":  # the protocol header
         yield from stream.take(8)
-    kind, channel = (yield from stream.integer(1)), (yield from stream.integer(2))
+    kind = yield from stream.integer(1)
+    channel = yield from stream.integer(2)
     payload = yield from stream.take((yield from stream.integer(4)) + 1)
     return kind, channel, payload[:-1]
 

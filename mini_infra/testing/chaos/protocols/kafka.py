@@ -30,7 +30,9 @@ class Kafka(Protocol):
 
     def _request(self, stream: Stream) -> Parser[list[Event]]:
         frame = yield from stream.take((yield from stream.integer(4)))
-        key, version, message = int.from_bytes(frame[:2]), int.from_bytes(frame[2:4]), _decoded(frame)
+        key = int.from_bytes(frame[:2])
+        version = int.from_bytes(frame[2:4])
+        message = _decoded(frame)
         step = self._step_of(message)
         has_response = not (isinstance(message, ProduceRequest) and message.acks == 0)
         if has_response:

@@ -72,7 +72,8 @@ class Postgres(Protocol):
         if verb in ("BEGIN", "START"):
             self._uncommitted = self._uncommitted or []
         elif verb in ("COMMIT", "END"):
-            writes, self._uncommitted = self._uncommitted, None
+            writes = self._uncommitted
+            self._uncommitted = None
             return _request_of(Role.WRITE, writes, "COMMIT ") if writes else None
         elif verb in ("ROLLBACK", "ABORT") and "TO" not in rest:
             self._uncommitted = None

@@ -39,11 +39,13 @@ class Redis(Protocol):
             raise Unreadable("uses CLIENT REPLY")
         commands = [words]
         if name == b"EXEC":
-            commands, self._queued = self._queued or [], None
+            commands = self._queued or []
+            self._queued = None
         elif name in (b"DISCARD", b"RESET"):
             self._queued = None
         elif name == b"MULTI":
-            commands, self._queued = [], self._queued or []
+            commands = []
+            self._queued = self._queued or []
         elif self._queued is not None:
             self._queued.append(commands.pop())
         operations = [operation for each in commands for operation in _operations_of(each[0].upper())]
@@ -73,11 +75,15 @@ def _operations_of(name: bytes) -> list[Operation]:
 
 def _step_of(words: Words) -> Request | None:
     """Return the request of a command that writes, or that reads a key.  A command that we lack counts as a write."""
-    name, command, keys = words[0].upper(), find(words), words[1:2]
+    name = words[0].upper()
+    command = find(words)
+    keys = words[1:2]
     if command and command.accepts(len(words)) and not name.endswith(b"PUBLISH"):
         with suppress(RedisError):
             keys = list(command.keys(words))
-    verb, key, operations = text_of(name), text_of(keys[0]) if keys else "", _operations_of(name)
+    verb = text_of(name)
+    key = text_of(keys[0]) if keys else ""
+    operations = _operations_of(name)
     if REDIS_SCRIPT in operations and len(words) > 2:
         # One script may do several things, and then its first argument usually says which.
         digest = sha1(words[1]).hexdigest() if name == b"EVAL" else text_of(words[1])
@@ -104,7 +110,9 @@ def _transaction_of(commands: list[Words]) -> Request | None:
 def _value(stream: Stream) -> Parser[tuple[Words, bool]]:
     """Read one value of RESP2 or RESP3.  Return the bulk strings in it, and whether it has a status or a number but 0."""
     line = yield from stream.line()
-    kind, strings, has_changed = line[0], [], line[0] in b"+:" and line != b":0"
+    kind = line[0]
+    strings = []
+    has_changed = line[0] in b"+:" and line != b":0"
     if kind in b"$=!" and (size := int(line[1:])) >= 0:
         strings.append((yield from stream.take(size + 2))[:-2])
     elif kind in b"*~>%":
