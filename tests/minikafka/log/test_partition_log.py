@@ -21,7 +21,6 @@ from simulation.loop import SimulatedLoop
 from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, TOPIC_ID, append, batch, disk, open_log
 
 LARGE = replace(SMALL, segment_bytes=1 << 20, max_message_bytes=1 << 20)
-DAY = 24 * 3600 * 1000
 
 
 def offsets(log: PartitionLog, offset: int = 0, up_to: int | None = None, max_bytes: int = 10_000) -> list[int]:
