@@ -137,9 +137,9 @@ tests/java/%/node_modules: tests/java/%/package.json
 	npm install --prefix $(@D) --silent --no-audit --no-fund --no-package-lock
 	@touch $@
 
-picture: $(VENV)/.page  ## save screenshots of an experiment and of a trace, as docs/page.png and docs/trace.png
+picture: $(VENV)/.page  ## save screenshots of the dashboard and of a trace, as docs/page.png and docs/trace.png
 	@lab/install fonts-inter fonts-jetbrains-mono
-	PAGE_PICTURE=docs/page.png $(PYTEST) -m page tests/page/test_lab_kafka.py -k with_acks_1
+	$(BIN)/python -m tests.page.picture docs/page.png
 	$(BIN)/python -m tests.learn.trace.picture docs/trace.png
 
 # A short test of every server and fixture, with the newest libraries.  The Python comes from conda-forge, by micromamba.

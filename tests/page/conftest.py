@@ -1,6 +1,5 @@
 """The fixtures for the dashboard.  The tests of one file share a lab, which has the `SERVERS` that the file names."""
 
-import os
 from contextlib import closing
 
 import pytest
@@ -31,8 +30,7 @@ def page(lab, browser):
     An error of a script, or a request to another address, fails the test.
     """
     lab.reset()
-    scale = 1.125 if os.environ.get("PAGE_PICTURE") else 1
-    page = browser.new_page(viewport={"width": 1280, "height": 720}, device_scale_factor=scale, reduced_motion="reduce")
+    page = browser.new_page(viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
     page.set_default_timeout(TIMEOUT_MS)
     errors = []
     page.on("pageerror", lambda error: errors.append(error.stack))

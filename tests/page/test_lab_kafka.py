@@ -1,6 +1,5 @@
 """The experiments of Kafka's view do what their texts promise."""
 
-import os
 import re
 
 from confluent_kafka import Producer
@@ -15,17 +14,15 @@ from tests.page.visitor import (
     holders,
     leading_node,
     node,
-    press,
     red,
     run_experiment,
     run_loop,
     start_traffic,
-    step_to,
     unfold,
     visit,
 )
 
-SERVERS = () if os.environ.get("PAGE_PICTURE") else ("kafka",)  # the picture shows the tabs of a whole lab
+SERVERS = ("kafka",)
 
 
 def replicas(page, ending):
@@ -50,10 +47,6 @@ def test_with_acks_1_an_isolated_leader_loses_orders_and_with_all_it_does_not(pa
     assert red(page, "After", "1", "in its logs") == red(page, "During", "all", "in its logs") == [0, 0, 0]
     expect_nothing_lost(page)  # the steady traffic uses acks=all
     expect(page.get_by_text("you guessed 0")).to_be_visible()
-    if path := os.environ.get("PAGE_PICTURE"):
-        press(page, "Show the snapshots")
-        step_to(page, "During")
-        assert len(page.screenshot(path=path)) < 300_000
 
 
 def test_one_dead_broker_stops_the_writes_only_if_three_replicas_must_be_in_sync(page):

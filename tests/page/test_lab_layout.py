@@ -1,8 +1,23 @@
 """The dashboard with all ten views, on a laptop and on a phone."""
 
-from tests.page.visitor import expect, press, visit
+
+from tests.page.visitor import expect, node, press, visit
 
 SERVERS = ()  # those of a bare `mini up`
+
+
+def test_no_button_cuts_the_longer_commands_of_make_up(page):
+    cut_commands = """() => {
+        const commands = [...document.querySelectorAll(".buttons .command code")];
+        for (const code of commands) code.textContent = code.textContent.replace(/^mini/, ".venv/bin/mini");
+        const overflows = (box) => box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight + 1;
+        return commands.filter((code) => overflows(code) || overflows(code.parentNode)).map((code) => code.textContent);
+    }"""
+    node(page, "kafka-1").click()
+    expect(page.locator(".buttons")).to_contain_text("mini kill kafka-1")
+    for width, height in ((1280, 720), (1366, 768), (1920, 1080)):
+        page.set_viewport_size({"width": width, "height": height})
+        assert page.evaluate(cut_commands) == []
 
 
 def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a_phone(page):
