@@ -12,6 +12,7 @@ from cli.open import open_in_browser
 from cli.words import suggestion
 from lab.up.page.address import listen
 from lab.up.page.book import Book
+from lab.up.page.contents import MOVED
 from lab.up.page.reading import readable_files
 
 BOOK_PORT = 8500
@@ -69,6 +70,9 @@ def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) ->
     """
     files = readable_files()
     name = (page or "README.md").partition("#")[0]
+    if name in MOVED:
+        page = MOVED[name]
+        name = page.partition("#")[0]
     if name not in files:
         advice = f" Did you mean {near[0]!r}?" if (near := pages_with(name)) else suggestion(name, files)
         raise click.BadParameter(f"no page is called {name!r}.{advice}", param_hint="PAGE")

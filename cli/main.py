@@ -33,7 +33,7 @@ SECTIONS = {
         "trace": Word("cli.trace", "trace", "read the code that a request runs, message by message"),
         "learn": Word("cli.learn", "learn", "watch an algorithm at work, such as Raft"),
         "exercise": Word("cli.exercise", "exercise", "write a rule yourself, and run the real servers on it"),
-        "build": Word("cli.build", "build", "write your own Redis, Dynamo or Kafka, in any language"),
+        "build": Word("cli.build", "build", "write your own load balancer, Redis, Dynamo, Raft or Kafka"),
         "example": Word("cli.example", "example", "start an application on the stack, such as a URL shortener"),
     },
     "Run a lab": {

@@ -1,7 +1,7 @@
 """The fast path for the usual produce: one topic, one partition, no transaction, and no wait for replicas.
 
 A reader may skip this file.  handlers/produce.py answers every request in the same way, and `mini.fast.paths=false` leaves
-all of them to it.  docs/benchmarks/kafka.md says what this path gains.
+all of them to it.  docs/benchmarks/README.md says what this path gains.
 
     | null id | acks | timeout | 1 topic | name | 1 partition | index | records ... | no tags, three times |
 

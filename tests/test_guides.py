@@ -32,7 +32,7 @@ from tests.test_readmes import FENCE, PAGES, ROOT, name_of
 from tests.test_tours import DEADLINE_S, SHELL_LINE, pattern_of, steps_of
 from tests.waiting import until
 
-GUIDES = sorted(path for path in ROOT.glob("docs/guides/*.md") if path.name != "README.md")
+GUIDES = sorted(ROOT.glob("docs/guides/*.md"))
 FOLLOWED = [page for page in PAGES if page in GUIDES or "<!-- run: guide -->" in page.read_text()]
 """A reference page may use these marks too."""
 

@@ -12,5 +12,5 @@
 A class here extends the plain class of its job, and leaves to it all that is not usual.  `fast_paths = false` in
 `[server]` turns them all off.  tests/lb/fast sends the same traffic both ways, and compares all bytes.
 
-They about halve the instructions for the request of a browser.  docs/benchmarks/lb.md has the figures of each.
+docs/benchmarks/README.md says what they gain.
 """

@@ -1,5 +1,5 @@
 """A fast path for running requests.  You may skip this file: plain_path.py gives the same replies, and `fast-paths no`
-uses only that.  docs/benchmarks/redis.md says what the fast paths gain.
+uses only that.  docs/benchmarks/README.md says what the fast paths gain.
 
 For most requests no check can fail.  This loop runs them without the checks, and does the work of `Engine.call`,
 `Session.reply` and `Session.count` itself.  A request still takes the plain path if

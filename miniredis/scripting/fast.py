@@ -1,5 +1,5 @@
 """A fast path for `redis.call`.  You may skip this file: `Scripts._call` gives the same replies, and `fast-paths no` uses
-only that.  docs/benchmarks/redis.md says what the fast paths gain.
+only that.  docs/benchmarks/README.md says what the fast paths gain.
 
 For most calls no check can fail, and that is known when the script begins.  `call` runs them without the checks, and does
 the work of `Session.carry_out` and `Engine.call` itself.  A call still takes the plain path if

@@ -16,8 +16,13 @@ PARTS = {
     "Reference": ["README.md", "docs/*.md", "docs/benchmarks/README.md", "CHANGELOG.md"],
     "Servers": [f"{server}/**README.md" for server in SERVERS],
 }
-INDEXES = {"docs/guides/*.md": "docs/guides/README.md", "docs/*.md": "README.md"}
+INDEXES = {"docs/guides/*.md": "README.md", "docs/*.md": "README.md"}
 """For the pages that match a pattern, the page whose list of links gives their order."""
+MOVED = {
+    "docs/outgrowing.md": "docs/guides/real-servers.md#when-to-move",
+    "docs/guides/README.md": "README.md#documentation",
+}
+"""The pages of earlier releases that are gone, and where their content is now."""
 
 
 def pages_of(part: str, files: Mapping[str, Path]) -> list[str]:
@@ -33,10 +38,10 @@ def pages_of(part: str, files: Mapping[str, Path]) -> list[str]:
 
 
 def _in_order_of(index: str, file: Path, names: list[str]) -> list[str]:
-    """Put the index first, then the pages in the order of its last link to each, and then those that it lacks."""
+    """Return the pages in the order of the index's last link to each, and then those that it lacks."""
     text = file.read_text(encoding="utf-8")
     folder = posixpath.dirname(index) or "."
-    places = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names} | {index: 0}
+    places = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names}
     return sorted(names, key=lambda name: (places[name] < 0, places[name]))
 
 

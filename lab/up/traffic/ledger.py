@@ -3,7 +3,13 @@
     orders   ... retired ... | floor ... acknowledged, and read back by every check ... | pending | next
 
 An order is retired only after a check has found it or has proved that it is lost.  Only then may a client delete it.  So
-the ledger and the server hold a bounded number of orders, and yet no loss escapes the count.
+the ledger and the server hold a bounded number of orders, and yet no loss escapes the count.  A check runs by
+itself once a minute, and after each fault and outage.  The servers then free the space in their own ways:
+
+    redis            rewrites its append-only file at 64 MB
+    kafka            gets DeleteRecords, begins a segment every five minutes, and compacts __consumer_offsets at 100 MB
+    rabbit           deletes the acknowledged segments of its message log; a cluster takes snapshots of its Raft log
+    kv               merges its data files, in which the same 40 keys are overwritten
 """
 
 import re

@@ -82,14 +82,14 @@ def test_each_row_of_the_contents_names_a_page():
 
 
 def test_a_new_page_is_listed_and_searched_and_the_index_gives_the_order(tmp_path):
-    texts = {"README.md": "[a](docs/a.md) [c](docs/c.md) [a](docs/a.md)", "docs/guides/README.md": "[z](z.md)"}
+    texts = {"README.md": "[a](docs/a.md) [c](docs/c.md) [a](docs/a.md) [z](docs/guides/z.md)"}
     texts |= dict.fromkeys(["docs/a.md", "docs/b.md", "docs/c.md", "docs/guides/z.md"], "# Page")
     texts["docs/guides/A.md"] = "# New\n<!-- file: mark -->\n```console\nrefused\n```"
     files = {name: tmp_path / name.replace("/", "-") for name in texts}
     for name, text in texts.items():
         files[name].write_text(text)
     assert pages_of("Reference", files) == ["README.md", "docs/c.md", "docs/a.md", "docs/b.md"]
-    assert pages_of("Guides", files) == ["docs/guides/README.md", "docs/guides/z.md", "docs/guides/A.md"]
+    assert pages_of("Guides", files) == ["docs/guides/z.md", "docs/guides/A.md"]
     assert [each["link"] for each in search("refused", files) + search("mark", files)] == ["docs/guides/A.md#new"]
 
 
