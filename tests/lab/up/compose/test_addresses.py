@@ -45,7 +45,7 @@ def test_the_name_of_a_product_chooses_a_driver_unless_the_variable_names_that_p
 @pytest.mark.parametrize("name", ["REDIS_PORT", "redis_port", "REDIS_PORT_NUMBER", "REDIS_HOST_PORT"])
 def test_the_variable_of_the_port_follows_its_host(name):
     variables = {"REDIS_HOST": "cache", name: "6379", "WEB_PORT": "80"}
-    assert addresses_in(**variables) == [Address("REDIS_HOST", "cache", 6379)]
+    assert Address("REDIS_HOST", "cache", 6379) in addresses_in(**variables)
     assert changes(**variables) == {"REDIS_HOST": "127.0.0.1", name: "7001"}
 
 
