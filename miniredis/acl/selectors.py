@@ -1,4 +1,4 @@
-"""A selector: one set of commands, keys and channels that may be used together.
+"""A selector of an access control list (ACL): one set of commands, keys and channels that may be used together.
 
 A selector begins with no permissions.  Rules are applied to it from left to right:
 
@@ -30,12 +30,14 @@ from miniredis.wire.requests import Request
 READ = 1
 WRITE = 2
 KEY_PREFIXES = {READ: b"%R~", WRITE: b"%W~", READ | WRITE: b"~"}
+ACCESS_OF_PREFIX = {b"%R": READ, b"%W": WRITE, b"": READ | WRITE, b"%RW": READ | WRITE, b"%WR": READ | WRITE}
 ALIASES = {b"allkeys": b"~*", b"allchannels": b"&*", b"allcommands": b"+@all", b"nocommands": b"-@all"}
 
 CHANNEL_ARGUMENTS = {
     "publish": slice(1, 2), "spublish": slice(1, 2),
     "subscribe": slice(1, None), "ssubscribe": slice(1, None), "psubscribe": slice(1, None),
 }  # fmt: skip
+"""Which words of a request are channels."""
 
 ABSENT_COMMANDS = {name.partition(b"|")[0] for name in absent_commands.NAMES}
 """Commands of Redis that this server does not have, or has only in part.  Rules may name them and their subcommands, so
@@ -124,9 +126,7 @@ class Selector:
         if self.all_keys:
             raise ValueError(AFTER_EVERYTHING.format("keys", "patterns"))
         prefix, _, pattern = rule.partition(b"~")
-        access = {b"%R": READ, b"%W": WRITE, b"": READ | WRITE, b"%RW": READ | WRITE, b"%WR": READ | WRITE}.get(
-            prefix.upper()
-        )
+        access = ACCESS_OF_PREFIX.get(prefix.upper())
         if access is None:
             raise ValueError(SYNTAX_ERROR)
         self.keys[_one_word(pattern)] = self.keys.get(pattern, 0) | access
@@ -135,25 +135,41 @@ class Selector:
         """Apply a rule in lower case that begins with + or -."""
         allow = rule.startswith(b"+")
         name = rule[1:]
-        head, _, argument = name.rpartition(b"|")
-        if name.startswith(b"@") and (category := name[1:].decode("latin-1")) in CATEGORIES:
+        category = name[1:].decode("latin-1")
+        command = named(name)
+        if name.startswith(b"@") and category in CATEGORIES:
             self._set(_names_in(category), allow)
-        elif (row := named(name)) is not None:
-            self._set(_names_of(row), allow)
-        elif allow and head not in ABSENT_COMMANDS and (row := named(head)) is not None:
-            if row.parent is not None:
-                raise ValueError("Allowing first-arg of a subcommand is not supported")
-            if not argument or row.subcommands:
-                raise ValueError(UNKNOWN_NAME if argument else SYNTAX_ERROR)
-            self.first_arguments.setdefault(row.name, set()).add(argument)
-        elif (head or name) not in ABSENT_COMMANDS or not re.fullmatch(rb"[a-z-]+", argument):
-            raise ValueError(UNKNOWN_NAME)
+        elif command is not None:
+            self._set(_names_of(command), allow)
+        elif not _is_absent(name):
+            if not allow:  # a first argument cannot be forbidden
+                raise ValueError(UNKNOWN_NAME)
+            self._allow_first_argument(name)
 
         # The rule overrides the earlier ones for the same name and for its subcommands, so the list stays bounded.
-        kept = [old for old in self.command_rules if not (old[1:] + b"|").startswith(name + b"|")]
+        kept = []
+        for old_rule in self.command_rules:
+            old_name = old_rule[1:]
+            if old_name != name and not old_name.startswith(name + b"|"):
+                kept.append(old_rule)
         self.command_rules = [*kept, _one_word(rule)]
 
+    def _allow_first_argument(self, name: bytes) -> None:
+        """Allow a command with one first argument, such as `select|0`.  Raises ValueError."""
+        command_name, _, argument = name.rpartition(b"|")
+        command = named(command_name)
+        if command is None or command_name in ABSENT_COMMANDS:
+            raise ValueError(UNKNOWN_NAME)
+        if command.parent is not None:
+            raise ValueError("Allowing first-arg of a subcommand is not supported")
+        if not argument:
+            raise ValueError(SYNTAX_ERROR)
+        if command.subcommands:  # the argument is an unknown subcommand
+            raise ValueError(UNKNOWN_NAME)
+        self.first_arguments.setdefault(command.name, set()).add(argument)
+
     def _set(self, names: Collection[str], allow: bool) -> None:
+        """Allow or forbid these commands, whatever their first argument is."""
         self.commands.update(dict.fromkeys(names, allow))
         self.first_arguments = {name: words for name, words in self.first_arguments.items() if name not in names}
 
@@ -196,24 +212,32 @@ class Selector:
         """Return whether a channel is allowed.  A pattern of PSUBSCRIBE must be equal to an allowed pattern."""
         if self.all_channels:
             return True
-        return (
-            channel in self.channels if is_pattern else any(self._fits(pattern, channel) for pattern in self.channels)
-        )
+        if is_pattern:
+            return channel in self.channels
+        return any(self._fits(pattern, channel) for pattern in self.channels)
 
     def _allows_command(self, command: Command) -> bool:
         """Return whether the rules allow `command`.  AUTH and the like cannot be forbidden."""
         return self.commands.get(command.name, self.all_commands) or bool(command.flags & Flag.NO_AUTH)
 
     def _allows_key(self, key: bytes, needed: int) -> bool:
-        return any(access & needed == needed and self._fits(pattern, key) for pattern, access in self.keys.items())
+        """Return whether one pattern both matches `key` and gives all the `needed` permissions."""
+        for pattern, access in self.keys.items():
+            gives_enough = (access & needed) == needed
+            if gives_enough and self._fits(pattern, key):
+                return True
+        return False
 
     def _fits(self, pattern: bytes, name: bytes) -> bool:
         """Return whether a key or channel matches a pattern.  As in Redis, the empty name matches only the empty pattern."""
-        return self._compiled[pattern].fullmatch(name) is not None if name else not pattern
+        if not name:
+            return not pattern
+        return self._compiled[pattern].fullmatch(name) is not None
 
 
 def commands_in(category: str) -> Iterator[Command]:
     """Yield the commands and subcommands of a category, such as `read`."""
+    # The tables have each command twice, in upper and in lower case.  `dict.fromkeys` drops the second one.
     for parent in dict.fromkeys(COMMANDS.values()):
         for row in (parent, *dict.fromkeys(parent.subcommands.values())):
             if f"@{category}" in categories(row):
@@ -236,6 +260,13 @@ def _names_of(row: Command) -> list[str]:
     return [row.name, *(subcommand.name for subcommand in row.subcommands.values())]
 
 
+def _is_absent(name: bytes) -> bool:
+    """Return whether `name` is one of ABSENT_COMMANDS, or looks like a subcommand of one."""
+    parent, _, last_word = name.rpartition(b"|")
+    command_name = parent or name
+    return command_name in ABSENT_COMMANDS and re.fullmatch(rb"[a-z-]+", last_word) is not None
+
+
 def _one_word(word: bytes) -> bytes:
     if has_spaces(word):
         raise ValueError(SYNTAX_ERROR)
@@ -245,4 +276,9 @@ def _one_word(word: bytes) -> bytes:
 @cache
 def _access_of(flags: tuple[str, ...]) -> int:
     """Return the permission that the flags of a key need.  A command such as STRLEN needs neither READ nor WRITE."""
-    return (READ if "access" in flags else 0) | (WRITE if {"insert", "update", "delete"} & set(flags) else 0)
+    access = 0
+    if "access" in flags:
+        access |= READ
+    if "insert" in flags or "update" in flags or "delete" in flags:
+        access |= WRITE
+    return access

@@ -23,24 +23,34 @@ if TYPE_CHECKING:
     from miniredis.values.strings import String
 
 CHUNK = 1 << 16  # bytes counted at a time
+HIGHEST_BIT = 0x80  # the mask of a byte's first bit
 
 
 def _offset(db: Database, text: bytes, width: int = 0) -> int:
     """Parse a bit offset.  If `width` is given, `#2` means twice that width.  Raises RedisError."""
-    scaled = bool(width) and text[:1] == b"#"
-    offset = parse_integer(text[scaled:])
-    if offset is not None and scaled:
-        offset *= width
-    if offset is None or offset < 0 or (offset >> 3 >= db.engine.settings.proto_max_bulk_len and not db.engine.obeying):
-        raise RedisError("ERR bit offset is not an integer or out of range")
+    if width and text[:1] == b"#":
+        index = parse_integer(text[1:])
+        offset = None if index is None else index * width
+    else:
+        offset = parse_integer(text)
+
+    error = "ERR bit offset is not an integer or out of range"
+    if offset is None or offset < 0:
+        raise RedisError(error)
+    is_too_far = offset // 8 >= db.engine.settings.proto_max_bulk_len
+    if is_too_far and not db.engine.obeying:  # a replica accepts whatever its master has accepted
+        raise RedisError(error)
     return offset
 
 
 def _grown(db: Database, key: bytes, last_bit: int) -> tuple[bytearray, bool]:
     """Return the string at `key` as a bytearray long enough to hold `last_bit`, and whether it had to grow."""
     value = db.string_to_write(key)
-    missing = (last_bit >> 3) + 1 - (0 if value is None else len(value))
-    buffer = changeable(db, key, b"" if value is None else value)
+    if value is None:
+        value = b""
+    needed_bytes = last_bit // 8 + 1
+    missing = needed_bytes - len(value)
+    buffer = changeable(db, key, value)
     if missing > 0:
         buffer.extend(bytes(missing))
     return buffer, missing > 0
@@ -56,11 +66,13 @@ def setbit(db: Database, key: bytes, offset: bytes, value: bytes) -> int:
     bit = parse_integer(value)
     if bit not in (0, 1):
         raise RedisError("ERR bit is not an integer or out of range")
+
     buffer, grown = _grown(db, key, position)
-    mask = 0x80 >> (position & 7)
-    old = 1 if buffer[position >> 3] & mask else 0
+    byte_index = position // 8
+    mask = HIGHEST_BIT >> (position % 8)
+    old = 1 if buffer[byte_index] & mask else 0
     if old != bit:
-        buffer[position >> 3] ^= mask
+        buffer[byte_index] ^= mask
     if grown or old != bit:
         db.changed(key, "setbit")
     return old
@@ -71,9 +83,11 @@ def getbit(db: Database, key: bytes, offset: bytes) -> int:
     """Return one bit.  Bits beyond the end are 0.  O(1)."""
     position = _offset(db, offset)
     value = db.string(key)
-    if value is None or position >> 3 >= len(value):
+    byte_index = position // 8
+    if value is None or byte_index >= len(value):
         return 0
-    return value[position >> 3] >> (7 - (position & 7)) & 1
+    mask = HIGHEST_BIT >> (position % 8)
+    return 1 if value[byte_index] & mask else 0
 
 
 # -- counting and searching -------------------------------------------------------------------------------------------
@@ -91,24 +105,34 @@ def _unit(options: Sequence[bytes]) -> int:
 def _bit_range(start: int, end: int | None, unit: int, size: int) -> tuple[int, int]:
     """Return the first and last bit of a range of units in `size` bytes.  Negative positions count from the end."""
     total = size * 8 // unit
-    end = total - 1 if end is None else end
-    start = max(start + total, 0) if start < 0 else start
-    end = max(end + total, 0) if end < 0 else end
-    return start * unit, min(end, total - 1) * unit + unit - 1
+    if start < 0:
+        start = max(start + total, 0)
+    if end is None:
+        end = total - 1
+    elif end < 0:
+        end = max(end + total, 0)
+    stop = min(end + 1, total)
+    return start * unit, stop * unit - 1
 
 
 def count_bits(data: String, first: int, last: int) -> int:
     """Return how many of the bits `first` to `last` are set."""
     if first > last:
         return 0
-    start = first >> 3
-    stop = (last >> 3) + 1
+
+    # Count in whole bytes.
+    start = first // 8
+    stop = last // 8 + 1
+    count = 0
     with memoryview(data) as view:
-        count = sum(
-            int.from_bytes(view[at : min(at + CHUNK, stop)], "little").bit_count() for at in range(start, stop, CHUNK)
-        )
-    before = data[start] >> (8 - (first & 7))
-    after = data[stop - 1] & ((0x80 >> (last & 7)) - 1)
+        for chunk_start in range(start, stop, CHUNK):
+            chunk_stop = min(chunk_start + CHUNK, stop)
+            count += int.from_bytes(view[chunk_start:chunk_stop], "little").bit_count()
+
+    # The first and the last byte may have bits outside the range.
+    before = data[start] >> (8 - first % 8)
+    mask_after = 0xFF >> (last % 8 + 1)
+    after = data[stop - 1] & mask_after
     return count - before.bit_count() - after.bit_count()
 
 
@@ -120,13 +144,19 @@ def bitcount(db: Database, key: bytes, *options: bytes) -> int:
         return 0
     if len(options) not in (0, 2, 3):
         raise SyntaxFault
-    start, end = (integer(options[0]), integer(options[1])) if options else (0, -1)
+
+    start = 0
+    end = -1
+    if options:
+        start = integer(options[0])
+        end = integer(options[1])
     if start < 0 and end < 0 and start > end:
         return 0
     unit = _unit(options[2:])
     if not value:
         return 0
-    return count_bits(value, *_bit_range(start, end, unit, len(value)))
+    first, last = _bit_range(start, end, unit, len(value))
+    return count_bits(value, first, last)
 
 
 HOLDS = {0: re.compile(rb"[^\xff]"), 1: re.compile(rb"[^\x00]")}
@@ -135,16 +165,19 @@ HOLDS = {0: re.compile(rb"[^\xff]"), 1: re.compile(rb"[^\x00]")}
 
 def find_bit(data: String, bit: int, first: int, last: int) -> int:
     """Return the first position from `first` to `last` that holds `bit`, or -1 if there is none."""
-    flip = 0 if bit else 0xFF
-    at = first >> 3
-    found = (data[at] ^ flip) & (0xFF >> (first & 7))
-    if not found:
-        match = HOLDS[bit].search(data, at + 1, (last >> 3) + 1)
+    flip = 0 if bit else 0xFF  # a search for 0 is a search for 1 in the inverted bytes
+    byte_index = first // 8
+    mask_from_first = 0xFF >> (first % 8)
+    matching_bits = (data[byte_index] ^ flip) & mask_from_first
+    if not matching_bits:
+        match = HOLDS[bit].search(data, byte_index + 1, last // 8 + 1)
         if match is None:
             return -1
-        at = match.start()
-        found = data[at] ^ flip
-    position = at * 8 + 8 - found.bit_length()
+        byte_index = match.start()
+        matching_bits = data[byte_index] ^ flip
+
+    leading_zeros = 8 - matching_bits.bit_length()
+    position = byte_index * 8 + leading_zeros
     return position if position <= last else -1
 
 
@@ -162,14 +195,18 @@ def bitpos(db: Database, key: bytes, bit: bytes, *options: bytes) -> int:
         return -1 if sought else 0
     if len(options) > 3:
         raise SyntaxFault
+
     start = integer(options[0]) if options else 0
     unit = _unit(options[2:])
     end = integer(options[1]) if len(options) > 1 else None
     first, last = _bit_range(start, end, unit, len(value))
     if first > last:
         return -1
+
     position = find_bit(value, sought, first, last)
-    return len(value) * 8 if position < 0 and not sought and end is None else position
+    if position < 0 and sought == 0 and end is None:
+        return len(value) * 8
+    return position
 
 
 # -- logical operations -----------------------------------------------------------------------------------------------
@@ -183,6 +220,7 @@ def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> i
         raise SyntaxFault
     if name == b"NOT" and len(keys) > 1:
         raise RedisError("ERR BITOP NOT must be called with a single source key.")
+
     values = [db.string(key) or b"" for key in keys]
     size = max(map(len, values))
     if not size:
@@ -190,7 +228,7 @@ def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> i
             db.changed(destination, "del")
         return 0
 
-    # little-endian, so that shorter strings are padded at their ends
+    # The strings are read as little-endian numbers, so that shorter ones are padded with zeros at their ends.
     result, *others = (int.from_bytes(value, "little") for value in values)
     for other in others:
         if name == b"AND":
@@ -200,7 +238,8 @@ def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> i
         else:
             result ^= other
     if name == b"NOT":
-        result ^= (1 << size * 8) - 1
+        all_ones = (1 << (size * 8)) - 1
+        result ^= all_ones
     db.store(destination, bytearray(result.to_bytes(size, "little")))
     db.changed(destination, "set")
     return size
@@ -217,30 +256,46 @@ class Field(NamedTuple):
     signed: bool
     width: int
     offset: int
-    number: int
+    number: int  # the value of SET, or the increment of INCRBY
 
     def read(self, data: String) -> int:
-        start = self.offset >> 3
-        stop = (self.offset + self.width + 7) >> 3
+        """Return the integer that this field has in `data`."""
+        # The window is the whole bytes that the field touches.
+        end_bit = self.offset + self.width
+        start = self.offset // 8
+        stop = (end_bit + 7) // 8
         window = data[start:stop].ljust(stop - start, b"\0")
-        number = int.from_bytes(window, "big") >> (stop * 8 - self.offset - self.width) & ((1 << self.width) - 1)
-        return number - (1 << self.width) if self.signed and number >> (self.width - 1) else number
+
+        bits_after = stop * 8 - end_bit
+        mask = (1 << self.width) - 1
+        number = (int.from_bytes(window, "big") >> bits_after) & mask
+        is_negative = self.signed and number >> (self.width - 1)  # in two's complement, the highest bit is the sign
+        if is_negative:
+            number -= 1 << self.width
+        return number
 
     def write(self, data: bytearray, number: int) -> None:
-        start = self.offset >> 3
-        stop = (self.offset + self.width + 7) >> 3
-        shift = stop * 8 - self.offset - self.width
+        """Put `number` into this field of `data`, and keep the bits around it."""
+        end_bit = self.offset + self.width
+        start = self.offset // 8
+        stop = (end_bit + 7) // 8
+        window = int.from_bytes(data[start:stop], "big")
+
+        bits_after = stop * 8 - end_bit
         mask = (1 << self.width) - 1
-        window = int.from_bytes(data[start:stop], "big") & ~(mask << shift) | (number & mask) << shift
+        window &= ~(mask << bits_after)
+        window |= (number & mask) << bits_after
         data[start:stop] = window.to_bytes(stop - start, "big")
 
     def fit(self, number: int) -> int | None:
         """Fit `number` into the width by the overflow rule.  Return None if it overflows and the rule is FAIL."""
-        low, high = (-1 << (self.width - 1), (1 << (self.width - 1)) - 1) if self.signed else (0, (1 << self.width) - 1)
+        value_count = 1 << self.width
+        low = -(value_count // 2) if self.signed else 0
+        high = low + value_count - 1
         if low <= number <= high:
             return number
         if self.overflow == b"WRAP":
-            return (number - low) % (1 << self.width) + low
+            return (number - low) % value_count + low
         if self.overflow == b"SAT":
             # Redis subtracts in 64 bits, so a number of SET that is very far below `low` counts as too large.
             far_below = self.operation == b"SET" and high - number > INT64_MAX
@@ -249,23 +304,24 @@ class Field(NamedTuple):
 
 
 OPERANDS = {b"GET": 2, b"SET": 3, b"INCRBY": 3}
+"""How many words follow each operation of BITFIELD."""
 
 
 def _fields(db: Database, words: Sequence[bytes]) -> list[Field]:
-    """Read the operations.  Raises RedisError."""
+    """Parse the operations of BITFIELD.  An OVERFLOW applies to those after it.  Raises RedisError."""
     fields: list[Field] = []
     overflow = b"WRAP"
     at = 0
     while at < len(words):
         word = words[at].upper()
-        left = len(words) - at - 1
-        if word == b"OVERFLOW" and left:
+        words_left = len(words) - at - 1
+        if word == b"OVERFLOW" and words_left:
             overflow = words[at + 1].upper()
             if overflow not in (b"WRAP", b"SAT", b"FAIL"):
                 raise RedisError("ERR Invalid OVERFLOW type specified")
             at += 2
             continue
-        if word not in OPERANDS or left < OPERANDS[word]:
+        if word not in OPERANDS or words_left < OPERANDS[word]:
             raise SyntaxFault
         signed, width = _integer_type(words[at + 1])
         offset = _offset(db, words[at + 2], width)
@@ -281,7 +337,8 @@ def _integer_type(text: bytes) -> tuple[bool, int]:
     """Parse a type such as `u8` or `i16` into (signed, width).  Raises RedisError."""
     signed = text[:1] == b"i"
     width = parse_integer(text[1:]) if text[:1] in (b"i", b"u") else None
-    if width is None or not 1 <= width <= (64 if signed else 63):
+    width_max = 64 if signed else 63  # an integer reply is signed, and has 64 bits
+    if width is None or not 1 <= width <= width_max:
         raise RedisError(
             "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
         )
@@ -297,11 +354,12 @@ def _integer_type(text: bytes) -> tuple[bool, int]:
 def bitfield(db: Database, key: bytes, *words: bytes) -> list[int | None]:
     """Read, set and add to integers of any width within a string.  O(1) for each."""
     fields = _fields(db, words)
-    written = [field.offset + field.width - 1 for field in fields if field.operation != b"GET"]
-    if not written:
+    last_bits_written = [field.offset + field.width - 1 for field in fields if field.operation != b"GET"]
+    if not last_bits_written:
         value = db.string(key) or b""
         return [field.read(value) for field in fields]
-    buffer, grown = _grown(db, key, max(written))
+
+    buffer, grown = _grown(db, key, max(last_bits_written))
     replies: list[int | None] = []
     changes = 0
     for field in fields:
@@ -316,7 +374,8 @@ def bitfield(db: Database, key: bytes, *words: bytes) -> list[int | None]:
             continue
         replies.append(new if adding else old)
         field.write(buffer, new)
-        changes += grown or new != old
+        if grown or new != old:
+            changes += 1
     if changes:
         db.changed(key, "setbit", changes)
     return replies

@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from miniredis.session import Session
 
 CHANGING = ADMIN | STALE | NO_ASYNC_LOADING
+BUS_PORT_OFFSET = 10_000  # by default, the cluster bus listens so far above the clients' port
+PORT_MAX = 65535
 BAD_SETSLOT = "ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
 
 
@@ -48,7 +50,9 @@ def subcommand(
 
     def declare(handler: Callable[..., Any]) -> Callable[..., Any]:
         def run(session: Session, *words: bytes) -> Any:
-            cluster = cast("Cluster", session.engine.cluster or switched_off(session))
+            if not session.engine.cluster:
+                switched_off(session)
+            cluster = cast("Cluster", session.engine.cluster)
             reply = handler(cluster, *words)
             if flags & ADMIN:
                 cluster.settle_command()
@@ -67,7 +71,9 @@ def subcommand(
 @command("ASKING", FAST, since="3.0.0")
 def asking(session: Session) -> Status:
     """Let the next command or transaction use a slot that this node is importing.  O(1)."""
-    session.asking = bool(session.engine.cluster or switched_off(session))
+    if not session.engine.cluster:
+        switched_off(session)
+    session.asking = True
     session.state_changed()
     return OK
 
@@ -75,14 +81,18 @@ def asking(session: Session) -> Status:
 @command("READONLY", LOADING | STALE | FAST, since="3.0.0")
 def readonly(session: Session) -> Status:
     """Let this replica answer reads, although its data may be stale.  O(1)."""
-    session.reads_replica = bool(session.engine.cluster or switched_off(session))
+    if not session.engine.cluster:
+        switched_off(session)
+    session.reads_replica = True
     return OK
 
 
 @command("READWRITE", LOADING | STALE | FAST, since="3.0.0")
 def readwrite(session: Session) -> Status:
     """Let this replica redirect reads to its master again.  O(1)."""
-    session.reads_replica = not (session.engine.cluster or switched_off(session))
+    if not session.engine.cluster:
+        switched_off(session)
+    session.reads_replica = False
     return OK
 
 
@@ -107,10 +117,16 @@ def info(cluster: Cluster) -> Verbatim:
         "current_epoch": view.current_epoch,
         "my_epoch": view.shard_master.config_epoch,
     }
-    for way, counts in (("sent", cluster.sent), ("received", cluster.received)):
-        by_type = {type_.name.lower().replace("_", "-"): counts[type_] for type_ in Type if counts[type_]}
-        fields |= {f"stats_messages_{name}_{way}": count for name, count in by_type.items()}
-        fields[f"stats_messages_{way}"] = sum(by_type.values())
+    for direction, counts in (("sent", cluster.sent), ("received", cluster.received)):
+        total = 0
+        for message_type in Type:
+            count = counts[message_type]
+            if count:
+                name = message_type.name.lower().replace("_", "-")
+                fields[f"stats_messages_{name}_{direction}"] = count
+                total += count
+        fields[f"stats_messages_{direction}"] = total
+
     lines = "".join(f"cluster_{name}:{value}\r\n" for name, value in fields.items())
     return Verbatim(f"{lines}total_cluster_links_buffer_limit_exceeded:{cluster.overfull_links}\r\n")
 
@@ -127,7 +143,8 @@ def nodes(cluster: Cluster) -> Verbatim:
 @subcommand("REPLICAS node-id", ADMIN | STALE, since="5.0.0")
 def replicas(cluster: Cluster, node_id: bytes) -> list[bytes]:
     """Return the line of CLUSTER NODES for each replica of a master.  O(N) in the nodes."""
-    if not (master := _node(cluster, node_id)).is_master:
+    master = _node(cluster, node_id)
+    if not master.is_master:
         raise RedisError("ERR The specified node is not a master")
     return [node_line(cluster.view, node, cluster.wall_ms).encode() for node in cluster.view.replicas_of(master)]
 
@@ -147,8 +164,11 @@ def _address(cluster: Cluster, node: Node) -> list[Any]:
     """Return a node as CLUSTER SLOTS shows it: the preferred endpoint first, and its other names at the end."""
     preferred = cluster.settings.cluster_preferred_endpoint_type
     endpoint = cluster.endpoint(node)
-    names = {"ip": node.ip} | ({"hostname": node.hostname} if node.hostname else {})
-    others = {kind.encode(): name.encode() for kind, name in names.items() if kind != preferred}
+    others = {}
+    if preferred != "ip":
+        others[b"ip"] = node.ip.encode()
+    if preferred != "hostname" and node.hostname:
+        others[b"hostname"] = node.hostname.encode()
     return [None if endpoint is None else endpoint.encode(), node.port, node.id.encode(), others]
 
 
@@ -157,10 +177,12 @@ def shards(cluster: Cluster) -> list[Any]:
     """Return each shard with its slots and its nodes.  O(N) in the nodes."""
     view = cluster.view
     owners = {master.shard_id: master for master in view.voters}
-    members = {node: [node, *view.replicas_of(node)] for node in (view.myself, *view.others) if node.is_master}
+    masters = [node for node in (view.myself, *view.others) if node.is_master]
+    members = {master: [master, *view.replicas_of(master)] for master in masters}
     for master in list(members):
         if not master.slots and master.shard_id in owners:  # it was replaced, and has not returned as a replica yet
-            members[owners[master.shard_id]] += members.pop(master)
+            successor = owners[master.shard_id]
+            members[successor] += members.pop(master)
     return [
         {
             b"slots": [slot for pair in ranges_of(master.slots) for slot in pair],
@@ -171,16 +193,19 @@ def shards(cluster: Cluster) -> list[Any]:
 
 
 def _details(cluster: Cluster, node: Node) -> dict[bytes, Any]:
-    return {
+    """Return a node as CLUSTER SHARDS shows it."""
+    details = {
         b"id": node.id.encode(),
         b"port": node.port,
         b"ip": node.ip.encode(),
         b"endpoint": (cluster.endpoint(node) or "").encode(),
-        **({b"hostname": node.hostname.encode()} if node.hostname else {}),
-        b"role": b"master" if node.is_master else b"replica",
-        b"replication-offset": _offset(cluster, node),
-        b"health": _health(cluster, node),
     }
+    if node.hostname:
+        details[b"hostname"] = node.hostname.encode()
+    details[b"role"] = b"master" if node.is_master else b"replica"
+    details[b"replication-offset"] = _offset(cluster, node)
+    details[b"health"] = _health(cluster, node)
+    return details
 
 
 def _offset(cluster: Cluster, node: Node) -> int:
@@ -188,7 +213,11 @@ def _offset(cluster: Cluster, node: Node) -> int:
 
 
 def _health(cluster: Cluster, node: Node) -> bytes:
-    return b"fail" if node.has_failed else b"online" if node.is_master or _offset(cluster, node) else b"loading"
+    if node.has_failed:
+        return b"fail"
+    if not node.is_master and _offset(cluster, node) == 0:
+        return b"loading"
+    return b"online"
 
 
 @subcommand("LINKS", since="7.0.0")
@@ -245,10 +274,10 @@ def countkeysinslot(cluster: Cluster, slot: bytes) -> int:
 def getkeysinslot(cluster: Cluster, slot: bytes, count: bytes) -> list[bytes]:
     """Return some keys of a slot that are on this node.  O(N) in the keys returned."""
     number = integer(slot)
-    wanted = integer(count)
-    if not 0 <= number < SLOTS or wanted < 0:
+    limit = integer(count)
+    if not 0 <= number < SLOTS or limit < 0:
         raise RedisError("ERR Invalid slot or number of keys")
-    return cluster.keys.some_in(number, wanted)
+    return cluster.keys.some_in(number, limit)
 
 
 @subcommand("HELP", LOADING | STALE, since="5.0.0")
@@ -265,11 +294,16 @@ def meet(cluster: Cluster, ip: bytes, port: bytes, *rest: bytes) -> Status:
     """Introduce this node to another one, and so to that node's cluster.  O(1)."""
     if len(rest) > 1:
         raise wrong_subcommand(b"MEET", "CLUSTER")
-    number = integer(port, f"ERR Invalid base port specified: {printed(port)}")
-    bus_port = integer(rest[0], f"ERR Invalid bus port specified: {printed(rest[0])}") if rest else number + 10000
-    if not (address := normal_ip(ip)) or not (0 < number <= 65535 and 0 < bus_port <= 65535):
+    base_port = integer(port, f"ERR Invalid base port specified: {printed(port)}")
+    bus_port = base_port + BUS_PORT_OFFSET
+    if rest:
+        bus_port = integer(rest[0], f"ERR Invalid bus port specified: {printed(rest[0])}")
+
+    address = normal_ip(ip)
+    has_valid_ports = 0 < base_port <= PORT_MAX and 0 < bus_port <= PORT_MAX
+    if not address or not has_valid_ports:
         raise RedisError(f"ERR Invalid node address specified: {printed(ip)}:{printed(port)}")
-    cluster.gossip.begin_handshake(address, number, bus_port, must_meet=True)
+    cluster.gossip.begin_handshake(address, base_port, bus_port, must_meet=True)
     return OK
 
 
@@ -313,6 +347,7 @@ def failover(cluster: Cluster, *options: bytes) -> Status:
         raise RedisError("ERR I'm a replica but my master is unknown to me")
     if not option and (myself.master.has_failed or myself.master.link is None):
         raise RedisError("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
+
     if option == b"TAKEOVER":
         cluster.view.take_new_epoch()
         cluster.failover.replace_master()
@@ -330,6 +365,7 @@ def reset(cluster: Cluster, *options: bytes) -> Status:
     is_hard = _option(b"RESET", options, (b"HARD", b"SOFT")) == b"HARD"
     if myself.is_master and len(cluster.keys):
         raise RedisError("ERR CLUSTER RESET can't be called with master nodes containing keys")
+
     cluster.lead()
     cluster.delete_keys(ALL_SLOTS)
     view.assign(myself.slots, None)
@@ -355,7 +391,8 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Status:
         raise RedisError("ERR The user can assign a config epoch only when the node does not know any other node.")
     if view.myself.config_epoch:
         raise RedisError("ERR Node config epoch is already non-zero")
-    view.myself.config_epoch, view.current_epoch = epoch, max(epoch, view.current_epoch)
+    view.myself.config_epoch = epoch
+    view.current_epoch = max(epoch, view.current_epoch)
     return OK
 
 
@@ -363,9 +400,10 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Status:
 def bumpepoch(cluster: Cluster) -> Status:
     """Give this node the highest config epoch, without a vote.  O(N) in the nodes."""
     view = cluster.view
-    if is_behind := view.myself.config_epoch < max(view.highest_epoch, 1):
-        view.take_new_epoch()
-    return Status(f"{'BUMPED' if is_behind else 'STILL'} {view.myself.config_epoch}")
+    if view.myself.config_epoch >= max(view.highest_epoch, 1):
+        return Status(f"STILL {view.myself.config_epoch}")
+    view.take_new_epoch()
+    return Status(f"BUMPED {view.myself.config_epoch}")
 
 
 @subcommand("SAVECONFIG", CHANGING)
@@ -376,7 +414,8 @@ def saveconfig(cluster: Cluster) -> Status:
 
 
 def _node(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node") -> Node:
-    if (node := cluster.view.nodes.get(node_id.decode("latin-1"))) is None:
+    node = cluster.view.nodes.get(node_id.decode("latin-1"))
+    if node is None:
         raise RedisError(f"{error} {printed(node_id)}")
     return node
 
@@ -429,19 +468,35 @@ def flushslots(cluster: Cluster) -> Status:
 def _reassign(cluster: Cluster, ranges: Iterable[tuple[int, int]], owner: Node | None) -> Status:
     """Give free slots to `owner`, or with None set slots free.  One wrong slot changes nothing, and raises RedisError."""
     view = cluster.view
-    named = 0
     if owner is not None and not owner.is_master:
         raise RedisError("ERR Please use ADDSLOTS only with masters.")
-    unfit, reason = (view.assigned, "is already busy") if owner else (~view.assigned, "is already unassigned")
+
+    # A set of slots is an integer with one bit for each slot.
+    if owner:
+        refused = view.assigned
+        reason = "is already busy"
+    else:
+        refused = ~view.assigned
+        reason = "is already unassigned"
+
+    requested = 0
     for first, last in ranges:
-        wanted = slot_range(first, last)
-        if wrong := wanted & (unfit | named):
-            slot = ranges_of(wrong)[0][0]
-            raise RedisError(f"ERR Slot {slot} {reason if unfit >> slot & 1 else 'specified multiple times'}")
-        named |= wanted
-    view.assign(named, owner)
-    view.importing = {slot: source for slot, source in view.importing.items() if not named >> slot & 1}
+        in_range = slot_range(first, last)
+        wrong = in_range & (refused | requested)
+        if wrong:
+            slot, _ = ranges_of(wrong)[0]
+            if _has_slot(refused, slot):
+                raise RedisError(f"ERR Slot {slot} {reason}")
+            raise RedisError(f"ERR Slot {slot} specified multiple times")
+        requested |= in_range
+
+    view.assign(requested, owner)
+    view.importing = {slot: source for slot, source in view.importing.items() if not _has_slot(requested, slot)}
     return OK
+
+
+def _has_slot(bitmap: int, slot: int) -> bool:
+    return bool((bitmap >> slot) & 1)
 
 
 def _ranges(name: str, words: Sequence[bytes]) -> Iterator[tuple[int, int]]:
@@ -456,7 +511,8 @@ def _ranges(name: str, words: Sequence[bytes]) -> Iterator[tuple[int, int]]:
 
 
 def _slot(text: bytes) -> int:
-    if (slot := parse_integer(text)) is None or not 0 <= slot < SLOTS:
+    slot = parse_integer(text)
+    if slot is None or not 0 <= slot < SLOTS:
         raise RedisError("ERR Invalid or out of range slot")
     return slot
 
@@ -505,12 +561,13 @@ def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
         raise RedisError(
             f"ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
         )
+
     view.assign(1 << slot, owner)
     if owner is myself and slot in view.importing:
         del view.importing[slot]
         bumpepoch(cluster)
     elif was_mine and not myself.slots and cluster.settings.cluster_allow_replica_migration:
-        cluster.follow(owner)
+        cluster.follow(owner)  # a master that has given away its last slot becomes a replica
 
 
 keep_former_names(globals())

@@ -55,9 +55,11 @@ def _position_of(stored: SortedSet, member: bytes) -> tuple[float, float]:
     return geohash.decode(score)
 
 
-def _printed(metres: float, unit: float) -> bytes:
+def _format_distance(metres: float, unit_m: float) -> bytes:
     """Format a distance with four decimals.  Like Redis 7.2, scale it and round to an integer; 7.0 rounds the text."""
-    return b"%d.%04d" % divmod(round(metres / unit * 10_000), 10_000)
+    scaled = round(metres / unit_m * 10_000)
+    whole, decimals = divmod(scaled, 10_000)
+    return b"%d.%04d" % (whole, decimals)
 
 
 @command("GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]", WRITE | DENYOOM,
@@ -65,26 +67,41 @@ def _printed(metres: float, unit: float) -> bytes:
 def geoadd(db: Database, key: bytes, *arguments: bytes) -> Any:
     """Add places, or move them; the reply counts the new ones.  O(log N) for each."""
     options: list[bytes] = []
-    while len(options) < len(arguments) and (word := arguments[len(options)].upper()) in (b"NX", b"XX", b"CH"):
+    for argument in arguments:
+        word = argument.upper()
+        if word not in (b"NX", b"XX", b"CH"):
+            break
         options.append(word)
     triples = arguments[len(options) :]
-    if len(triples) % 3 or not triples or {b"NX", b"XX"} <= set(options):
+    if not triples or len(triples) % 3:
         raise SyntaxFault
-    words = list(options)
-    for longitude, latitude, member in zip(triples[0::3], triples[1::3], triples[2::3], strict=True):
-        words += b"%d" % geohash.encode(*_parse_position(longitude, latitude)), member
-    dirty = db.engine.dirty
-    reply = zadd(db, key, *words)
-    if db.engine.dirty != dirty:
-        db.engine.propagate_instead(db.index, [b"ZADD", key, *words])
+    if b"NX" in options and b"XX" in options:
+        raise SyntaxFault
+
+    zadd_arguments = list(options)
+    for at in range(0, len(triples), 3):
+        longitude, latitude, member = triples[at : at + 3]
+        score = geohash.encode(*_parse_position(longitude, latitude))
+        zadd_arguments += (b"%d" % score, member)
+
+    changes_before = db.engine.dirty
+    reply = zadd(db, key, *zadd_arguments)
+    if db.engine.dirty != changes_before:
+        db.engine.propagate_instead(db.index, [b"ZADD", key, *zadd_arguments])
     return reply
 
 
 @command("GEOPOS key [member [member ...]]", READONLY, since="3.2.0")
 def geopos(db: Database, key: bytes, *members: bytes) -> list[Any]:
     """Return each place as a pair of longitude and latitude, or nil if it does not exist.  O(1) for each."""
-    scores = _scores(db, key, members)
-    return [NULL_ARRAY if score is None else _coordinates(*geohash.decode(score)) for score in scores]
+    positions: list[Any] = []
+    for score in _scores(db, key, members):
+        if score is None:
+            positions.append(NULL_ARRAY)
+        else:
+            longitude, latitude = geohash.decode(score)
+            positions.append(_coordinates(longitude, latitude))
+    return positions
 
 
 @command("GEOHASH key [member [member ...]]", READONLY, since="3.2.0")
@@ -95,7 +112,9 @@ def geohash_(db: Database, key: bytes, *members: bytes) -> list[bytes | None]:
 
 def _scores(db: Database, key: bytes, members: Sequence[bytes]) -> list[float | None]:
     stored = db.read(key, SortedSet)
-    return [None] * len(members) if stored is None else list(map(stored.scores.get, members))
+    if stored is None:
+        return [None] * len(members)
+    return list(map(stored.scores.get, members))
 
 
 def _coordinates(longitude: float, latitude: float) -> list[LongDouble]:
@@ -108,10 +127,11 @@ def geodist(db: Database, key: bytes, member1: bytes, member2: bytes, *unit: byt
     if len(unit) > 1:
         raise SyntaxFault
     unit_m = _unit(unit[0]) if unit else 1.0
-    one, other = _scores(db, key, (member1, member2))
-    if one is None or other is None:
+    score1, score2 = _scores(db, key, (member1, member2))
+    if score1 is None or score2 is None:
         return None
-    return _printed(geohash.distance_m(*geohash.decode(one), *geohash.decode(other)), unit_m)
+    metres = geohash.distance_m(*geohash.decode(score1), *geohash.decode(score2))
+    return _format_distance(metres, unit_m)
 
 
 # -- searching --------------------------------------------------------------------------------------------------------
@@ -137,16 +157,25 @@ class Search:
 
     def __init__(self, stored: SortedSet | None) -> None:
         self.stored = stored
-        self.place: tuple[float, float] | None = None
-        self.from_member = self.from_place = False
+        self.place: tuple[float, float] | None = None  # longitude, latitude
+        self.from_member = False
+        self.from_place = False
         self.size: tuple[float, ...] | None = None  # radius, or width and height, in units
         self.unit_m = 1.0
-        self.with_distance = self.with_hash = self.with_coordinates = False
-        self.any = False
+        self.with_distance = False
+        self.with_hash = False
+        self.with_coordinates = False
+        self.any = False  # whether any `count` members will do, instead of the nearest
         self.count = 0  # 0: all
         self.order: bytes | None = None  # ASC, DESC
         self.destination: bytes | None = None
         self.store_distance = False
+
+    def _is_circle(self) -> bool:
+        return self.size is not None and len(self.size) == 1
+
+    def _is_box(self) -> bool:
+        return self.size is not None and len(self.size) == 2
 
     def set_member(self, member: bytes) -> None:
         self.from_member = True
@@ -157,13 +186,15 @@ class Search:
         number = float_number(radius, "ERR need numeric radius")
         if number < 0:
             raise RedisError("ERR radius cannot be negative")
-        self.size, self.unit_m = (number,), _unit(unit)
+        self.unit_m = _unit(unit)
+        self.size = (number,)
 
     def set_box(self, width: bytes, height: bytes, unit: bytes) -> None:
         size = float_number(width, "ERR need numeric width"), float_number(height, "ERR need numeric height")
         if min(size) < 0:
             raise RedisError("ERR height or width cannot be negative")
-        self.size, self.unit_m = size, _unit(unit)
+        self.unit_m = _unit(unit)
+        self.size = size
 
     def read_options(self, words: Sequence[bytes], *, search: bool, may_store: bool) -> None:
         """Parse the options.  `search` allows those of GEOSEARCH, and `may_store` allows STORE and STOREDIST."""
@@ -190,7 +221,8 @@ class Search:
                 at += 1
             # For GEORADIUS these options name a key.  GEOSEARCHSTORE has its key already and takes only STOREDIST.
             elif not search and may_store and word in (b"STORE", b"STOREDIST") and rest:
-                self.destination, self.store_distance = rest[0], word == b"STOREDIST"
+                self.destination = rest[0]
+                self.store_distance = word == b"STOREDIST"
                 at += 1
             elif search and may_store and word == b"STOREDIST":
                 self.store_distance = True
@@ -198,14 +230,14 @@ class Search:
             elif search and word == b"FROMMEMBER" and rest and not self.from_place:
                 self.set_member(rest[0])
                 at += 1
-            elif search and word == b"FROMLONLAT" and len(rest) > 1 and not self.from_member:
+            elif search and word == b"FROMLONLAT" and len(rest) >= 2 and not self.from_member:
                 self.place = _parse_position(*rest[:2])
                 self.from_place = True
                 at += 2
-            elif search and word == b"BYRADIUS" and len(rest) > 1 and (self.size is None or len(self.size) == 1):
+            elif search and word == b"BYRADIUS" and len(rest) >= 2 and not self._is_box():
                 self.set_radius(*rest[:2])
                 at += 2
-            elif search and word == b"BYBOX" and len(rest) > 2 and (self.size is None or len(self.size) == 2):
+            elif search and word == b"BYBOX" and len(rest) >= 3 and not self._is_circle():
                 self.set_box(*rest[:3])
                 at += 3
             else:
@@ -214,8 +246,8 @@ class Search:
     def check(self, name: str, *, search: bool) -> None:
         """Raise RedisError if the options contradict each other, or if a required one is missing."""
         if self.destination is not None and (self.with_distance or self.with_hash or self.with_coordinates):
-            who = name if search else "STORE option in GEORADIUS"
-            raise RedisError(f"ERR {who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
+            subject = name if search else "STORE option in GEORADIUS"
+            raise RedisError(f"ERR {subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
         if search and not (self.from_member or self.from_place):
             raise RedisError(f"ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}")
         if search and self.size is None:
@@ -229,20 +261,24 @@ class Search:
             return []
         assert self.place is not None and self.size is not None
         metres = [number * self.unit_m for number in self.size]
-        shape = Circle(*self.place, *metres) if len(metres) == 1 else Box(*self.place, *metres)
-        found = _within(self.stored, shape, self.count if self.any else 0)
-        if self.order or (self.count and not self.any):
+        shape_type = Circle if self._is_circle() else Box
+        shape = shape_type(*self.place, *metres)
+        found = _within(self.stored, shape, limit=self.count if self.any else 0)
+
+        needs_nearest = self.count and not self.any
+        if self.order or needs_nearest:
             found.sort(key=lambda hit: hit.distance_m, reverse=self.order == b"DESC")
         return found[: self.count] if self.count else found
 
     def reply(self) -> list[Any]:
+        """Return the found members.  With any of the WITH options, each is a row that begins with the member."""
         if not (self.with_distance or self.with_hash or self.with_coordinates):
             return [hit.member for hit in self.found()]
         rows: list[Any] = []
         for hit in self.found():
             row: list[Any] = [hit.member]
             if self.with_distance:
-                row.append(_printed(hit.distance_m, self.unit_m))
+                row.append(_format_distance(hit.distance_m, self.unit_m))
             if self.with_hash:
                 row.append(int(hit.score))
             if self.with_coordinates:
@@ -253,9 +289,10 @@ class Search:
     def store(self, db: Database, event: str) -> int:
         """Store the found members at `destination`, scored by geohash or by distance, and return their number."""
         assert self.destination is not None
-        scores = {
-            hit.member: hit.distance_m / self.unit_m if self.store_distance else hit.score for hit in self.found()
-        }
+        if self.store_distance:
+            scores = {hit.member: hit.distance_m / self.unit_m for hit in self.found()}
+        else:
+            scores = {hit.member: hit.score for hit in self.found()}
         return store_result(db, self.destination, make_sorted_set(db, scores), event, changes=len(scores))
 
 
@@ -264,7 +301,7 @@ def _within(stored: SortedSet, shape: Shape, limit: int) -> list[Found]:
     found: list[Found] = []
     for cell in geohash.cells_around(shape):
         low, high = cell.scores
-        start, stop = stored.slice_by_score(ScoreRange(low, high, False, True))
+        start, stop = stored.slice_by_score(ScoreRange(low, high, high_open=True))
         for score, member in stored.order[start:stop]:
             longitude, latitude = geohash.decode(score)
             distance = shape.distance_to(longitude, latitude)
@@ -302,6 +339,7 @@ def geosearchstore(db: Database, destination: bytes, source: bytes, *options: by
 
 
 def _radius(db: Database, search: Search, options: Sequence[bytes], *, may_store: bool) -> list[Any] | int:
+    """Finish a GEORADIUS command, whose centre and radius are in `search` already."""
     search.read_options(options, search=False, may_store=may_store)
     search.check("", search=False)
     return search.reply() if search.destination is None else search.store(db, "georadiusstore")
@@ -334,9 +372,13 @@ STORE_USAGE = "[STORE destination-key | STOREDIST destination-key]"
 
 
 def _key_and_destination(request: Request) -> list[bytes]:
+    """Return the keys of a GEORADIUS command.  Of several STORE options, the last one counts."""
+    first_option = 5  # after GEORADIUSBYMEMBER key member radius unit
     keys = list(request[1:2])
-    stores = [at for at in range(5, len(request) - 1) if request[at].upper() in (b"STORE", b"STOREDIST")]
-    return keys + ([request[stores[-1] + 1]] if stores else [])
+    for at in reversed(range(first_option, len(request) - 1)):
+        if request[at].upper() in (b"STORE", b"STOREDIST"):
+            return [*keys, request[at + 1]]
+    return keys
 
 
 @command(

@@ -20,8 +20,8 @@ from miniredis.wire.replies import OK, Status
 if TYPE_CHECKING:
     from miniredis.database import Database
 
-SHARED_INTEGERS = 10_000
-SHARED_REFERENCES = 2**31 - 1
+SHARED_INTEGERS = 10_000  # Redis has one shared object for each integer below this
+SHARED_REFERENCES = 2**31 - 1  # the reference count that marks such an object
 
 
 @command("DEL key [key ...]", WRITE)
@@ -43,7 +43,8 @@ def unlink(db: Database, *keys: bytes) -> int:
     """Remove keys like DEL, but free large collections over the next turns.  O(1) for each key."""
     removed = []
     for key in keys:
-        if (value := db.peek(key)) is not None:
+        value = db.peek(key)
+        if value is not None:
             db.delete(key)
             db.changed(key, "del")
             removed.append(value)
@@ -54,19 +55,22 @@ def unlink(db: Database, *keys: bytes) -> int:
 @command("EXISTS key [key ...]", READONLY | FAST)
 def exists(db: Database, *keys: bytes) -> int:
     """Return how many of the keys exist.  A key that is named twice counts twice.  O(N) in the keys."""
-    return sum(db.exists(key) for key in keys)
+    return sum(1 for key in keys if db.exists(key))
 
 
 @command("TOUCH key [key ...]", READONLY | FAST, since="3.2.1")
 def touch(db: Database, *keys: bytes) -> int:
     """Mark keys as used now, and return how many exist.  O(N) in the keys."""
-    return sum(db.find(key) is not None for key in keys)
+    return sum(1 for key in keys if db.find(key) is not None)
 
 
 @command("TYPE key", READONLY | FAST)
 def type_(db: Database, key: bytes) -> Status:
     """Return the kind of value: string, list, set, zset, hash, stream, or none.  O(1)."""
-    return Status(TYPES[type(db.values[key])] if db.exists(key) else "none")
+    if not db.exists(key):
+        return Status("none")
+    value = db.values[key]
+    return Status(TYPES[type(value)])
 
 
 @command("KEYS pattern", READONLY)
@@ -74,21 +78,28 @@ def keys(db: Database, pattern: bytes) -> list[bytes]:
     """List every key that matches a glob pattern.  Unlike SCAN, this can hold up other clients.  O(N) in all keys."""
     everything = pattern == b"*"
     found = [key for key in list(db.values) if everything or matches(pattern, key)]
-    return [key for key in found if not db.peek_expired(key)] if db.expires else found
+    if db.expires:
+        found = [key for key in found if not db.peek_expired(key)]
+    return found
 
 
 @command("SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", READONLY | TOUCHES_ARBITRARY_KEYS, since="2.8.0")
 def scan(db: Database, cursor: bytes, *words: bytes) -> list[object]:
     """Return the next cursor (0 at the end) and some of the keys.  O(1) a call, O(N) for a whole scan."""
-    at = scanning.parse_cursor(cursor)
+    start = scanning.parse_cursor(cursor)
     options = scanning.parse_options(words, with_type=True)
-    at, names = scanning.scan_buckets(db.scan, at, options.count)
+    next_cursor, names = scanning.scan_buckets(db.scan, start, options.count)
+
     found = []
     for name in names:
-        value = db.peek(name) if options.fits(name) else None
-        if value is not None and (options.type is None or TYPES[type(value)].encode() == options.type):
+        if not options.fits(name):
+            continue
+        value = db.peek(name)
+        if value is None:  # the key has expired
+            continue
+        if options.type is None or TYPES[type(value)].encode() == options.type:
             found.append(name)
-    return scanning.reply(at, found)
+    return scanning.reply(next_cursor, found)
 
 
 RANDOM_TRIES = 100
@@ -101,7 +112,7 @@ def randomkey(db: Database) -> bytes | None:
     tries = 0
     while db.values:
         key = db.random_key()
-        tries = tries + 1
+        tries += 1
         if db.peek(key) is not None:
             return key
         if db.engine.expiring_paused and tries == RANDOM_TRIES:
@@ -133,12 +144,13 @@ def _rename(db: Database, key: bytes, newkey: bytes, *, only_if_free: bool = Fal
         if only_if_free:
             return 0
         db.displace(newkey)
+
     db.delete(key)
     db.store(newkey, value)
     db.note_deadlines(newkey, value)
     if expires_at is not None:
         db.set_expiry(newkey, expires_at)
-    db.changed(key, "rename_from", 0)
+    db.changed(key, "rename_from", 0)  # there are two events, but they count as one change
     db.changed(newkey, "rename_to")
     return 1
 
@@ -153,15 +165,22 @@ def copy(db: Database, source: bytes, destination: bytes, *options: bytes) -> in
         word = option.upper()
         if word == b"REPLACE":
             replace = True
-        elif word == b"DB" and (text := next(remaining, None)) is not None:
-            target = _database(db, integer(text))
+        elif word == b"DB":
+            index = next(remaining, None)
+            if index is None:
+                raise RedisError("ERR syntax error")
+            target = _database(db, integer(index))
         else:
             raise RedisError("ERR syntax error")
+
     if target is db and source == destination:
         raise RedisError("ERR source and destination objects are the same")
     value = db.find(source)
-    if value is None or (target.find_to_write(destination) is not None and not replace):
+    if value is None:
         return 0
+    if target.find_to_write(destination) is not None and not replace:
+        return 0
+
     expires_at = db.expires_at(source)
     target.displace(destination)
     target.store(destination, duplicate(value))
@@ -183,6 +202,7 @@ def move(db: Database, key: bytes, index: bytes) -> int:
     value = db.find_to_write(key)
     if value is None or target.find_to_write(key) is not None:
         return 0
+
     expires_at = db.expires_at(key)
     db.delete(key)
     target.store(key, value)
@@ -190,7 +210,7 @@ def move(db: Database, key: bytes, index: bytes) -> int:
     if expires_at is not None:
         target.set_expiry(key, expires_at)
         db.engine.replication.note_own_write(target, [key])
-    db.changed(key, "move_from", 0)
+    db.changed(key, "move_from", 0)  # there are two events, but they count as one change
     target.changed(key, "move_to")
     return 1
 
@@ -232,24 +252,28 @@ def pexpireat(db: Database, key: bytes, at: bytes, *options: bytes) -> int:
 def _expire(
     db: Database, name: str, key: bytes, text: bytes, unit_ms: int, since_ms: int, options: tuple[bytes, ...]
 ) -> int:
+    """Let `key` expire `text` units after `since_ms`, and return 1 if the time was set.  `name` is the command's."""
     conditions = _expire_conditions(options)
-    when = integer(text)
-    if not INT64_MIN <= when * unit_ms <= INT64_MAX - since_ms:
+    duration_ms = integer(text) * unit_ms
+    if not INT64_MIN <= duration_ms <= INT64_MAX - since_ms:
         raise RedisError(f"ERR invalid expire time in '{name}' command")
-    when = when * unit_ms + since_ms
+    at_ms = since_ms + duration_ms
     if db.find_to_write(key) is None:
         return 0
-    current = db.expires_at(key)
+    current_ms = db.expires_at(key)
 
     # Do nothing if a condition fails.  For GT and LT, a key without an expiry has an infinite time to live.
-    if (
-        (b"NX" in conditions and current is not None)
-        or (b"XX" in conditions and current is None)
-        or (b"GT" in conditions and (current is None or when <= current))
-        or (b"LT" in conditions and current is not None and when >= current)
-    ):
-        return 0
-    db.let_expire(key, when, *options)
+    if current_ms is None:
+        if b"XX" in conditions or b"GT" in conditions:
+            return 0
+    else:
+        if b"NX" in conditions:
+            return 0
+        if b"GT" in conditions and at_ms <= current_ms:
+            return 0
+        if b"LT" in conditions and at_ms >= current_ms:
+            return 0
+    db.let_expire(key, at_ms, *options)
     return 1
 
 
@@ -262,7 +286,7 @@ def _expire_conditions(options: tuple[bytes, ...]) -> set[bytes]:
         conditions.add(word)
     if b"NX" in conditions and len(conditions) > 1:
         raise RedisError("ERR NX and XX, GT or LT options at the same time are not compatible")
-    if conditions >= {b"GT", b"LT"}:
+    if b"GT" in conditions and b"LT" in conditions:
         raise RedisError("ERR GT and LT options at the same time are not compatible")
     return conditions
 
@@ -283,7 +307,10 @@ def _expiry(db: Database, key: bytes) -> int:
 def ttl(db: Database, key: bytes) -> int:
     """Return the seconds that a key has left, rounded: -1 if it never expires, -2 if it does not exist.  O(1)."""
     at_ms = _expiry(db, key)
-    return at_ms if at_ms < 0 else (max(at_ms - db.now_ms, 0) + 500) // 1000
+    if at_ms < 0:
+        return at_ms
+    left_ms = max(at_ms - db.now_ms, 0)
+    return (left_ms + 500) // 1000
 
 
 @command("PTTL key", READONLY | FAST, since="2.6.0")
@@ -331,7 +358,9 @@ def object_refcount(db: Database, key: bytes) -> int | None:
     value = db.inspect(key)
     if value is None:
         return None
-    shared = type(value) is bytes and encoding(value) == "int" and 0 <= int(value) < SHARED_INTEGERS
+    is_integer = type(value) is bytes and encoding(value) == "int"
+    shared = is_integer and 0 <= int(value) < SHARED_INTEGERS
+    # Redis records a key's use in its value, so it shares no value if eviction depends on that.
     policy = db.engine.settings.maxmemory_policy
     recency_matters = bool(db.engine.settings.maxmemory) and ("lru" in policy or "lfu" in policy)
     return SHARED_REFERENCES if shared and not recency_matters else 1

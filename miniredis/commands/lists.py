@@ -42,7 +42,9 @@ def side(text: bytes) -> bytes:
 
 
 def _push(db: Database, key: bytes, elements: tuple[bytes, ...], where: bytes) -> int:
+    """Add elements at one end of the list at `key`, which is created if necessary.  Return the new length."""
     stored = db.get_or_create(key, List)
+    # A quicklist whose sizes are not tracked needs no bookkeeping.
     if stored.encoding == "listpack" or stored.packed_size is not None or stored.element_bytes is not None:
         stored.make_room(elements, db.engine.settings)
     if where is LEFT:
@@ -91,8 +93,10 @@ def linsert(db: Database, key: bytes, where: bytes, pivot: bytes, element: bytes
         at = stored.index(pivot)
     except ValueError:
         return -1
+    if word == b"AFTER":
+        at += 1
     stored.make_room((element,), db.engine.settings)
-    stored.insert(at + (word == b"AFTER"), element)
+    stored.insert(at, element)
     db.changed(key, "linsert")
     return len(stored)
 
@@ -113,17 +117,20 @@ def take(db: Database, key: bytes, stored: List, where: bytes, count: int) -> li
 
 
 def _take_one(db: Database, key: bytes, stored: List, where: bytes) -> bytes:
+    """Pop and return one element.  This is the fast path of `take`."""
     element = stored.popleft() if where is LEFT else stored.pop()
-    left = len(stored)
-    if left and (left < LONG or stored.packed_size is not None or stored.element_bytes is not None):
+    remaining = len(stored)
+    tracks_size = stored.packed_size is not None or stored.element_bytes is not None
+    if remaining and (tracks_size or remaining < LONG):  # a short list may become a listpack again
         stored.give_back((element,), db.engine.settings)
     db.changed(key, "lpop" if where is LEFT else "rpop")
-    if not left:
+    if not remaining:
         db.removed_if_empty(key, stored)
     return element
 
 
 def _pop(db: Database, key: bytes, counts: tuple[bytes, ...], where: bytes, name: str) -> Any:
+    """Run LPOP or RPOP.  The reply is an array if `counts` has a count, and otherwise one element."""
     if len(counts) > 1:
         raise RedisError(f"ERR wrong number of arguments for '{name}' command")
     if not counts:
@@ -158,9 +165,11 @@ def _first_list(db: Database, keys: Sequence[bytes]) -> tuple[bytes, List] | Non
 
 
 def _pop_or_wait(db: Database, arguments: tuple[bytes, ...], where: bytes) -> Any:
+    """Run BLPOP or BRPOP: pop from the first list that exists, or return a Wait for all the keys."""
     *keys, timeout = arguments
     until_ms = timeout_ms(timeout, db.now_ms)
-    if (found := _first_list(db, keys)) is None:
+    found = _first_list(db, keys)
+    if found is None:
         return Wait(keys, until_ms, List)
     key, stored = found
     (element,) = take(db, key, stored, where, 1)
@@ -188,12 +197,15 @@ def _parse_mpop(words: Sequence[bytes]) -> tuple[Sequence[bytes], bytes, int]:
     keys = words[1 : 1 + numkeys]
     where = side(words[1 + numkeys])
     options = words[2 + numkeys :]
-    count = None
-    for at in range(0, len(options), 2):
-        if count is not None or options[at].upper() != b"COUNT" or at + 1 == len(options):
-            raise SyntaxFault
-        count = integer_between(options[at + 1], 1, INT64_MAX, "ERR count should be greater than 0")
-    return keys, where, count or 1
+    if not options:
+        return keys, where, 1
+
+    if len(options) < 2 or options[0].upper() != b"COUNT":
+        raise SyntaxFault
+    count = integer_between(options[1], 1, INT64_MAX, "ERR count should be greater than 0")
+    if len(options) > 2:
+        raise SyntaxFault
+    return keys, where, count
 
 
 def _mpop(db: Database, keys: Sequence[bytes], where: bytes, count: int) -> Any:
@@ -232,13 +244,15 @@ def blmpop(db: Database, timeout: bytes, *words: bytes) -> Any:
 
 
 def _move(db: Database, source: bytes, destination: bytes, take_from: bytes, put_to: bytes) -> bytes | None:
+    """Move one element, and return it.  Return None if `source` does not exist."""
     stored = db.write(source, List)
     if stored is None:
         return None
     target = stored if source == destination else db.write(destination, List)
+
     settings = db.engine.settings
     element = stored.popleft() if take_from is LEFT else stored.pop()
-    if stored is not target:
+    if stored is not target:  # a rotation of one list does not change its size
         stored.give_back((element,), settings)
         if target is None:
             target = db.get_or_create(destination, List)
@@ -247,8 +261,9 @@ def _move(db: Database, source: bytes, destination: bytes, take_from: bytes, put
         target.appendleft(element)
     else:
         target.append(element)
+
     db.changed(destination, EVENTS[put_to, "push"])
-    db.changed(source, EVENTS[take_from, "pop"], 0)
+    db.changed(source, EVENTS[take_from, "pop"], 0)  # there are two events, but they count as one change
     db.removed_if_empty(source, stored)
     return element
 
@@ -325,14 +340,18 @@ def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
     stored = db.read(key, List)
     if stored is None:
         return []
+
     size = len(stored)
     first = max(first + size, 0) if first < 0 else first
     last = last + size if last < 0 else min(last, size - 1)
     if first > last:
         return []
-    if first <= size - 1 - last:
+
+    # A deque cannot be sliced, so walk from the nearer end.
+    after_last = size - 1 - last
+    if first <= after_last:
         return list(islice(stored, first, last + 1))
-    found = list(islice(reversed(stored), size - 1 - last, size - first))
+    found = list(islice(reversed(stored), after_last, size - first))
     found.reverse()
     return found
 
@@ -342,7 +361,7 @@ def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
     """Return the position of an element, or with COUNT several positions.  O(N)."""
     rank = 1
     count = None
-    length = 0
+    max_length = 0
     for at in range(0, len(options), 2):
         name = options[at].upper()
         if at + 1 == len(options):
@@ -360,21 +379,26 @@ def lpos(db: Database, key: bytes, element: bytes, *options: bytes) -> Any:
         elif name == b"COUNT":
             count = integer_between(value, 0, INT64_MAX, "ERR COUNT can't be negative")
         elif name == b"MAXLEN":
-            length = integer_between(value, 0, INT64_MAX, "ERR MAXLEN can't be negative")
+            max_length = integer_between(value, 0, INT64_MAX, "ERR MAXLEN can't be negative")
         else:
             raise SyntaxFault
+
     stored = db.read(key, List)
     if stored is None:
         return [] if count is not None else None
     size = len(stored)
 
     # A negative RANK searches from the tail.  For MAXLEN and COUNT, 0 means no limit.
-    walk = enumerate(stored) if rank > 0 else ((size - 1 - at, one) for at, one in enumerate(reversed(stored)))
-    positions = (at for at, one in islice(walk, length or size) if one == element)
-    skipped = islice(positions, abs(rank) - 1, None)
+    if rank > 0:
+        walk = zip(range(size), stored, strict=True)
+    else:
+        walk = zip(reversed(range(size)), reversed(stored), strict=True)
+    compared = islice(walk, max_length or size)
+    positions = (at for at, candidate in compared if candidate == element)
+    from_rank = islice(positions, abs(rank) - 1, None)
     if count is None:
-        return next(skipped, None)
-    return list(islice(skipped, count or None))
+        return next(from_rank, None)
+    return list(islice(from_rank, count or None))
 
 
 # -- changing in the middle ---------------------------------------------------------------------------------------
@@ -400,21 +424,30 @@ def lset(db: Database, key: bytes, index: bytes, element: bytes) -> Status:
 @command("LREM key count element", WRITE)
 def lrem(db: Database, key: bytes, count: bytes, element: bytes) -> int:
     """Remove `count` copies of `element`: from the head if positive, from the tail if negative, all if 0.  O(N)."""
-    wanted = integer(count)
+    limit = integer(count)
     stored = db.write(key, List)
-    if stored is None or element not in (stored if wanted >= 0 else reversed(stored)):
+    if stored is None:
+        return 0
+    from_head = limit >= 0
+    search_order = stored if from_head else reversed(stored)
+    if element not in search_order:
         return 0
 
-    # Stop at the last copy that is wanted, because the worker of a queue finds its job near one end.
-    pop, put_back = (stored.popleft, stored.extendleft) if wanted >= 0 else (stored.pop, stored.extend)
+    # Pop only as far as the last copy to remove, because the worker of a queue finds its job near one end.
+    pop = stored.popleft if from_head else stored.pop
+    put_back = stored.extendleft if from_head else stored.extend
     kept: list[bytes] = []
     removed = 0
     while stored:
-        if (one := pop()) != element:
-            kept.append(one)
-        elif (removed := removed + 1) == abs(wanted):
+        candidate = pop()
+        if candidate != element:
+            kept.append(candidate)
+            continue
+        removed += 1
+        if removed == abs(limit):
             break
     put_back(reversed(kept))
+
     stored.give_back([element] * removed, db.engine.settings)
     db.changed(key, "lrem", removed)
     db.removed_if_empty(key, stored)
@@ -429,12 +462,19 @@ def ltrim(db: Database, key: bytes, start: bytes, stop: bytes) -> Status:
     stored = db.write(key, List)
     if stored is None:
         return OK
+
     size = len(stored)
     first = max(first + size, 0) if first < 0 else first
     last = last + size if last < 0 else min(last, size - 1)
-    before = min(first, size) if first <= last else size
-    after = size - 1 - last if first <= last else 0
-    removed = [stored.popleft() for _ in range(before)] + [stored.pop() for _ in range(after)]
+    if first <= last:
+        from_head = first
+        from_tail = size - 1 - last
+    else:  # an empty range keeps nothing
+        from_head = size
+        from_tail = 0
+
+    removed = [stored.popleft() for _ in range(from_head)]
+    removed += [stored.pop() for _ in range(from_tail)]
     if len(removed) > len(stored):
         stored.forget_size()  # measuring the rest is cheaper
     stored.give_back(removed, db.engine.settings)

@@ -35,7 +35,10 @@ def named_options(
         option = word.upper()
         if option in flags:
             yield option, b""
-        elif option in with_value and (value := next(remaining, None)) is not None:
+        elif option in with_value:
+            value = next(remaining, None)
+            if value is None:
+                raise unknown(word)
             yield option, value
         else:
             raise unknown(word)

@@ -38,7 +38,9 @@ def parse_cursor(text: bytes) -> int:
     digits = text[1:] if text[:1] in (b"+", b"-") else text
     if not digits.isdigit() or int(digits) > CURSOR_MAX:
         raise RedisError("ERR invalid cursor")
-    return -int(digits) & CURSOR_MAX if text[:1] == b"-" else int(digits)
+    if text[:1] == b"-":
+        return -int(digits) & CURSOR_MAX  # an unsigned number wraps around
+    return int(digits)
 
 
 def parse_options(words: Sequence[bytes], *, with_type: bool = False, of_hash: bool = False) -> ScanOptions:
@@ -50,9 +52,12 @@ def parse_options(words: Sequence[bytes], *, with_type: bool = False, of_hash: b
             if not of_hash:
                 raise RedisError("ERR NOVALUES option can only be used in HSCAN")
             options.values = False
-        elif (value := next(remaining, None)) is None:
+            continue
+
+        value = next(remaining, None)
+        if value is None:
             raise SyntaxFault
-        elif name == b"COUNT":
+        if name == b"COUNT":
             options.count = integer(value)
             if options.count < 1:
                 raise SyntaxFault

@@ -28,14 +28,16 @@ if TYPE_CHECKING:
     from miniredis.database import Database
 
 ADD_OPTIONS = frozenset((b"NX", b"XX", b"GT", b"LT", b"CH", b"INCR"))
+PLAIN_DIGITS = 300  # a number with fewer digits cannot overflow a double, so it needs no check
 
 
 def make_room(db: Database, stored: SortedSet, member: bytes) -> None:
     """Convert `stored` where Redis would, before the new `member` is added to it."""
+    if stored.encoding != "listpack":
+        return
     settings = db.engine.settings
-    if stored.encoding == "listpack" and (
-        len(stored.scores) >= settings.zset_max_listpack_entries or len(member) > settings.zset_max_listpack_value
-    ):
+    is_full = len(stored.scores) >= settings.zset_max_listpack_entries
+    if is_full or len(member) > settings.zset_max_listpack_value:
         stored.encoding = "skiplist"
 
 
@@ -49,13 +51,16 @@ def zadd(db: Database, key: bytes, *arguments: bytes) -> Any:
     """Add members with scores, or change their scores; the reply counts the new ones.  O(log N) for each."""
     if len(arguments) != 2:
         return _add_many(db, key, arguments)
+
+    # The rest is the fast path for one member without options.
     text, member = arguments
-    if text.isdigit() and len(text) < 300:
+    if text.isdigit() and len(text) < PLAIN_DIGITS:
         score = float(text)
     elif text.upper() in ADD_OPTIONS:
         raise SyntaxFault
     else:
         score = float_number(text)
+
     stored = db.get_or_create(key, SortedSet)
     old = stored.scores.get(member)
     if old is None:
@@ -71,24 +76,29 @@ def zadd(db: Database, key: bytes, *arguments: bytes) -> Any:
 
 
 def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
+    """Run ZADD in its general form, with any options and any number of members."""
     # Parse and check all arguments first, so that a bad score changes nothing.
     options: set[bytes] = set()
     start = 0
-    while start < len(arguments) and (word := arguments[start].upper()) in ADD_OPTIONS:
+    for argument in arguments:
+        word = argument.upper()
+        if word not in ADD_OPTIONS:
+            break
         options.add(word)
         start += 1
     count, odd = divmod(len(arguments) - start, 2)
     if odd or not count:
         raise SyntaxFault
-    if options >= {b"NX", b"XX"}:
+    if b"NX" in options and b"XX" in options:
         raise RedisError("ERR XX and NX options at the same time are not compatible")
     if len(options & {b"NX", b"GT", b"LT"}) > 1:
         raise RedisError("ERR GT, LT, and/or NX options at the same time are not compatible")
     if b"INCR" in options and count > 1:
         raise RedisError("ERR INCR option supports a single increment-element pair")
     scores = list(map(float_number, arguments[start::2]))
+    members = arguments[start + 1 :: 2]
     if b"INCR" in options:
-        return _increment(db, key, scores[0], arguments[start + 1], options)
+        return _increment(db, key, scores[0], members[0], options)
 
     # Find or create the set.  Like Redis, choose the encoding as if all members were new.
     stored = db.write(key, SortedSet)
@@ -96,13 +106,13 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
         if b"XX" in options:
             return 0
         stored = db.get_or_create(key, SortedSet)
-        make_room(db, stored, arguments[start + 1])
+        make_room(db, stored, members[0])
     if count > db.engine.settings.zset_max_listpack_entries:
         stored.encoding = "skiplist"
 
     # Add or move each member, as far as the options allow.
     added = updated = 0
-    for score, member in zip(scores, arguments[start + 1 :: 2], strict=True):
+    for score, member in zip(scores, members, strict=True):
         old = stored.scores.get(member)
         if old is None:
             if b"XX" not in options:
@@ -119,7 +129,12 @@ def _add_many(db: Database, key: bytes, arguments: tuple[bytes, ...]) -> Any:
 
 
 def _may_change(old: float, new: float, options: set[bytes]) -> bool:
-    return not (b"NX" in options or (b"GT" in options and new <= old) or (b"LT" in options and new >= old))
+    """Return whether the options of ZADD allow a member's score to change from `old` to `new`."""
+    if b"GT" in options:
+        return new > old
+    if b"LT" in options:
+        return new < old
+    return b"NX" not in options
 
 
 def _increment(db: Database, key: bytes, amount: float, member: bytes, options: set[bytes]) -> float | None:
@@ -135,6 +150,7 @@ def _increment(db: Database, key: bytes, amount: float, member: bytes, options: 
         index_if_large(stored, db.engine.bucket_seed)
         db.changed(key, "zincr")
         return amount
+
     assert stored is not None
     if b"NX" in options:
         return None
@@ -191,7 +207,9 @@ def zscore(db: Database, key: bytes, member: bytes) -> float | None:
 def zmscore(db: Database, key: bytes, *members: bytes) -> list[float | None]:
     """Return the scores of several members, with nil for each missing one.  O(N) in the members asked for."""
     stored = db.read(key, SortedSet)
-    return [None] * len(members) if stored is None else list(map(stored.scores.get, members))
+    if stored is None:
+        return [None] * len(members)
+    return list(map(stored.scores.get, members))
 
 
 @command("ZRANK key member [WITHSCORE]", READONLY | FAST, since="2.0.0")
@@ -226,21 +244,26 @@ def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
 
     Redis draws from its hash table.  This server draws a position in the order, so every member is equally likely.
     """
+    random = db.engine.random
     if not options:
         stored = db.read(key, SortedSet)
-        return None if stored is None else stored.order[db.engine.random.randrange(len(stored))][1]
-    limit_error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807"
+        if stored is None:
+            return None
+        _, member = stored.order[random.randrange(len(stored))]
+        return member
+
     count = integer(options[0])
     if count == INT64_MIN:
-        raise RedisError(limit_error)
-    if len(options) > 2 or (len(options) == 2 and options[1].upper() != b"WITHSCORES"):
+        raise RedisError(f"ERR value is out of range, value must between {-INT64_MAX} and {INT64_MAX}")
+    wants_scores = len(options) == 2 and options[1].upper() == b"WITHSCORES"
+    if len(options) > 1 and not wants_scores:
         raise SyntaxFault
-    if len(options) == 2 and not INT64_MIN // 2 <= count <= INT64_MAX // 2:
+    if wants_scores and not INT64_MIN // 2 <= count <= INT64_MAX // 2:  # the reply has two elements for each member
         raise RedisError("ERR value is out of range")
+
     stored = db.read(key, SortedSet)
     if stored is None or not count:
         return []
-    random = db.engine.random
     order = stored.order
     if count < 0:
         picked = [order[random.randrange(len(order))] for _ in range(-count)]
@@ -248,7 +271,7 @@ def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
         picked = list(order)
     else:
         picked = [order[position] for position in random.sample(range(len(order)), count)]
-    return with_scores(picked) if len(options) == 2 else [member for _, member in picked]
+    return with_scores(picked) if wants_scores else [member for _, member in picked]
 
 
 @command("ZSCAN key cursor [MATCH pattern] [COUNT count]", READONLY, since="2.8.0")
@@ -259,13 +282,21 @@ def zscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
     if stored is None:
         return scan_reply(0, [])
     options = parse_options(words)
+
     if stored.encoding == "listpack":
         found = [(member, format_float(score)) for score, member in stored.order]
         position = 0
     else:
-        position, members = scan_buckets(stored.members_index(db.engine.bucket_seed).scan, position, options.count)
+        index = stored.members_index(db.engine.bucket_seed)
+        position, members = scan_buckets(index.scan, position, options.count)
         found = [(member, b"%.17g" % stored.scores[member]) for member in members]  # as Redis: not the shortest text
-    return scan_reply(position, [word for pair in found if options.fits(pair[0]) for word in pair])
+
+    items: list[bytes] = []
+    for member, score_text in found:
+        if options.fits(member):
+            items.append(member)
+            items.append(score_text)
+    return scan_reply(position, items)
 
 
 def with_scores(pairs: Sequence[Pair]) -> Pairs:
@@ -288,20 +319,24 @@ def zpopmax(db: Database, key: bytes, *count: bytes) -> Any:
     return _pop(db, "zpopmax", key, count)
 
 
-def _pop(db: Database, name: str, key: bytes, count: tuple[bytes, ...]) -> Any:
-    if len(count) > 1:
+def _pop(db: Database, name: str, key: bytes, options: tuple[bytes, ...]) -> Any:
+    if len(options) > 1:
         raise SyntaxFault
-    wanted = 1
-    if count:
-        wanted = integer_between(count[0], 0, INT64_MAX, "ERR value is out of range, must be positive")
+    count = 1
+    if options:
+        count = integer_between(options[0], 0, INT64_MAX, "ERR value is out of range, must be positive")
     stored = db.write(key, SortedSet)
-    if stored is None or not wanted:
+    if stored is None or not count:
         return []
-    taken = _take(db, name, key, stored, wanted)
-    return with_scores(taken) if count else [taken[0][1], taken[0][0]]
+    taken = _take(db, name, key, stored, count)
+    if options:
+        return with_scores(taken)
+    score, member = taken[0]
+    return [member, score]
 
 
 def _take(db: Database, name: str, key: bytes, stored: SortedSet, count: int) -> list[Pair]:
+    """Remove and return up to `count` pairs, from the end that `name` says: "zpopmin" or "zpopmax"."""
     size = len(stored)
     if name == "zpopmin":
         taken = stored.remove_slice(0, min(count, size))
@@ -334,12 +369,12 @@ def bzmpop(db: Database, timeout: bytes, *arguments: bytes) -> Any:
 
 def _multi_pop_arguments(arguments: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], str, int]:
     """Parse the arguments of ZMPOP into (keys, "zpopmin" or "zpopmax", count)."""
-    number = integer_between(arguments[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
-    if number + 1 >= len(arguments):
+    key_count = integer_between(arguments[0], 1, INT64_MAX, "ERR numkeys should be greater than 0")
+    if key_count + 1 >= len(arguments):
         raise SyntaxFault
-    keys = arguments[1 : number + 1]
-    end = arguments[number + 1].upper()
-    options = arguments[number + 2 :]
+    keys = arguments[1 : key_count + 1]
+    end = arguments[key_count + 1].upper()
+    options = arguments[key_count + 2 :]
     if end not in (b"MIN", b"MAX"):
         raise SyntaxFault
     count = 1
@@ -353,8 +388,10 @@ def _multi_pop_arguments(arguments: tuple[bytes, ...]) -> tuple[tuple[bytes, ...
 
 
 def _multi_pop(db: Database, keys: Sequence[bytes], name: str, count: int) -> list[Any] | None:
+    """Pop from the first of `keys` that exists, and return the reply.  Return None if no key exists."""
     for key in keys:
-        if (stored := db.write(key, SortedSet)) is not None:
+        stored = db.write(key, SortedSet)
+        if stored is not None:
             taken = _take(db, name, key, stored, count)
             db.engine.propagate_instead(db.index, [name.upper().encode(), key, b"%d" % len(taken)])
             return [key, [[member, score] for score, member in taken]]
@@ -377,8 +414,9 @@ def _blocking_pop(db: Database, name: str, arguments: tuple[bytes, ...]) -> Any:
     *keys, timeout = arguments
     wait_ms = timeout_ms(timeout, db.now_ms)
     for key in keys:
-        if (stored := db.write(key, SortedSet)) is not None:
-            ((score, member),) = _take(db, name, key, stored, 1)
+        stored = db.write(key, SortedSet)
+        if stored is not None:
+            [(score, member)] = _take(db, name, key, stored, 1)
             db.engine.propagate_instead(db.index, [name.upper().encode(), key])
             return [key, member, score]
     return Wait(keys, wait_ms, SortedSet)

@@ -60,13 +60,18 @@ def categories(row: Command) -> list[str]:
     if own is None:
         own = GROUP_CATEGORIES.get(group(row), "") if row.handler is not None else ""
     names = set(own.split())
+
     flags = row.flags
-    names |= {"write"} if flags & Flag.WRITE else set()
+    if flags & Flag.WRITE:
+        names.add("write")
     if flags & Flag.READONLY and "scripting" not in names:
         names.add("read")
-    names |= {"admin", "dangerous"} if flags & Flag.ADMIN else set()
-    names |= {"pubsub"} if flags & Flag.PUBSUB else set()
-    names |= {"blocking"} if flags & Flag.BLOCKING else set()
+    if flags & Flag.ADMIN:
+        names |= {"admin", "dangerous"}
+    if flags & Flag.PUBSUB:
+        names.add("pubsub")
+    if flags & Flag.BLOCKING:
+        names.add("blocking")
     names.add("fast" if flags & Flag.FAST else "slow")
     return [f"@{name}" for name in CATEGORIES if name in names]
 
@@ -86,7 +91,8 @@ FLAG_ORDER = ("write", "readonly", "denyoom", "module", "admin", "pubsub", "nosc
 @cache
 def flag_names(row: Command) -> list[str]:
     """Return the flags, as COMMAND INFO spells and orders them."""
-    names = {flag.name.lower() for flag in Flag if flag.name and row.flags & flag & ~HIDDEN_FLAGS}
+    shown = row.flags & ~HIDDEN_FLAGS
+    names = {flag.name.lower() for flag in Flag if flag.name and flag in shown}
     return [name for name in FLAG_ORDER if name in names]
 
 
@@ -132,6 +138,14 @@ def tips(row: Command) -> list[str]:
 
 # -- keys -----------------------------------------------------------------------------------------------------------
 
+# Each row says where the keys are and what is done to them, and then lists the commands that do so.
+#
+#   1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
+#   2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
+#   STREAMS>1/2  the first half of the words after STREAMS; /0 is all of them
+#   ?            the position cannot be described in this way
+#   RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
+#   !            a remark                      ""       the command reads or writes, but names no key
 KEY_SPECS = {
     "1 RO access":
         "bitcount bitfield_ro bitpos dump expiretime geodist geohash geopos georadius_ro georadiusbymember_ro "
@@ -198,15 +212,6 @@ KEY_SPECS = {
         "dbsize flushall flushdb keys lolwut randomkey scan swapdb "
         "function|delete function|flush function|load function|restore",
 }  # fmt: skip
-"""Where the keys are and what is done to them -> the commands that do so.
-
-    1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
-    2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
-    STREAMS>1/2  the first half of the words after STREAMS; /0 is all of them
-    ?            the position cannot be described in this way
-    RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
-    !            a remark                      ""       the command reads or writes, but names no key
-"""
 
 
 @dataclass(frozen=True)
@@ -215,9 +220,9 @@ class KeySpec:
 
     flags: tuple[str, ...]
     note: str = ""
-    index: int | None = None
-    keyword: str = ""
-    start_from: int = 0
+    index: int | None = None  # the position of the first key, or of their count
+    keyword: str = ""  # instead of an index: the word that the keys follow
+    start_from: int = 0  # where the search for the keyword begins
     last: int = 0  # relative to the first, or negative: from the end
     step: int = 1
     counted: bool = False  # the number of keys comes first
@@ -238,6 +243,7 @@ class KeySpec:
             begin = {"type": "index", "spec": {"index": self.index}}
         else:
             begin = {"type": "unknown", "spec": {}}
+
         find: dict[str, Any]
         if self.counted:
             find = {"type": "keynum", "spec": {"keynumidx": 0, "firstkey": 1, "keystep": 1}}
@@ -251,7 +257,9 @@ class KeySpec:
         """Return the positions of the keys in `request`, or none if unknown.  Raises ValueError for a bad key count."""
         if self.keyword:  # every occurrence counts, or a second STORE could name a key that access control does not see
             word = self.keyword.encode()
-            return [at + 1 for at in range(self.start_from, len(request) - 1) if request[at].upper() == word]
+            searched = range(self.start_from, len(request) - 1)
+            return [at + 1 for at in searched if request[at].upper() == word]
+
         begin = self.index
         if begin is None or begin >= len(request):
             return ()
@@ -261,7 +269,8 @@ class KeySpec:
                 raise ValueError("fewer keys than their number says")
             return range(begin + 1, end)
         last = len(request) + self.last if self.last < 0 else begin + self.last
-        return range(begin, min(last, len(request) - 1) + 1, self.step)
+        end = min(last + 1, len(request))
+        return range(begin, end, self.step)
 
 
 @cache
@@ -293,31 +302,43 @@ def _key_positions(arguments: list[Argument], first: int) -> list[str]:
     start = first + len(fixed)
     if not any(map(Argument.has_key, rest)):
         return positions
+
     # The other keys may simply repeat, as in `key [key ...] timeout` or `key value [key value ...]`.
     repeated, *after = rest
-    key, *values = repeated.parts if repeated.kind == "block" else [Argument(repeated.name, repeated.kind)]
-    words = [key, *values, *after]
-    if not repeated.token and all(word.is_one_word() and word.has_key() == (word is key) for word in words):
-        return [*positions, f"{start}..{-1 - len(after)}/{1 + len(values)}"]
+    if repeated.kind == "block":
+        key, *values = repeated.parts
+    else:
+        key = Argument(repeated.name, repeated.kind)
+        values = []
+    others = [*values, *after]
+    has_plain_key = not repeated.token and key.is_one_word() and key.has_key()
+    if has_plain_key and all(word.is_one_word() and not word.has_key() for word in others):
+        last = -1 - len(after)
+        step = 1 + len(values)
+        return [*positions, f"{start}..{last}/{step}"]
     return [*positions, f"{start}..-1"]  # every further word may be a key
 
 
 def _parse(text: str) -> KeySpec:
-    what, _, note = text.partition(" !")
-    position, *flags = what.split()
+    """Parse one specification in the notation of `KEY_SPECS`, such as `1..-1/2 OW update`."""
+    specification, _, note = text.partition(" !")
+    position, *flag_words = specification.split()
+    flags = tuple(flag_words)
     if position == "?":
-        return KeySpec(tuple(flags), note)
+        return KeySpec(flags, note)
+    if position.endswith("#"):
+        return KeySpec(flags, note, index=int(position[:-1]), counted=True)
+
     if ">" in position:
         keyword, start = position.split(">")
         start, _, limit = start.partition("/")
-        return KeySpec(
-            tuple(flags), note, keyword=keyword, start_from=int(start), last=-1 if limit else 0, limit=int(limit or 0)
-        )
-    if position.endswith("#"):
-        return KeySpec(tuple(flags), note, int(position[:-1]), counted=True)
+        if not limit:
+            return KeySpec(flags, note, keyword=keyword, start_from=int(start))
+        return KeySpec(flags, note, keyword=keyword, start_from=int(start), last=-1, limit=int(limit))
+
     position, _, step = position.partition("/")
     first, _, last = position.partition("..")
-    return KeySpec(tuple(flags), note, int(first), last=int(last or 0), step=int(step or 1))
+    return KeySpec(flags, note, index=int(first), last=int(last or 0), step=int(step or 1))
 
 
 @cache
@@ -331,34 +352,47 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     if not row.accepts(len(request)):
         return []
     specs = key_specs(row)
-    if len(specs) == 1 and specs[0].is_first_argument and row.name not in VARIABLE:  # most commands
-        return [(request[1], specs[0].flags)]
-    if specs and specs[-1].keyword and specs[-1].last:  # the keyword may also be a name, so the command finds the keys
-        return [(key, specs[0].flags) for key in row.keys(request)]
+    if not specs:
+        return []
+    first_spec = specs[0]
+    if len(specs) == 1 and first_spec.is_first_argument and row.name not in VARIABLE:  # the fast path of most commands
+        return [(request[1], first_spec.flags)]
+    last_spec = specs[-1]
+    if last_spec.keyword and last_spec.last:  # a keyword such as STREAMS may also be a name, so ask the command
+        return [(key, first_spec.flags) for key in row.keys(request)]
+
     try:
-        found = {position: spec.flags for spec in specs for position in spec.positions(request)}
+        flags_at = {position: spec.flags for spec in specs for position in spec.positions(request)}
     except ValueError:
         return []
     if row.name in VARIABLE:
-        return [(request[position], VARIABLE[row.name](request)) for position in sorted(found)]
-    named = [(request[position], found[position]) for position in sorted(found)]
-    if row.find_keys is None or all(spec.index is not None or spec.keyword for spec in specs):
+        return [(request[position], VARIABLE[row.name](request)) for position in sorted(flags_at)]
+    named = [(request[position], flags_at[position]) for position in sorted(flags_at)]
+    if row.find_keys is None:
+        return named
+    knows_all_positions = all(spec.index is not None or spec.keyword for spec in specs)
+    if knows_all_positions:
         return named
 
     # Only the command itself can find the remaining keys.  They get the flags of the last specification.
     rest = list(row.keys(request))
     for key, _ in named:
         rest.remove(key)
-    return named + [(key, specs[-1].flags) for key in rest]
+    return named + [(key, last_spec.flags) for key in rest]
 
 
 def _set_flags(request: Request) -> tuple[str, ...]:
-    reads = any(word.upper() == b"GET" for word in request[3:])
-    return ("RW", "access", "update") if reads else ("RW" if _compares(request[3:]) else "OW", "update")
+    options = request[3:]
+    if any(word.upper() == b"GET" for word in options):
+        return ("RW", "access", "update")
+    if _compares(options):
+        return ("RW", "update")
+    return ("OW", "update")
 
 
 def _delex_flags(request: Request) -> tuple[str, ...]:
-    return ("RW" if _compares(request[2:]) else "RM", "delete")
+    options = request[2:]
+    return ("RW", "delete") if _compares(options) else ("RM", "delete")
 
 
 def _compares(words: Sequence[bytes]) -> bool:
@@ -366,9 +400,13 @@ def _compares(words: Sequence[bytes]) -> bool:
 
 
 def _bitfield_flags(request: Request) -> tuple[str, ...]:
+    word_counts = {b"GET": 3, b"OVERFLOW": 2}  # the operations that do not write
     at = 2
-    while at < len(request) and (width := {b"GET": 3, b"OVERFLOW": 2}.get(request[at].upper())):
-        at += width
+    while at < len(request):
+        operation = request[at].upper()
+        if operation not in word_counts:
+            break
+        at += word_counts[operation]
     writes = at != len(request)  # anything that is not plainly a read counts as a write
     return ("RW", "access", "update") if writes else ("RO", "access")
 
@@ -410,10 +448,10 @@ INTERNAL = {"debug", "pfdebug", "pfselftest"}
 
 def _by_name(table: dict[str, str]) -> dict[str, str]:
     """Return `table` inverted, so that it maps each command to its fact."""
-    turned = _TURNED.get(id(table))
-    if turned is None:
-        turned = _TURNED[id(table)] = {name: said for said, names in table.items() for name in names.split()}
-    return turned
+    if id(table) not in _INVERTED:
+        _INVERTED[id(table)] = {name: fact for fact, names in table.items() for name in names.split()}
+    return _INVERTED[id(table)]
 
 
-_TURNED: dict[int, dict[str, str]] = {}
+_INVERTED: dict[int, dict[str, str]] = {}
+"""The results of `_by_name`.  A dict cannot be a key, so each table is known by its `id`."""

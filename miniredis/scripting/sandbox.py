@@ -12,6 +12,7 @@ tables are read without their metatables, because no code of the script may run 
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Callable
 from functools import cache
@@ -22,7 +23,7 @@ import lupa.lua51 as lua
 
 from mini_former import keep_former_names
 from miniredis.errors import RedisError
-from miniredis.numbers import format_float
+from miniredis.numbers import INT64_MIN, format_float
 from miniredis.scripting.tail_calls import without_tail_calls
 from miniredis.wire.replies import (
     NULL_ARRAY,
@@ -63,31 +64,40 @@ class Sandbox:
             register_builtins=False,
             attribute_filter=_deny,
         )
+
+        # These Lua functions do what Python cannot do from outside, or only slowly.
+        self.table_from: Callable[[Any], Any] = self.runtime.table_from
+        loadstring = self.runtime.eval(b"loadstring")
+        self._unpack: Callable[[Any, int, int], Any] = self.runtime.eval(b"unpack")
+        minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
+        self.holds_minus_zero: Callable[[Any], bool] = self.runtime.eval(minus_zero)
+        self.used_kib: Callable[[], float] = self.runtime.eval(b"function() return collectgarbage('count') end")
+
+        # sandbox.lua gets the Python functions, and returns its four entry points.
         python = {
             "without_tail_calls": without_tail_calls,
             "float_bytes": _float_bytes,
             "float_number": _float_number,
             **functions,
         }
-        load = self.runtime.eval(b"loadstring")
-        self.table_from: Callable[[Any], Any] = self.runtime.table_from
+        python_table = self.table_from({name.encode(): value for name, value in python.items()})
+        start_sandbox = loadstring(_program(b"sandbox"))
         self.compile: Callable[[bytes], Any]
         self.run: Callable[[Any, Any, Any], Any]
         self.load_library: Callable[[bytes, Callable[..., bytes | None]], bytes | None]
         self.call: Callable[[Any, Any, Any], Any]
-        self._unpack: Callable[[Any, int, int], Any] = self.runtime.eval(b"unpack")
-        minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
-        self.holds_minus_zero: Callable[[Any], bool] = self.runtime.eval(minus_zero)
-        self.used_kib: Callable[[], float] = self.runtime.eval(b"function() return collectgarbage('count') end")
-        table = self.table_from({name.encode(): value for name, value in python.items()})
-        self.compile, self.run, self.load_library, self.call = load(_program(b"sandbox"))(table, _program)
+        self.compile, self.run, self.load_library, self.call = start_sandbox(python_table, _program)
 
     def elements(self, table: Any, count: int) -> list[Any]:
         """Return the first `count` elements of a Lua table.  To read them one by one would take several times as long."""
         found: list[Any] = []
         for first in range(1, count + 1, UNPACKED_MAX):
-            values = self._unpack(table, first, min(first + UNPACKED_MAX - 1, count))
-            found += values if type(values) is tuple else [values]
+            last = min(first + UNPACKED_MAX - 1, count)
+            values = self._unpack(table, first, last)
+            if type(values) is tuple:
+                found += values
+            else:  # a single result does not come in a tuple
+                found.append(values)
         return found
 
     # -- a reply as a script sees it ------------------------------------------------------------------------------
@@ -180,10 +190,13 @@ class Sandbox:
             return None
         if depth > DEPTH_MAX:
             return self.error_reply(b"ERR reached lua stack limit", False)
+
         fields = _fields(value)
         if not fields.keys().isdisjoint(TYPE_FIELDS):
             number = fields.get(b"double")
-            if number == 0 and number is not False and self.holds_minus_zero(value):  # Python is given the integer 0
+            # Lua's -0 reaches Python as the integer 0, so only Lua can tell its sign.
+            is_zero = number == 0 and number is not False
+            if is_zero and self.holds_minus_zero(value):
                 fields[b"double"] = -0.0
             reply = self._of_named_field(fields, protocol, depth + 1)
             if reply is not None:
@@ -195,24 +208,35 @@ class Sandbox:
             item = fields.get(index)
             if item is None:
                 break
-            values.append(item if type(item) in (bytes, int) else self.to_reply(item, protocol, depth + 1))
+            if type(item) not in (bytes, int):
+                item = self.to_reply(item, protocol, depth + 1)
+            values.append(item)
         return values
 
     def _of_named_field(self, fields: dict[Any, Any], protocol: int, depth: int) -> Any:
         """Return the reply of a table with a field that names its type, such as `err` or `map`; None for any other table."""
-        table: Any
-        number: Any
-        if isinstance(text := fields.get(b"err"), bytes):
+        error = fields.get(b"err")
+        if isinstance(error, bytes):
             counted = fields.get(b"ignore_error_stats_update") is True
-            return self.error_reply(text.partition(b"\0")[0].rstrip(b"\r\n"), counted)
-        if isinstance(text := fields.get(b"ok"), bytes):
-            text = text.partition(b"\0")[0]
-            return Status(text.decode("utf-8", "surrogateescape").replace("\r", " ").replace("\n", " "))
-        if type(number := fields.get(b"double")) in (int, float):
+            error, _, _ = error.partition(b"\0")  # a string of C ends at its first zero byte
+            return self.error_reply(error.rstrip(b"\r\n"), counted)
+
+        status = fields.get(b"ok")
+        if isinstance(status, bytes):
+            status, _, _ = status.partition(b"\0")
+            one_line = status.replace(b"\r", b" ").replace(b"\n", b" ")
+            return Status(one_line.decode("utf-8", "surrogateescape"))
+
+        number: Any = fields.get(b"double")
+        if type(number) in (int, float):
             return float(number)
-        if isinstance(digits := fields.get(b"big_number"), bytes):
+
+        digits = fields.get(b"big_number")
+        if isinstance(digits, bytes):
             return BigNumber(digits.replace(b"\r", b" ").replace(b"\n", b" "))
-        if _is_table(table := fields.get(b"verbatim_string")):
+
+        table: Any = fields.get(b"verbatim_string")
+        if _is_table(table):
             parts = _fields(table)
             kind = parts.get(b"format")
             text = parts.get(b"string")
@@ -220,12 +244,16 @@ class Sandbox:
                 verbatim = Verbatim(text.decode("utf-8", "surrogateescape"))
                 verbatim.kind = kind.decode("latin-1")[:3]
                 return verbatim
-        if _is_table(table := fields.get(b"map")):
+
+        table = fields.get(b"map")
+        if _is_table(table):
             items = table.items()
             return MapReply(
                 (self.to_reply(key, protocol, depth), self.to_reply(item, protocol, depth)) for key, item in items
             )
-        if _is_table(table := fields.get(b"set")):
+
+        table = fields.get(b"set")
+        if _is_table(table):
             return SetReply(self.to_reply(member, protocol, depth) for member in table)
         return None
 
@@ -236,13 +264,15 @@ def _fields(table: Any) -> dict[Any, Any]:
 
 
 def _is_table(value: Any) -> bool:
-    return value is not None and not isinstance(value, (bytes, bool, int, float)) and lua.lua_type(value) == "table"
+    if value is None or isinstance(value, (bytes, bool, int, float)):
+        return False
+    return bool(lua.lua_type(value) == "table")
 
 
 def _truncated(number: float) -> int:
     """Convert a double to a 64-bit integer, as a cast in C does."""
-    if number != number or abs(number) >= 2**63:
-        return -(2**63)
+    if math.isnan(number) or abs(number) >= 2**63:
+        return INT64_MIN
     return int(number)
 
 
@@ -271,6 +301,7 @@ def _float_bytes(letter: bytes, number: bytes) -> bytes:
 
 
 def _float_number(letter: bytes, data: bytes) -> float:
+    """Decode an IEEE 754 float (f) or double (d)."""
     value: float = struct.unpack(f">{letter.decode()}", data)[0]
     return value
 

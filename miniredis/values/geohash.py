@@ -31,6 +31,7 @@ MERCATOR_MAX_M = 20037726.37
 RADIANS = pi / 180.0
 
 ALPHABET = "0123456789bcdefghjkmnpqrstuvwxyz"
+LETTER_BITS = 5
 
 
 class Area(NamedTuple):
@@ -68,8 +69,10 @@ class Cell(NamedTuple):
 
         Exactly 180° lies one cell beyond the last one.  So a coordinate that does not move is not wrapped.
         """
-        mask = (1 << self.step) - 1
-        return Cell(self.x + east & mask if east else self.x, self.y + north & mask if north else self.y, self.step)
+        side = 1 << self.step
+        x = (self.x + east) % side if east else self.x
+        y = (self.y + north) % side if north else self.y
+        return Cell(x, y, self.step)
 
     @property
     def area(self) -> Area:
@@ -90,19 +93,21 @@ _SPREAD = ((16, 0x0000FFFF0000FFFF), (8, 0x00FF00FF00FF00FF), (4, 0x0F0F0F0F0F0F
 def _spread(number: int) -> int:
     """Return the low 32 bits of `number`, with a zero bit before each."""
     for shift, mask in _SPREAD:
-        number = (number | number << shift) & mask
+        number = (number | (number << shift)) & mask
     return number
 
 
 def interleaved(x: int, y: int) -> int:
-    return _spread(x) << 1 | _spread(y)
+    """Return a number whose bits are those of `x` and `y` in turn.  This is also called Z-order, or a Morton code."""
+    return (_spread(x) << 1) | _spread(y)
 
 
 def cell_at(longitude: float, latitude: float, step: int = STEPS, world: Area = WORLD) -> Cell:
     """Return the cell that a location lies in."""
     x = (longitude - world.west) / (world.east - world.west)
     y = (latitude - world.south) / (world.north - world.south)
-    return Cell(int(x * (1 << step)), int(y * (1 << step)), step)
+    side = 1 << step
+    return Cell(int(x * side), int(y * side), step)
 
 
 def encode(longitude: float, latitude: float) -> int:
@@ -114,7 +119,9 @@ def decode(score: float) -> tuple[float, float]:
     """Return (longitude, latitude) of the centre of the cell with this `score`.  An infinite score counts as 0."""
     bits = int(score) & 0xFFFF_FFFF_FFFF_FFFF if isfinite(score) else 0
     digits = f"{bits:064b}"  # the bits of x and y alternate
-    return _centre(int(digits[::2], 2), LONGITUDE_MAX), _centre(int(digits[1::2], 2), LATITUDE_MAX)
+    x = int(digits[::2], 2)
+    y = int(digits[1::2], 2)
+    return _centre(x, LONGITUDE_MAX), _centre(y, LATITUDE_MAX)
 
 
 def _centre(index: int, limit: float) -> float:
@@ -134,7 +141,12 @@ def text(score: float) -> bytes:
     52 bits fill only ten letters, so the last one is always 0.
     """
     bits = cell_at(*decode(score), world=WHOLE_WORLD).bits
-    return "".join(ALPHABET[bits >> (52 - 5 * end) & 31] for end in range(1, 11)).encode() + b"0"
+    letters = ""
+    bits_left = 2 * STEPS
+    while bits_left >= LETTER_BITS:
+        bits_left -= LETTER_BITS
+        letters += ALPHABET[(bits >> bits_left) & 0b11111]
+    return letters.encode() + b"0"
 
 
 # -- distances --------------------------------------------------------------------------------------------------------
@@ -142,14 +154,15 @@ def text(score: float) -> bytes:
 
 def distance_m(longitude1: float, latitude1: float, longitude2: float, latitude2: float) -> float:
     """Return the distance in metres between two locations on a sphere, by the haversine formula."""
-    v = sin((longitude2 * RADIANS - longitude1 * RADIANS) / 2)
-    if v == 0.0:
+    longitude_sine = sin((longitude2 * RADIANS - longitude1 * RADIANS) / 2)
+    if longitude_sine == 0.0:  # both lie on one meridian
         return latitude_distance_m(latitude1, latitude2)
     latitude1 = latitude1 * RADIANS
     latitude2 = latitude2 * RADIANS
-    u = sin((latitude2 - latitude1) / 2)
-    a = u * u + cos(latitude1) * cos(latitude2) * v * v
-    return 2.0 * EARTH_RADIUS_M * asin(sqrt(a))
+    latitude_sine = sin((latitude2 - latitude1) / 2)
+    north_south = latitude_sine * latitude_sine
+    east_west = cos(latitude1) * cos(latitude2) * longitude_sine * longitude_sine
+    return 2.0 * EARTH_RADIUS_M * asin(sqrt(north_south + east_west))
 
 
 def latitude_distance_m(latitude1: float, latitude2: float) -> float:
@@ -220,8 +233,11 @@ Shape = Circle | Box
 def bounds(shape: Shape) -> Area:
     """Return the rectangle around `shape`.  An infinite shape has NaN as west and east, so comparisons with them fail."""
     height = shape.half_height_m / EARTH_RADIUS_M / RADIANS
-    nearer_pole = (shape.latitude + (-height if shape.latitude < 0 else height)) * RADIANS
-    width = shape.half_width_m / EARTH_RADIUS_M / (cos(nearer_pole) if isfinite(nearer_pole) else nan) / RADIANS
+
+    # A degree of longitude is shorter towards the poles, so the edge that is nearer to a pole needs more degrees.
+    edge_latitude = shape.latitude - height if shape.latitude < 0 else shape.latitude + height
+    shortening = cos(edge_latitude * RADIANS) if isfinite(edge_latitude) else nan
+    width = shape.half_width_m / EARTH_RADIUS_M / shortening / RADIANS
     return Area(shape.longitude - width, shape.latitude - height, shape.longitude + width, shape.latitude + height)
 
 
@@ -236,9 +252,11 @@ def step_for(reach_m: float, latitude: float) -> int:
     while reach_m < MERCATOR_MAX_M:
         reach_m *= 2
         step += 1
-    step -= 2
-    if abs(latitude) > 66:
-        step -= 2 if abs(latitude) > 80 else 1
+    step -= 2  # larger cells leave a margin; `cells_around` checks whether it is enough
+    if abs(latitude) > 80:
+        step -= 2
+    elif abs(latitude) > 66:
+        step -= 1
     return min(max(step, 1), STEPS)
 
 
@@ -248,21 +266,22 @@ NEIGHBOURS = ((0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1)
 
 def cells_around(shape: Shape) -> Iterator[Cell]:
     """Yield the cell at the centre of `shape`, and those of its eight neighbours that `shape` touches."""
-    wanted = bounds(shape)
+    searched = bounds(shape)
     step = step_for(shape.reach_m, shape.latitude)
     centre = cell_at(shape.longitude, shape.latitude, step)
-    if step > 1 and not _covers(centre, wanted):
+    if step > 1 and not _covers(centre, searched):
         step -= 1
         centre = cell_at(shape.longitude, shape.latitude, step)
+
     area = centre.area
     last: Cell | None = None
     for east, north in NEIGHBOURS:
         # Skip a neighbour if the shape ends inside the centre cell on that side.
         if step >= 2 and (
-            (north < 0 and area.south < wanted.south)
-            or (north > 0 and area.north > wanted.north)
-            or (east < 0 and area.west < wanted.west)
-            or (east > 0 and area.east > wanted.east)
+            (north < 0 and area.south < searched.south)
+            or (north > 0 and area.north > searched.north)
+            or (east < 0 and area.west < searched.west)
+            or (east > 0 and area.east > searched.east)
         ):
             continue
         cell = centre.moved(east, north)
@@ -273,11 +292,11 @@ def cells_around(shape: Shape) -> Iterator[Cell]:
             last = cell
 
 
-def _covers(centre: Cell, wanted: Area) -> bool:
-    """Return whether the neighbours of `centre` reach as far as `wanted` in every direction."""
+def _covers(centre: Cell, searched: Area) -> bool:
+    """Return whether the neighbours of `centre` reach as far as `searched` in every direction."""
     return (
-        centre.moved(0, 1).area.north >= wanted.north
-        and centre.moved(0, -1).area.south <= wanted.south
-        and centre.moved(1, 0).area.east >= wanted.east
-        and centre.moved(-1, 0).area.west <= wanted.west
+        centre.moved(0, 1).area.north >= searched.north
+        and centre.moved(0, -1).area.south <= searched.south
+        and centre.moved(1, 0).area.east >= searched.east
+        and centre.moved(-1, 0).area.west <= searched.west
     )

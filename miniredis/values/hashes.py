@@ -24,7 +24,7 @@ DEADLINE_MAX_MS = 2**46 - 1
 
 
 class Hash(IndexedDict[bytes]):
-    """field -> value, in the order the fields came.  Changed by the methods of this class only."""
+    """A dict from fields to values, in the order of insertion.  Only the methods of this class may change it."""
 
     __slots__ = ("deadlines",)
 
@@ -42,16 +42,22 @@ class Hash(IndexedDict[bytes]):
         before = len(self)
         if self.encoding != "hashtable":
             self._make_room(words, settings)
+
         if self.element_bytes is not None:
             for at in range(0, len(words), 2):
                 field = words[at]
                 value = words[at + 1]
-                self.element_bytes += len(value) - len(self[field]) if field in self else len(field) + len(value)
+                if field in self:
+                    self.element_bytes += len(value) - len(self[field])
+                else:
+                    self.element_bytes += len(field) + len(value)
                 self[field] = value
-        elif len(words) == 2:
-            self[words[0]] = words[1]
+        elif len(words) == 2:  # the fast path for one field
+            field, value = words
+            self[field] = value
         else:
             self.update(zip(words[::2], words[1::2], strict=True))
+
         if self.index is not None:
             self._index_newest(self.index, len(self) - before)
         if len(self) > settings.hash_max_listpack_entries:
@@ -62,7 +68,8 @@ class Hash(IndexedDict[bytes]):
         """Convert as if all the fields were new, so that a hash that will be large is never packed first."""
         longest = settings.hash_max_listpack_value
         if len(words) == 2:
-            if len(words[0]) > longest or len(words[1]) > longest:
+            field, value = words
+            if len(field) > longest or len(value) > longest:
                 self.encoding = "hashtable"
         elif len(words) > 2 * settings.hash_max_listpack_entries or max(map(len, words)) > longest:
             self.encoding = "hashtable"
@@ -136,4 +143,6 @@ class Hash(IndexedDict[bytes]):
         deadlines = self.deadlines
         if not deadlines or self.encoding == "hashtable":
             return self
-        return [*sorted(reversed(deadlines), key=deadlines.__getitem__), *(one for one in self if one not in deadlines)]
+        expiring = sorted(reversed(deadlines), key=deadlines.__getitem__)
+        persistent = [field for field in self if field not in deadlines]
+        return expiring + persistent

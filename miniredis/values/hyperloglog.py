@@ -18,6 +18,9 @@ The value is an ordinary string, so GET, SET and snapshots work on it; its bytes
     01nnnnnn nnnnnnnn   XZERO  n+1 registers are 0               (1..16384)
     1vvvvvnn            VAL    n+1 registers (1..4) are v+1      (1..32)
 
+So there are two kinds of run.  A variable `run` is a register's value: the length of a run of zeros in a hash.  The runs of
+the sparse encoding are neighbouring registers with the same value (run-length encoding).
+
 A sparse value is changed in place exactly as in Redis, including the joining of neighbouring runs.  So two servers that
 get the same elements in the same order hold the same bytes.  The value becomes dense when it grows past
 `hll-sparse-max-bytes`, or a register past 32.
@@ -35,17 +38,25 @@ from struct import Struct
 from miniredis.errors import RedisError
 from miniredis.values.strings import String
 
-REGISTERS = 1 << 14
-RUN_MAX = 64 - 14 + 1  # the longest run of zeros, including the 1 that ends it
+INDEX_BITS = 14  # these bits of a hash choose the register
+REGISTERS = 1 << INDEX_BITS
+REGISTER_BITS = 6
+REGISTER_MASK = (1 << REGISTER_BITS) - 1
+RUN_MAX = 64 - INDEX_BITS + 1  # the longest run of zeros, including the 1 that ends it
 ALPHA_INFINITY = 0.721347520444481703680  # 1 / (2 ln 2)
 
 MAGIC = b"HYLL"
 HEADER = 16  # bytes
+ENCODING_BYTE = 4
+COUNT_BYTES = slice(8, 16)
+STALE_BYTE = 15
 DENSE = 0
 SPARSE = 1
-DENSE_SIZE = HEADER + REGISTERS * 6 // 8
-STALE = 0x80  # in byte 15
+DENSE_SIZE = HEADER + REGISTERS * REGISTER_BITS // 8
+STALE = 0x80
 
+VAL_MARK = 0b1000_0000
+XZERO_MARK = 0b0100_0000
 ZERO_MAX = 64
 VALUE_RUN_MAX = 4
 VALUE_MAX = 32
@@ -63,14 +74,16 @@ class Corrupted(RedisError):
 
 def is_hyperloglog(value: String) -> bool:
     """Return whether the header and size are those of a HyperLogLog.  The runs are checked when they are read."""
-    if len(value) < HEADER or value[:4] != MAGIC or value[4] not in (DENSE, SPARSE):
+    if len(value) < HEADER or value[:ENCODING_BYTE] != MAGIC:
         return False
-    return value[4] == SPARSE or len(value) == DENSE_SIZE
+    if value[ENCODING_BYTE] == DENSE:
+        return len(value) == DENSE_SIZE
+    return value[ENCODING_BYTE] == SPARSE
 
 
 # -- elements ---------------------------------------------------------------------------------------------------------
 
-_MASK = (1 << 64) - 1
+_MASK = (1 << 64) - 1  # C's products overflow at 64 bits
 _FACTOR = 0xC6A4A7935BD1E995
 _WORD = Struct("<Q")
 
@@ -78,28 +91,31 @@ _WORD = Struct("<Q")
 def murmur_hash(data: bytes, seed: int = 0xADC83B19) -> int:
     """Return the MurmurHash64A of `data`.  It is fast and uniform, but an attacker can find collisions."""
     digest = seed ^ (len(data) * _FACTOR & _MASK)
-    tail = len(data) & ~7
+    tail = len(data) & ~7  # where the whole words of eight bytes end
     for (word,) in _WORD.iter_unpack(data[:tail]):
         word = word * _FACTOR & _MASK
-        word = (word ^ word >> 47) * _FACTOR & _MASK
+        word = (word ^ (word >> 47)) * _FACTOR & _MASK
         digest = (digest ^ word) * _FACTOR & _MASK
     if tail != len(data):
         digest = (digest ^ int.from_bytes(data[tail:], "little")) * _FACTOR & _MASK
-    digest = (digest ^ digest >> 47) * _FACTOR & _MASK
-    return digest ^ digest >> 47
+    digest = (digest ^ (digest >> 47)) * _FACTOR & _MASK
+    return digest ^ (digest >> 47)
 
 
 def place(element: bytes) -> tuple[int, int]:
     """Return the register of `element`, and the length of its run of zeros including the 1 that ends it."""
     digest = murmur_hash(element)
-    rest = digest >> 14 | 1 << (RUN_MAX - 1)
-    return digest & (REGISTERS - 1), (rest & -rest).bit_length()
+    register = digest & (REGISTERS - 1)
+    stop_bit = 1 << (RUN_MAX - 1)  # ends the run even if all other bits are zero
+    rest = (digest >> INDEX_BITS) | stop_bit
+    lowest_set_bit = rest & -rest
+    return register, lowest_set_bit.bit_length()
 
 
 def add(data: bytearray, element: bytes, sparse_max: int) -> bool:
     """Add `element` to `data`, and return whether a register changed.  Raises Corrupted."""
     register, run = place(element)
-    if data[4] == DENSE:
+    if data[ENCODING_BYTE] == DENSE:
         return set_dense(data, register, run)
     return set_sparse(data, register, run, sparse_max, walk_towards(data, register))
 
@@ -109,29 +125,36 @@ def add(data: bytearray, element: bytes, sparse_max: int) -> bool:
 
 def cached_count(data: String) -> int | None:
     """Return the count in the header, or None if it is stale."""
-    return None if data[15] & STALE else int.from_bytes(data[8:16], "little")
+    if data[STALE_BYTE] & STALE:
+        return None
+    return int.from_bytes(data[COUNT_BYTES], "little")
 
 
 def cache_count(data: bytearray, count: int) -> None:
-    data[8:16] = count.to_bytes(8, "little", signed=True)
+    data[COUNT_BYTES] = count.to_bytes(8, "little", signed=True)
 
 
 def mark_stale(data: bytearray) -> None:
-    data[15] |= STALE
+    data[STALE_BYTE] |= STALE
 
 
 def estimate(registers: bytes) -> int:
-    """Estimate the number of different elements from the registers."""
+    """Estimate the number of different elements from the registers.
+
+    The estimate is proportional to the harmonic mean of 2**run over all registers, so `z` adds up their 2**-run.  The
+    registers at the two limits, 0 and RUN_MAX, get Ertl's corrections instead.
+    """
     histogram = _histogram(registers)
     total = float(REGISTERS)
     z = total * _tau((total - histogram[RUN_MAX]) / total)
     for run in range(RUN_MAX - 1, 0, -1):
         z = (z + histogram[run]) * 0.5
     z += total * _sigma(histogram[0] / total)
+
     raw = ALPHA_INFINITY * total * total / z if z else math.inf
     if raw >= 2**63:  # only forged registers get here; this is what Redis's `llroundl` gives on x86
         return -(2**63)
-    return math.floor(raw) + (raw % 1 >= 0.5)
+    return math.ceil(raw) if raw % 1 >= 0.5 else math.floor(raw)  # `round` would take a half to the even number
 
 
 def _histogram(registers: bytes) -> list[int]:
@@ -147,6 +170,7 @@ def _histogram(registers: bytes) -> list[int]:
 
 
 def _tau(x: float) -> float:
+    """Return the correction for registers at RUN_MAX, by adding up a series.  `x` is the share of the other registers."""
     if x in (0.0, 1.0):
         return 0.0
     y = 1.0
@@ -161,6 +185,7 @@ def _tau(x: float) -> float:
 
 
 def _sigma(x: float) -> float:
+    """Return the correction for registers at 0, by adding up a series.  `x` is their share of all registers."""
     if x == 1.0:
         return math.inf
     y = 1.0
@@ -187,8 +212,9 @@ def union(registers: bytes, others: bytes) -> bytes:
     one = int.from_bytes(registers, "little")
     other = int.from_bytes(others, "little")
     not_less = ((one | _HIGH_BITS) - other) & _HIGH_BITS
-    select = (not_less << 1) - (not_less >> 7)
-    return (other ^ ((one ^ other) & select)).to_bytes(REGISTERS, "little")
+    select = (not_less << 1) - (not_less >> 7)  # each byte 0x80 becomes 0xFF
+    greater = other ^ ((one ^ other) & select)  # `one` where the mask is set, and otherwise `other`
+    return greater.to_bytes(REGISTERS, "little")
 
 
 # -- dense ------------------------------------------------------------------------------------------------------------
@@ -196,13 +222,16 @@ def union(registers: bytes, others: bytes) -> bytes:
 
 def set_dense(data: bytearray, register: int, run: int) -> bool:
     """Raise a register to `run`.  Return False if it is at least that high already."""
-    at = HEADER + register * 6 // 8
-    shift = register * 6 % 8
-    both = data[at : at + 2]  # only one byte for the last register
+    first_bit = register * REGISTER_BITS
+    at = HEADER + first_bit // 8
+    shift = first_bit % 8
+    both = data[at : at + 2]  # a register may span two bytes; the last register has only one
     word = int.from_bytes(both, "little")
-    if word >> shift & 63 >= run:
+    old_run = (word >> shift) & REGISTER_MASK
+    if old_run >= run:
         return False
-    word = word & ~(63 << shift) | run << shift
+    word &= ~(REGISTER_MASK << shift)
+    word |= run << shift
     data[at : at + 2] = word.to_bytes(len(both), "little")
     return True
 
@@ -253,36 +282,50 @@ def pack(registers: bytes) -> bytes:
 def read_run(data: String, at: int) -> tuple[int, int, int]:
     """Return the run at `at` as (registers, value, size in bytes).  Raises Corrupted if its second byte is missing."""
     first = data[at]
-    if first & 0x80:
-        return (first & 3) + 1, (first >> 2 & 31) + 1, 1
-    if first & 0x40:
+    if first & VAL_MARK:
+        count = (first & 0b11) + 1
+        value = ((first >> 2) & 0b11111) + 1
+        return count, value, 1
+    if first & XZERO_MARK:
         if at + 1 == len(data):
             raise Corrupted
-        return ((first & 63) << 8 | data[at + 1]) + 1, 0, 2
+        high_bits = (first - XZERO_MARK) << 8
+        count = (high_bits | data[at + 1]) + 1
+        return count, 0, 2
     return first + 1, 0, 1
 
 
 def zeros(count: int) -> bytes:
     """Encode a run of `count` registers that are 0."""
-    return bytes((count - 1,)) if count <= ZERO_MAX else bytes((0x40 | (count - 1) >> 8, (count - 1) & 0xFF))
+    n = count - 1
+    if count <= ZERO_MAX:
+        return bytes((n,))
+    return bytes((XZERO_MARK | (n >> 8), n & 0xFF))
 
 
 def values(value: int, count: int) -> bytes:
     """Encode a run of `count` registers that hold `value`."""
-    return bytes((0x80 | (value - 1) << 2 | (count - 1),))
+    value_bits = (value - 1) << 2
+    count_bits = count - 1
+    return bytes((VAL_MARK | value_bits | count_bits,))
 
 
 def registers_of(data: String) -> bytes:
     """Return all registers of a dense or sparse value, one byte each.  Raises Corrupted."""
-    if data[4] == DENSE:
+    if data[ENCODING_BYTE] == DENSE:
         return unpack(bytes(data[HEADER:]))
     runs = bytes(data[HEADER:])
-    if len(runs) > 2 * REGISTERS or _measure(runs) != (REGISTERS, len(runs)):
+    if len(runs) > 2 * REGISTERS:
         raise Corrupted
+    covered, size = _measure(runs)
+    if covered != REGISTERS or size != len(runs):
+        raise Corrupted
+
     registers: list[bytes] = []
     for index, part in enumerate(_XZERO.split(runs)):
         if index % 2:  # every second part is an XZERO run
-            registers.append(bytes(read_run(part, 0)[0]))
+            count, _, _ = read_run(part, 0)
+            registers.append(bytes(count))
         else:
             registers += map(_ONE_BYTE_REGISTERS.__getitem__, part)
     return b"".join(registers)
@@ -290,18 +333,22 @@ def registers_of(data: String) -> bytes:
 
 def make_dense(data: bytearray) -> bool:
     """Convert a sparse value to dense.  Return False if it was dense already.  Raises Corrupted."""
-    if data[4] == DENSE:
+    if data[ENCODING_BYTE] == DENSE:
         return False
     data[HEADER:] = pack(registers_of(data))
-    data[4] = DENSE
+    data[ENCODING_BYTE] = DENSE
     return True
 
 
-_ONE_BYTE_RUN = bytes(0 if byte >> 6 == 1 else read_run(bytes((byte,)), 0)[0] for byte in range(256))
-"""For each byte, the length of the run that it encodes, or 0 if the run takes two bytes."""
-_ONE_BYTE_VALUE = [read_run(bytes((byte, 0)), 0)[1] for byte in range(256)]
-_ONE_BYTE_REGISTERS = [bytes((value,)) * count for value, count in zip(_ONE_BYTE_VALUE, _ONE_BYTE_RUN, strict=True)]
-"""For each byte, the registers of that run."""
+def _decode_one_byte(byte: int) -> bytes:
+    count, value, size = read_run(bytes((byte, 0)), 0)
+    return bytes((value,)) * count if size == 1 else b""
+
+
+_ONE_BYTE_REGISTERS = [_decode_one_byte(byte) for byte in range(256)]
+"""For each byte, the registers of the run that it encodes, or none if the run takes two bytes."""
+_ONE_BYTE_RUN = bytes(map(len, _ONE_BYTE_REGISTERS))
+"""For each byte, the number of these registers."""
 _XZERO = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
 """Splits runs into stretches of one-byte runs, and the runs of two bytes between them."""
 
@@ -309,14 +356,20 @@ _XZERO = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
 def _measure(runs: bytes | bytearray) -> tuple[int, int]:
     """Return how many registers the whole runs in `runs` cover, and their bytes.  No loop in Python reads them."""
     parts = _XZERO.split(runs)
-    short = b"".join(parts[::2])
-    long = b"".join(parts[1::2])
-    long_count = len(long) // 2
-    covered = sum(short.translate(_ONE_BYTE_RUN))
-    # An XZERO run holds its length less one in 14 bits: six in its first byte, after the mark 0x40, and eight in its second.
-    covered += 256 * (sum(long[::2]) - 0x40 * long_count) + sum(long[1::2]) + long_count
-    is_cut_off = bool(short) and not _ONE_BYTE_RUN[short[-1]]  # the last byte begins a run of two
-    return covered, len(runs) - is_cut_off
+    one_byte_runs = b"".join(parts[::2])
+    covered = sum(one_byte_runs.translate(_ONE_BYTE_RUN))
+
+    # An XZERO run holds its length less one in 14 bits: six in its first byte, after the mark, and eight in its second.
+    xzero_runs = b"".join(parts[1::2])
+    xzero_count = len(xzero_runs) // 2
+    high_sum = sum(xzero_runs[::2]) - XZERO_MARK * xzero_count
+    low_sum = sum(xzero_runs[1::2])
+    covered += 256 * high_sum + low_sum + xzero_count
+
+    size = len(runs)
+    if one_byte_runs and not _ONE_BYTE_RUN[one_byte_runs[-1]]:  # the last byte is only half of an XZERO run
+        size -= 1
+    return covered, size
 
 
 class SparseWalk:
@@ -355,30 +408,32 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
     # Find the run that covers the register, and the run before it.
     at = walk.at
     first = walk.first
-    before = None
-    size_now = len(data)
+    previous_at = None
+    data_size = len(data)
     count = value = size = 0
-    while at < size_now:
-        if count := _ONE_BYTE_RUN[data[at]]:
+    while at < data_size:
+        count = _ONE_BYTE_RUN[data[at]]
+        if count:
             size = 1
         else:
             count, _, size = read_run(data, at)
         if register < first + count:
-            value = read_run(data, at)[1]
+            _, value, _ = read_run(data, at)
             break
-        before = at
-        first_before = first
+        previous_at = at
+        previous_first = first
         at += size
         first += count
     else:
         raise Corrupted
-    if before is None and at != HEADER:  # the previous run was joined to this one, so search again from the start
+
+    if previous_at is None and at != HEADER:  # the previous run was joined to this one, so search again from the start
         walk.at = HEADER
         walk.first = 0
         return set_sparse(data, register, run, sparse_max, walk)
-    if before is not None:
-        walk.at = before
-        walk.first = first_before
+    if previous_at is not None:
+        walk.at = previous_at
+        walk.first = previous_first
 
     if value >= run:
         return False
@@ -386,18 +441,27 @@ def set_sparse(data: bytearray, register: int, run: int, sparse_max: int, walk: 
     # Split the run into up to three: the registers on the left, the changed one, and those on the right.
     left = register - first
     right = first + count - 1 - register
-    fill = zeros if not value else lambda length: values(value, length)
-    replacement = b"".join((fill(left) if left else b"", values(run, 1), fill(right) if right else b""))
+    replacement = values(run, 1)
+    if left:
+        replacement = _encode_run(value, left) + replacement
+    if right:
+        replacement += _encode_run(value, right)
+
     grown = len(replacement) - size
-    if grown > 0 and size_now + grown > sparse_max:
+    if grown > 0 and data_size + grown > sparse_max:
         return _set_by_promotion(data, register, run)
     data[at : at + size] = replacement
-    _join_values(data, HEADER if before is None else before)
+    _join_values(data, HEADER if previous_at is None else previous_at)
     mark_stale(data)
     return True
 
 
+def _encode_run(value: int, count: int) -> bytes:
+    return values(value, count) if value else zeros(count)
+
+
 def _set_by_promotion(data: bytearray, register: int, run: int) -> bool:
+    """Raise a register for which the sparse encoding has no room."""
     make_dense(data)
     return set_dense(data, register, run)
 
@@ -418,14 +482,15 @@ def _join_values(data: bytearray, at: int) -> None:
 
 def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
     """Raise every register of `data` to at least the one in `registers`.  Raises Corrupted."""
-    if data[4] == DENSE:
-        data[HEADER:] = pack(union(unpack(bytes(data[HEADER:])), registers))
+    if data[ENCODING_BYTE] == DENSE:
+        current = unpack(bytes(data[HEADER:]))
+        data[HEADER:] = pack(union(current, registers))
         return
     walk = SparseWalk()
     for register, run in enumerate(registers):
         if not run:
             continue
-        if data[4] == DENSE:
+        if data[ENCODING_BYTE] == DENSE:  # an earlier register may have converted the value
             set_dense(data, register, run)
         else:
             set_sparse(data, register, run, sparse_max, walk)
@@ -437,6 +502,11 @@ def described(data: String) -> str:
     at = HEADER
     while at < len(data):
         count, value, size = read_run(data, at)
-        words.append(f"v:{value},{count}" if value else f"{'zZ'[size - 1]}:{count}")
+        if value:
+            words.append(f"v:{value},{count}")
+        elif size == 1:
+            words.append(f"z:{count}")
+        else:
+            words.append(f"Z:{count}")
         at += size
     return " ".join(words)

@@ -1,5 +1,8 @@
 """The longest common subsequence of two strings, by dynamic programming.  Source: Redis 7.2 `t_string.c`, lcsCommand."""
 
+Run = tuple[int, int, int, int]
+"""Consecutive bytes that both strings have: (left_start, left_end, right_start, right_end).  The ends are included."""
+
 
 def lcs_lengths(left: bytes, right: bytes) -> list[list[int]]:
     """Return a table in which [i][j] is the length of the longest common subsequence of left[:i] and right[:j]."""
@@ -8,33 +11,32 @@ def lcs_lengths(left: bytes, right: bytes) -> list[list[int]]:
         above = table[-1]
         row = [0]
         for column, other in enumerate(right):
-            row.append(above[column] + 1 if byte == other else max(above[column + 1], row[column]))
+            if byte == other:  # this byte extends the subsequence of the two shorter prefixes
+                row.append(above[column] + 1)
+            else:  # drop the last byte of one prefix, whichever leaves more
+                row.append(max(above[column + 1], row[column]))
         table.append(row)
     return table
 
 
-def lcs_walk(left: bytes, right: bytes, table: list[list[int]]) -> tuple[bytes, list[tuple[int, int, int, int]]]:
-    """Return the subsequence, and its runs as (start, end, start, end) in both strings, the last run first."""
+def lcs_walk(left: bytes, right: bytes, table: list[list[int]]) -> tuple[bytes, list[Run]]:
+    """Walk backwards through the table of `lcs_lengths`.  Return the subsequence, and its runs with the last one first."""
     text = bytearray()
-    runs: list[tuple[int, int, int, int]] = []
-    at = len(left)
-    to = len(right)
-    run: tuple[int, int, int, int] | None = None
-    while at and to:
-        if left[at - 1] == right[to - 1]:
-            text.append(left[at - 1])
-            at = at - 1
-            to = to - 1
-            if run is not None and run[0] == at + 1 and run[2] == to + 1:
-                run = (at, run[1], to, run[3])
-            else:
-                if run is not None:
-                    runs.append(run)
-                run = (at, at, to, to)
-        elif table[at - 1][to] > table[at][to - 1]:
-            at -= 1
+    runs: list[Run] = []
+    i = len(left)
+    j = len(right)
+    while i and j:
+        if left[i - 1] == right[j - 1]:
+            # A run ends here.  Follow it to its start.
+            left_end = i - 1
+            right_end = j - 1
+            while i and j and left[i - 1] == right[j - 1]:
+                i -= 1
+                j -= 1
+                text.append(left[i])
+            runs.append((i, left_end, j, right_end))
+        elif table[i - 1][j] > table[i][j - 1]:  # go towards the longer subsequence
+            i -= 1
         else:
-            to -= 1
-    if run is not None:
-        runs.append(run)
+            j -= 1
     return bytes(reversed(text)), runs

@@ -39,7 +39,8 @@ class List(deque[bytes]):
         size = listpack.EMPTY_SIZE
         for number, element in enumerate(elements):
             expected = size + len(element) + quicklist.ESTIMATED_OVERHEAD
-            if number and (expected > bytes_max or (count_max is not None and number >= count_max)):
+            is_full = count_max is not None and number >= count_max
+            if number > 0 and (is_full or expected > bytes_max):  # a node always takes its first element
                 made.encoding = "quicklist"
                 return made
             size += listpack.entry_size(element)
@@ -49,7 +50,8 @@ class List(deque[bytes]):
     def make_room(self, added: Iterable[bytes], settings: RedisSettings) -> None:
         """Update the sizes, and convert where Redis would.  Call this before the elements are added."""
         if self.element_bytes is not None:
-            self.element_bytes += sum(map(len, added := tuple(added)))
+            added = tuple(added)  # an iterator could be read only once
+            self.element_bytes += sum(map(len, added))
         if self.encoding != "listpack":
             if self.packed_size is not None:
                 self.packed_size += sum(map(listpack.entry_size, added))
@@ -60,7 +62,8 @@ class List(deque[bytes]):
 
         # Redis counts the bytes of the new elements without their headers.
         too_large = size + sum(map(len, added)) > bytes_max
-        if too_large or (count_max is not None and len(self) + len(added) > count_max):
+        too_many = count_max is not None and len(self) + len(added) > count_max
+        if too_large or too_many:
             self.encoding = "quicklist"
             self.packed_size = None
         else:
@@ -69,17 +72,21 @@ class List(deque[bytes]):
     def give_back(self, removed: Iterable[bytes], settings: RedisSettings) -> None:
         """Update the sizes, and convert back where Redis would.  Call this after the elements were removed."""
         if self.element_bytes is not None:
-            self.element_bytes -= sum(map(len, removed := tuple(removed)))
+            removed = tuple(removed)  # an iterator could be read only once
+            self.element_bytes -= sum(map(len, removed))
         if self.packed_size is not None:
             self.packed_size -= sum(map(listpack.entry_size, removed))
         if self.encoding == "listpack":
             return
+
+        # Convert back at half of the limit, which is either a size or a count.
         bytes_max, count_max = quicklist.limits(settings.list_max_listpack_size)
         if count_max is None:
             bytes_max //= 2
         elif len(self) > count_max // 2:
             return
-        if len(self) * ENTRY_MIN <= bytes_max and self._size() <= bytes_max:
+        may_fit = len(self) * ENTRY_MIN <= bytes_max  # a long list need not be measured
+        if may_fit and self._size() <= bytes_max:
             self.encoding = "listpack"
 
     def forget_size(self) -> None:

@@ -19,7 +19,7 @@ Source: Pugh 1990, "Skip Lists"; Redis 7.2 `t_zset.c`.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from math import inf, nextafter
 from typing import NamedTuple
 
@@ -59,23 +59,29 @@ class LexRange(NamedTuple):
 
     @property
     def empty(self) -> bool:
-        low = self.low
-        high = self.high
-        if low[:2] == high[:2]:
-            return low.open or high.open
-        return low[:2] > high[:2]
+        low = (self.low.place, self.low.member)
+        high = (self.high.place, self.high.member)
+        if low == high:
+            return self.low.open or self.high.open
+        return low > high
 
     def after_low(self, member: bytes) -> bool:
-        side, bound, opened = self.low
-        return side < 0 or (side == 0 and (member > bound if opened else member >= bound))
+        """Return whether the lower bound admits `member`."""
+        place, bound, is_open = self.low
+        if place != 0:
+            return place < 0
+        return member > bound if is_open else member >= bound
 
     def before_high(self, member: bytes) -> bool:
-        side, bound, opened = self.high
-        return side > 0 or (side == 0 and (member < bound if opened else member <= bound))
+        """Return whether the upper bound admits `member`."""
+        place, bound, is_open = self.high
+        if place != 0:
+            return place > 0
+        return member < bound if is_open else member <= bound
 
 
 class SortedSet:
-    """`scores`: member -> score.  `order`: (score, member), ascending."""
+    """A sorted set.  `scores` maps each member to its score, and `order` has the pairs in ascending order."""
 
     __slots__ = ("element_bytes", "encoding", "index", "order", "scores")
 
@@ -93,7 +99,7 @@ class SortedSet:
     def add(self, member: bytes, score: float) -> None:
         """Add `member`, which must be new."""
         if not score and self.encoding == "listpack":
-            score = 0.0
+            score = 0.0  # a listpack has no minus zero
         self.scores[member] = score
         order = self.order
         if isinstance(order, list):
@@ -110,7 +116,7 @@ class SortedSet:
     def move(self, member: bytes, old: float, score: float) -> None:
         """Change the score of `member` from `old` to `score`."""
         if not score and self.encoding == "listpack":
-            score = 0.0
+            score = 0.0  # a listpack has no minus zero
         self.scores[member] = score
         order = self.order
         if isinstance(order, list):
@@ -174,6 +180,7 @@ class SortedSet:
         return None if score is None else self._position((score, member))
 
     def _position(self, pair: Pair) -> int:
+        """Return how many pairs come before `pair`.  With the member b"", that is where its score begins."""
         order = self.order
         return bisect_left(order, pair) if isinstance(order, list) else int(order.bisect_left(pair))
 
@@ -200,39 +207,65 @@ class SortedSet:
         order = self.order
         if wanted.empty or not order:
             return 0, 0
-        if order[0][0] == order[-1][0]:
-            start, stop = self._equal_scores_slice(order[0][0], wanted)
+        lowest_score, first_member = order[0]
+        highest_score, last_member = order[-1]
+        if lowest_score == highest_score:
+            start, stop = self._equal_scores_slice(lowest_score, wanted)
             return (start, stop - offset) if backward else (start + offset, stop)
-        if not wanted.after_low(order[-1][1]) or not wanted.before_high(order[0][1]):
+
+        if not wanted.after_low(last_member) or not wanted.before_high(first_member):
             return 0, 0
         if backward:
-            stop = len(order)
-            while stop and not wanted.before_high(order[stop - 1][1]):
-                stop -= 1
-            if not stop or not wanted.after_low(order[stop - 1][1]):
-                return 0, 0
-            start = stop = max(stop - offset, 0)
-            while start and wanted.after_low(order[start - 1][1]):
-                start -= 1
-            return start, stop
-        start = 0
-        while start < len(order) and not wanted.after_low(order[start][1]):
-            start += 1
-        if start == len(order) or not wanted.before_high(order[start][1]):
-            return 0, 0
-        start = stop = min(start + offset, len(order))
-        while stop < len(order) and wanted.before_high(order[stop][1]):
-            stop += 1
-        return start, stop
+            return self._scan_backward(wanted, offset)
+        return self._scan_forward(wanted, offset)
 
-    def _equal_scores_slice(self, score: float, wanted: LexRange) -> tuple[int, int]:
-        low, high = wanted
+    def _scan_forward(self, bounds: LexRange, offset: int) -> tuple[int, int]:
+        """Find the members in `bounds` by reading from the lowest score on."""
+        for position, (_, member) in enumerate(self.order):
+            if bounds.after_low(member):
+                start = min(position + offset, len(self))
+                break
+        else:
+            return 0, 0
+        if not bounds.before_high(member):
+            return 0, 0
+        count = self._count_while(bounds.before_high, range(start, len(self)))
+        return start, start + count
+
+    def _scan_backward(self, bounds: LexRange, offset: int) -> tuple[int, int]:
+        """Find the members in `bounds` by reading from the highest score on."""
+        for skipped, (_, member) in enumerate(reversed(self.order)):
+            if bounds.before_high(member):
+                stop = max(len(self) - skipped - offset, 0)
+                break
+        else:
+            return 0, 0
+        if not bounds.after_low(member):
+            return 0, 0
+        count = self._count_while(bounds.after_low, reversed(range(stop)))
+        return stop - count, stop
+
+    def _count_while(self, admits: Callable[[bytes], bool], positions: Iterable[int]) -> int:
+        """Count the members at `positions`, up to the first one that is not admitted."""
+        count = 0
+        for position in positions:
+            _, member = self.order[position]
+            if not admits(member):
+                break
+            count += 1
+        return count
+
+    def _equal_scores_slice(self, score: float, bounds: LexRange) -> tuple[int, int]:
+        """Find the members in `bounds` by bisection.  All members must have this `score`."""
+        low, high = bounds
         start = 0
         stop = len(self.scores)
         if low.place == 0:  # in byte order, the successor of a member is that member plus a zero byte
-            start = self._position((score, low.member + b"\0" if low.open else low.member))
+            first_inside = low.member + b"\0" if low.open else low.member
+            start = self._position((score, first_inside))
         if high.place == 0:
-            stop = self._position((score, high.member if high.open else high.member + b"\0"))
+            first_beyond = high.member if high.open else high.member + b"\0"
+            stop = self._position((score, first_beyond))
         return start, stop
 
     # Former names

@@ -24,6 +24,7 @@ from operator import sub
 
 from cramjam import lz4
 
+from miniredis.numbers import INT64_MAX, INT64_MIN
 from miniredis.persistence.listpack import EMPTY_SIZE, entry_size, integer_size
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId
 from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS, decode_nested, encode2
@@ -38,6 +39,12 @@ BLOCK_BYTES = 400  # of memory, for a block without its entries
 ENTRY_BYTES = 100  # of memory, for the objects around the bytes of an entry that is not packed
 PACKED_MAX = 128 * 1024  # bytes; a heavier block is never packed, which bounds both the cache and the time to unpack
 CACHED_BLOCKS = 64
+MARSHAL_VERSION = 2  # its output does not depend on reference counts, so a simulation repeats it exactly
+
+SMALL_INTEGER_MAX = 127  # a listpack stores the integers from 0 to this one in SMALL_INTEGER_BYTES
+SMALL_INTEGER_BYTES = 2
+LEADING_ELEMENTS = 3  # in a listpack, each entry begins with its flags and the two parts of its id
+HEAD_LINES = 4  # an Entry begins with `*2`, the two lines of its id, and the header of its fields
 
 
 def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
@@ -56,18 +63,28 @@ def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
 def fields_of(entry: Entry) -> list[bytes]:
     """Return the names and values of an entry, in turn."""
     lines = entry.split(b"\r\n")
-    if len(lines) == 2 * int(lines[3][1:]) + 5:  # no name or value contains a line end of its own
-        return lines[5::2]
-    return list(decode_nested(entry)[1])
+    fields_header = lines[HEAD_LINES - 1]  # such as `*2`
+    word_count = int(fields_header[1:])
+    expected_lines = HEAD_LINES + 2 * word_count + 1  # each word has a header, and the last line is empty
+    if len(lines) == expected_lines:
+        return lines[HEAD_LINES + 1 :: 2]
+
+    # A name or a value contains a line end of its own.
+    _, fields = decode_nested(entry)
+    return list(fields)
 
 
 def distance(entry_id: StreamId, first_id: StreamId) -> tuple[int, int]:
     """Return how a listpack stores an id: the differences of both parts to the block's first id, as signed 64-bit numbers."""
     ms = (entry_id >> SEQUENCE_BITS) - (first_id >> SEQUENCE_BITS)
     sequence = (entry_id & PART_MAX) - (first_id & PART_MAX)
-    if ms < 2**63 and -(2**63) <= sequence < 2**63:
+    if ms <= INT64_MAX and INT64_MIN <= sequence <= INT64_MAX:
         return ms, sequence
-    return (ms + 2**63) % 2**64 - 2**63, (sequence + 2**63) % 2**64 - 2**63
+    return _wrap_to_int64(ms), _wrap_to_int64(sequence)
+
+
+def _wrap_to_int64(number: int) -> int:
+    return (number - INT64_MIN) % 2**64 + INT64_MIN
 
 
 class Block:
@@ -84,7 +101,10 @@ class Block:
         self.names = names  # the field names of the first entry; a listpack does not repeat them
         self.added = 0
         self.length = 0
-        self.listpack_bytes = EMPTY_SIZE + 3 * integer_size(0) + integer_size(len(names)) + sum(map(entry_size, names))
+
+        # A listpack begins with the numbers of live and of deleted entries, the names with their number, and a 0.
+        names_bytes = integer_size(len(names)) + sum(map(entry_size, names))
+        self.listpack_bytes = EMPTY_SIZE + 3 * SMALL_INTEGER_BYTES + names_bytes
         self.weight = BLOCK_BYTES  # bytes of memory
         self._content: Content | bytes = ([], [])
 
@@ -101,7 +121,7 @@ class Block:
         entries.append(entry)
         self.last_id = entry_id
         self.weight += ENTRY_BYTES + len(entry)
-        if self.added < 127:
+        if self.added < SMALL_INTEGER_MAX:  # the fast path of `_count`
             self.length += 1
             self.added += 1
         else:
@@ -109,13 +129,17 @@ class Block:
 
         # The listpack would hold: flags, the id, the fields, and the number of these elements.
         ms, sequence = distance(entry_id, self.first_id)
-        size = 2 + (2 if 0 <= ms < 128 else integer_size(ms)) + integer_size(sequence)
-        if fields[::2] == self.names:
+        size = SMALL_INTEGER_BYTES
+        size += SMALL_INTEGER_BYTES if 0 <= ms <= SMALL_INTEGER_MAX else integer_size(ms)
+        size += integer_size(sequence)
+        if fields[::2] == self.names:  # only the values are stored
             stored = fields[1::2]
-            size += integer_size(len(stored) + 3)
-        else:
+            element_count = LEADING_ELEMENTS + len(stored)
+        else:  # the number of fields is stored, and then their names and values
             stored = fields
-            size += integer_size(len(fields) // 2) + integer_size(len(fields) + 4)
+            size += integer_size(len(fields) // 2)
+            element_count = LEADING_ELEMENTS + 1 + len(stored)
+        size += integer_size(element_count)
         for word in stored:
             size += entry_size(word)
         self.listpack_bytes += size
@@ -126,18 +150,20 @@ class Block:
         self.last_id = ids[-1]
         self.length = self.added = len(ids)
         self.listpack_bytes = listpack_bytes
-        self.weight += len(ids) * ENTRY_BYTES + sum(map(len, entries))
+        self.weight += _weight_of(entries)
 
     def remove(self, start: int, stop: int) -> None:
         """Remove the entries at the positions from `start` up to, and without, `stop`.  The block is left unpacked."""
         ids, entries = self._unpack()
-        self.weight -= (stop - start) * ENTRY_BYTES + sum(map(len, entries[start:stop]))
-        del ids[start:stop], entries[start:stop]
+        self.weight -= (stop - start) * ENTRY_BYTES
+        self.weight -= sum(map(len, entries[start:stop]))
+        del ids[start:stop]
+        del entries[start:stop]
         self._count(len(ids), self.added)
 
     def _count(self, length: int, added: int) -> None:
         """Set the two counts.  A listpack begins with the numbers of live and deleted entries, which grow wider at 128."""
-        if added >= 128:
+        if added > SMALL_INTEGER_MAX:
             self.listpack_bytes += integer_size(length) + integer_size(added - length)
             self.listpack_bytes -= integer_size(self.length) + integer_size(self.added - self.length)
         self.length = length
@@ -148,8 +174,8 @@ class Block:
         if not isinstance(self._content, bytes) and self.weight <= PACKED_MAX:
             ids, entries = self._content
             steps = list(map(sub, ids, [0, *ids]))  # the differences between ids compress far better than the ids
-            # The output of version 2 does not depend on reference counts, so a simulation repeats it exactly.
-            self._content = bytes(lz4.compress_block(marshal.dumps((steps, entries), 2)))
+            serialized = marshal.dumps((steps, entries), MARSHAL_VERSION)
+            self._content = bytes(lz4.compress_block(serialized))
             self.weight = BLOCK_BYTES + len(self._content) + sum(map(len, self.names))
 
     def _unpack(self) -> Content:
@@ -157,8 +183,13 @@ class Block:
         if isinstance(self._content, bytes):
             ids, entries = _unpacked(self._content)
             self._content = ids.copy(), entries.copy()
-            self.weight = BLOCK_BYTES + len(ids) * ENTRY_BYTES + sum(map(len, entries))
+            self.weight = BLOCK_BYTES + _weight_of(entries)
         return self._content
+
+
+def _weight_of(entries: list[Entry]) -> int:
+    """Return the bytes of memory that these entries take while they are not packed."""
+    return len(entries) * ENTRY_BYTES + sum(map(len, entries))
 
 
 @lru_cache(maxsize=CACHED_BLOCKS)

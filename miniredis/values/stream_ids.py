@@ -16,6 +16,7 @@ SEQUENCE_BITS = 64
 PART_MAX = 2**64 - 1
 ID_MAX = 2**128 - 1
 TEXT_MAX = 127  # bytes; Redis refuses a longer id, even if most of it is leading zeros
+SHORT_TEXT_MAX = 21  # bytes; each part of such an id has at most 19 digits, which always fit into 64 bits
 
 _LENIENT = re.compile(rb"\s*\+?(\d+)(?:-\s*\+?(\d+))?")
 """Redis reads the parts with C's strtoull, which allows spaces and a plus sign before the digits."""
@@ -40,9 +41,10 @@ def format_id(entry_id: StreamId) -> bytes:
 
 def parse_id(text: bytes, default_sequence: int = 0) -> StreamId:
     """Return the id that `text` spells as `ms-sequence` or as `ms` alone.  Raises InvalidId."""
-    before, _, after = text.partition(b"-")
-    if len(text) <= 21 and before.isdigit() and after.isdigit():  # the usual form; 19 digits always fit into 64 bits
-        return int(before) << SEQUENCE_BITS | int(after)
+    ms_text, _, sequence_text = text.partition(b"-")
+    if len(text) <= SHORT_TEXT_MAX and ms_text.isdigit() and sequence_text.isdigit():  # the fast path
+        return int(ms_text) << SEQUENCE_BITS | int(sequence_text)
+
     match = _LENIENT.fullmatch(text)
     if match is None or len(text) > TEXT_MAX:
         raise InvalidId
@@ -55,14 +57,19 @@ def parse_id(text: bytes, default_sequence: int = 0) -> StreamId:
 
 def parse_bound(text: bytes, default_sequence: int = 0) -> StreamId:
     """Return the id that `text` spells, where `-` is the smallest id and `+` the largest.  Raises InvalidId."""
-    return 0 if text == b"-" else ID_MAX if text == b"+" else parse_id(text, default_sequence)
+    if text == b"-":
+        return 0
+    if text == b"+":
+        return ID_MAX
+    return parse_id(text, default_sequence)
 
 
 def parse_start(text: bytes) -> StreamId:
     """Return the first id of a range that begins at `text`.  A leading `(` excludes that id.  Raises RedisError."""
     if not text.startswith(b"("):
         return parse_bound(text)
-    if (excluded := parse_id(text[1:])) == ID_MAX:
+    excluded = parse_id(text[1:])
+    if excluded == ID_MAX:
         raise RedisError("ERR invalid start ID for the interval")
     return excluded + 1
 
@@ -71,6 +78,7 @@ def parse_end(text: bytes) -> StreamId:
     """Return the last id of a range that ends at `text`.  A leading `(` excludes that id.  Raises RedisError."""
     if not text.startswith(b"("):
         return parse_bound(text, PART_MAX)
-    if (excluded := parse_id(text[1:], PART_MAX)) == 0:
+    excluded = parse_id(text[1:], PART_MAX)
+    if excluded == 0:
         raise RedisError("ERR invalid end ID for the interval")
     return excluded - 1
