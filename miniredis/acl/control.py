@@ -74,12 +74,13 @@ class AccessControl:
             return {}
         if user.name not in self._tables:
             is_master = self.engine.replication.is_master
-            self._tables[user.name] = {
-                name: row
-                for name, row in self.engine.commands.items()
-                if any(selector.always_allows(row) for selector in user.selectors)
-                and (is_master or not (row.writes or row.runs_program or row.flags & Flag.NO_ASYNC_LOADING))
-            }
+            table = {}
+            for name, row in self.engine.commands.items():
+                if not is_master and (row.writes or row.runs_program or row.flags & Flag.NO_ASYNC_LOADING):
+                    continue
+                if any(selector.always_allows(row) for selector in user.selectors):
+                    table[name] = row
+            self._tables[user.name] = table
         return self._tables[user.name]
 
     def choose_paths(self) -> None:

@@ -71,8 +71,11 @@ class UserLines(Words):
         return (line,)
 
     def repeat(self, before: Lines, given: Lines) -> Lines:
-        if given and any(line[0] == given[0][0] for line in before):
-            raise ValueError("Duplicate user found. A user can only be defined once in config files")
+        """Add a further `user` line to the earlier ones.  Raises ValueError if one of them has the same user."""
+        if given:
+            new_name, *_ = given[0]
+            if any(name == new_name for name, *_ in before):
+                raise ValueError("Duplicate user found. A user can only be defined once in config files")
         return before + given
 
 
@@ -98,8 +101,15 @@ def check_users(settings: RedisSettings) -> None:
 
 def with_user_lines(text: str, users: Lines) -> str:
     """Return the configuration `text` without its `user` lines, and with those of `users` at the end."""
-    kept = [line for line in text.removesuffix("\n").split("\n") if line.lower().split()[:1] != ["user"]]
-    return "\n".join([*kept, *(f"user {Words().lines(words)[0]}" for words in users), ""])
+    lines = []
+    for line in text.removesuffix("\n").split("\n"):
+        words = line.lower().split()
+        if not words or words[0] != "user":
+            lines.append(line)
+    for name_and_rules in users:
+        arguments = Words().lines(name_and_rules)[0]
+        lines.append(f"user {arguments}")
+    return "".join(line + "\n" for line in lines)
 
 
 def own_lines(settings: RedisSettings, elsewhere: RedisSettings) -> Lines:
@@ -108,12 +118,13 @@ def own_lines(settings: RedisSettings, elsewhere: RedisSettings) -> Lines:
     The settings `elsewhere` hold the users of included files and of the command line, which must not be defined twice.
     Raises ValueError if one of those users was changed or deleted.
     """
-    now = users_of_settings(settings)
-    defined = users_of_settings(elsewhere)
-    names = {line[0] for line in elsewhere.user}
+    current_users = users_of_settings(settings)
+    defined_users = users_of_settings(elsewhere)
+    names = {name for name, *_ in elsewhere.user}
     for name in sorted(names):
-        user = now.get(_encoded(name))
-        if user is None or user.line() != defined[_encoded(name)].line():
+        current = current_users.get(_encoded(name))
+        defined = defined_users[_encoded(name)]
+        if current is None or current.line() != defined.line():
             raise ValueError(
                 f"the user '{name}' has changed, but an included file or the command line defines it: "
                 "move its line into the configuration file, or use an aclfile"

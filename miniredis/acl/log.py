@@ -61,10 +61,18 @@ class AccessLog:
             engine.stats.failed_logins += 1
         else:
             engine.stats.denials[reason] += 1
-        context = "lua" if session.in_script else "multi" if session.in_transaction or session.in_exec else "toplevel"
+
+        if session.in_script:
+            context = "lua"
+        elif session.in_transaction or session.in_exec:
+            context = "multi"
+        else:
+            context = "toplevel"
+
         entry = self._pop_or_create_entry(Incident(reason, context, denial.name, username))
         entry.count += 1
-        entry.updated_ms, entry.client = engine.now_ms, line_of(session.client)
+        entry.updated_ms = engine.now_ms
+        entry.client = line_of(session.client)
         self.entries.appendleft(entry)
         while len(self.entries) > engine.settings.acllog_max_len:
             self.entries.pop()

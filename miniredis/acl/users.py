@@ -55,7 +55,8 @@ class User:
 
         `all_channels` says whether a new or reset selector allows all channels, as `acl-pubsub-default` may ask.
         """
-        user = replace(self, passwords=list(self.passwords), selectors=[one.copy() for one in self.selectors])
+        selectors = [selector.copy() for selector in self.selectors]
+        user = replace(self, passwords=list(self.passwords), selectors=selectors)
         for rule in _join_selectors(words):
             try:
                 user._apply(rule, all_channels)
@@ -78,7 +79,8 @@ class User:
             self.enabled = False
             self.no_password = False
             self.passwords = []
-            self.payload_rule, self.selectors = b"sanitize-payload", [Selector(all_channels)]
+            self.payload_rule = b"sanitize-payload"
+            self.selectors = [Selector(all_channels)]
         elif rule.startswith((b">", b"#")):
             self.no_password = False
             digest = _hash_in(rule)
@@ -100,22 +102,27 @@ class User:
             self.selectors[0].apply(rule)
 
     def flags(self) -> list[bytes]:
-        return [b"on" if self.enabled else b"off", *([b"nopass"] if self.no_password else []), self.payload_rule]
+        flags = [b"on" if self.enabled else b"off"]
+        if self.no_password:
+            flags.append(b"nopass")
+        flags.append(self.payload_rule)
+        return flags
 
     def line(self, *, for_file: bool = False) -> bytes:
         """Return the line that describes this user in ACL LIST.
 
         A few of the lines that Redis shows cannot be read back.  With `for_file` these are spelled so that they can.
         """
-        words = [b"user", self.name, *self.flags(), *(b"#" + digest for digest in self.passwords)]
+        words = [b"user", self.name, *self.flags()]
+        words += [b"#" + digest for digest in self.passwords]
         for index, selector in enumerate(self.selectors):
-            described = selector.describe()
-            keys = described["keys"].split()
-            if for_file:  # no pattern may follow `~*`
-                keys[:-1] = [b"%RW~*" if rule == b"~*" else rule for rule in keys[:-1]]
-            reset = [] if selector.all_channels else [b"resetchannels"]  # whatever the reader's acl-pubsub-default is
-            rules = [*keys, *reset, *described["channels"].split(), *described["commands"].split()]
-            words += [b"(%b)" % b" ".join(map(_quoted, rules) if for_file else rules)] if index else rules
+            rules = _rules_of(selector, for_file)
+            if index == 0:  # the first selector has no parentheses
+                words += rules
+                continue
+            if for_file:
+                rules = [_quoted(rule) for rule in rules]
+            words.append(b"(%b)" % b" ".join(rules))
         return b" ".join(words)
 
     # -- checking -------------------------------------------------------------------------------------------------
@@ -137,10 +144,11 @@ class User:
 
     def may_read_any_key(self, command: Command, request: Request) -> bool:
         """Return whether one selector allows both `request` and reading every key."""
-        return any(
-            (selector.all_keys or selector.keys.get(b"*", 0) & READ) and selector.check(command, request) is None
-            for selector in self.selectors
-        )
+        for selector in self.selectors:
+            reads_all = selector.all_keys or selector.keys.get(b"*", 0) & READ
+            if reads_all and selector.check(command, request) is None:
+                return True
+        return False
 
     def allows_channel(self, channel: bytes, *, is_pattern: bool = False) -> bool:
         return any(selector.allows_channel(channel, is_pattern=is_pattern) for selector in self.selectors)
@@ -153,6 +161,19 @@ class User:
         if with_name:
             return b"User %b has no permissions to access the '%b' %b" % (self.name, denial.name, kind)
         return b"No permissions to access a " + kind
+
+
+def _rules_of(selector: Selector, for_file: bool) -> list[bytes]:
+    """Return the rules that describe `selector`: for keys, for channels, and for commands."""
+    described = selector.describe()
+    rules = described["keys"].split()
+    if for_file:  # no pattern may follow `~*`
+        rules[:-1] = [b"%RW~*" if rule == b"~*" else rule for rule in rules[:-1]]
+    if not selector.all_channels:
+        rules.append(b"resetchannels")  # whatever the reader's acl-pubsub-default is
+    rules += described["channels"].split()
+    rules += described["commands"].split()
+    return rules
 
 
 def _join_selectors(words: Iterable[bytes]) -> list[bytes]:

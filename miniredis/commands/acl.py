@@ -37,7 +37,8 @@ NO_FILE = (
 
 def without_arguments(request: Request) -> Request:
     """Return a request as the slow log may show it: without names and passwords."""
-    return [*request[:2], *[b"(redacted)"] * (len(request) - 2)]
+    redacted = [b"(redacted)" for _ in request[2:]]
+    return [*request[:2], *redacted]
 
 
 def _refuse_extra_arguments(session: Session, surplus: tuple[bytes, ...]) -> None:
@@ -137,7 +138,8 @@ def acl_cat(session: Session, category: bytes | None = None, *surplus: bytes) ->
     _refuse_extra_arguments(session, surplus)
     if category is None:
         return list(CATEGORIES)
-    if (name := category.lower().decode("latin-1")) not in CATEGORIES:
+    name = category.lower().decode("latin-1")
+    if name not in CATEGORIES:
         raise RedisError(f"ERR Unknown category '{printed(category)}'")
     return [row.name for row in commands_in(name)]
 

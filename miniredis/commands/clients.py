@@ -89,7 +89,8 @@ def client_trackinginfo(session: Session) -> dict[bytes, Any]:
         b"noloop": tracker.no_loop,
         b"broken_redirect": tracker.redirect_broken,
     }
-    return {b"flags": SetReply(filter(flags.get, flags)), b"redirect": tracker.redirect, b"prefixes": tracker.prefixes}
+    active = SetReply(name for name, is_set in flags.items() if is_set)
+    return {b"flags": active, b"redirect": tracker.redirect, b"prefixes": tracker.prefixes}
 
 
 @command("CLIENT REPLY <ON | OFF | SKIP>", ANY_TIME, since="3.2.0", group="connection")
@@ -148,13 +149,13 @@ def client_list(session: Session, *words: bytes) -> Verbatim:
     shown: Sequence[Session] = list(sessions.values())
     if len(words) == 2 and words[0].upper() == b"TYPE":
         kind = client_type(words[1])
-        shown = [one for one in shown if one.type == kind]
+        shown = [client for client in shown if client.type == kind]
     elif len(words) > 1 and words[0].upper() == b"ID":
-        wanted = [integer(word, "ERR Invalid client ID") for word in words[1:]]
-        shown = [sessions[number] for number in wanted if number in sessions]
+        ids = [integer(word, "ERR Invalid client ID") for word in words[1:]]
+        shown = [sessions[number] for number in ids if number in sessions]
     elif words:
         raise SyntaxFault
-    return Verbatim("".join(line_of(one) + "\n" for one in shown))
+    return Verbatim("".join(line_of(client) + "\n" for client in shown))
 
 
 def client_type(word: bytes) -> str:
@@ -176,15 +177,18 @@ def client_type(word: bytes) -> str:
 def client_kill(session: Session, *words: bytes) -> Any:
     """Close the connections that fit every filter given; the reply counts them.  O(N) in the clients."""
     everyone = list(session.engine.sessions.values())
-    if len(words) == 1:
+    if len(words) == 1:  # this form takes only an address
         address = words[0].decode("latin-1")
-        victims = [one for one in everyone if one.address == address][:1]
-        if not victims:
-            raise RedisError("ERR No such client")
-        kill(victims[0], session)
-        return OK
+        for client in everyone:
+            if client.address == address:
+                kill(client, session)
+                return OK
+        raise RedisError("ERR No such client")
+
     filters, skip_me = kill_filters(words, session.engine.acl.users)
-    victims = [one for one in everyone if all(fits(one) for fits in filters) and not (skip_me and one is session)]
+    victims = [client for client in everyone if all(fits(client) for fits in filters)]
+    if skip_me:
+        victims = [client for client in victims if client is not session]
     for victim in victims:
         kill(victim, session)
     return len(victims)
@@ -197,28 +201,28 @@ def kill_filters(
 
     If a filter is given twice, the last one counts.
     """
-    wanted: dict[str, Any] = {}  # by the attribute of a session
+    required: dict[str, Any] = {}  # by the attribute of a session
     skip_me = True
     least_age_s = 0
     remaining = iter(words)
     for option in remaining:
         value = next(remaining, None)
-        name = option.upper()
-        text = (value or b"").decode("latin-1")
         if value is None:
             raise SyntaxFault
+        name = option.upper()
+        text = value.decode("latin-1")
         if name == b"ID":
-            wanted["id"] = integer_between(value, 1, INT64_MAX, "ERR client-id should be greater than 0")
+            required["id"] = integer_between(value, 1, INT64_MAX, "ERR client-id should be greater than 0")
         elif name == b"TYPE":
-            wanted["type"] = client_type(value)
+            required["type"] = client_type(value)
         elif name == b"ADDR":
-            wanted["address"] = text
+            required["address"] = text
         elif name == b"LADDR":
-            wanted["local_address"] = text
+            required["local_address"] = text
         elif name == b"USER":
             if value not in users:
                 raise RedisError(f"ERR No such user '{text}'")
-            wanted["user"] = value.decode(errors="surrogateescape")
+            required["user"] = value.decode(errors="surrogateescape")
         elif name == b"MAXAGE":
             least_age_s = integer(value, "ERR maxage is not an integer or out of range")
             if least_age_s <= 0:
@@ -227,14 +231,16 @@ def kill_filters(
             skip_me = text.lower() == "yes"
         else:
             raise SyntaxFault
-    filters = [_attribute_filter(attribute, value) for attribute, value in wanted.items()]
+
+    # MAXAGE selects the clients that are at least so old.  All other filters compare an attribute.
+    filters = [_attribute_filter(attribute, value) for attribute, value in required.items()]
     if least_age_s:
         filters.append(lambda session: session.engine.now_ms - session.created_ms >= 1000 * least_age_s)
     return filters, skip_me
 
 
-def _attribute_filter(attribute: str, wanted: Any) -> Callable[[Session], bool]:
-    return lambda session: bool(getattr(session, attribute) == wanted)
+def _attribute_filter(attribute: str, required: Any) -> Callable[[Session], bool]:
+    return lambda session: bool(getattr(session, attribute) == required)
 
 
 def kill(victim: Session, by: Session) -> None:

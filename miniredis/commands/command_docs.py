@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import COMMANDS, LOADING, STALE, Command, CommandTable, command, find, named
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.introspection.facts import (
-    CATEGORIES,
     DEPRECATED,
     INTERNAL,
     categories,
@@ -59,7 +58,9 @@ def command_count(session: Session) -> int:
 @command("COMMAND INFO [command-name [command-name ...]]", ASKING, since="2.8.13", group="server")
 def command_info(session: Session, *names: bytes) -> list[Any]:
     """Describe the arity, flags and keys of the named commands, or of all.  O(N) in the commands."""
-    rows = [named(name, session.engine.commands) for name in names] if names else all_commands(session.engine.commands)
+    if not names:
+        return command_(session)
+    rows = [named(name, session.engine.commands) for name in names]
     return [None if row is None else described(row) for row in rows]
 
 
@@ -67,7 +68,7 @@ def described(row: Command) -> list[Any]:
     """Return a command as COMMAND INFO shows it."""
     return [
         row.name,
-        row.arity if row.handler is not None else -2,
+        row.arity if row.handler is not None else -2,  # a container needs at least the name of a subcommand
         SetReply(map(Status, flag_names(row))),
         *key_range(row),
         SetReply(map(Status, categories(row))),
@@ -110,26 +111,24 @@ def command_list(session: Session, *words: bytes) -> list[str]:
     if len(words) != 3 or words[0].upper() != b"FILTERBY":
         raise SyntaxFault
     kind = words[1].upper()
-    wanted = words[2]
+    filter_value = words[2]
     if kind == b"MODULE":
         return []
     if kind == b"ACLCAT":
-        category = wanted.decode("latin-1").lower()
-        return [row.name for row in everything if category in CATEGORIES and f"@{category}" in categories(row)]
+        category = filter_value.decode("latin-1").lower()
+        return [row.name for row in everything if f"@{category}" in categories(row)]
     if kind == b"PATTERN":
-        return [row.name for row in everything if matches(wanted, row.name.encode(), ignore_case=True)]
+        return [row.name for row in everything if matches(filter_value, row.name.encode(), ignore_case=True)]
     raise SyntaxFault
 
 
 @command("COMMAND DOCS [command-name [command-name ...]]", ASKING, since="7.0.0", group="server")
 def command_docs(session: Session, *names: bytes) -> dict[str, Any]:
     """Explain what commands do and how they are called.  O(N) in the commands."""
-    rows = (
-        [row for name in names if (row := named(name, session.engine.commands)) is not None]
-        if names
-        else all_commands(session.engine.commands)
-    )
-    return {row.name: documented(row) for row in rows}
+    if not names:
+        return {row.name: documented(row) for row in all_commands(session.engine.commands)}
+    rows = [named(name, session.engine.commands) for name in names]
+    return {row.name: documented(row) for row in rows if row is not None}
 
 
 def documented(row: Command) -> dict[str, Any]:
@@ -146,9 +145,11 @@ def documented(row: Command) -> dict[str, Any]:
         shown |= {"doc_flags": SetReply([Status("deprecated")]), "deprecated_since": since, "replaced_by": instead}
     elif row.name in INTERNAL:
         shown["doc_flags"] = SetReply([Status("syscmd")])
-    words = 1 + row.name.count("|")
-    if row.handler is not None and (arguments := arguments_of(row.usage, words)):
-        key_numbers = [0]
+
+    words_of_name = 1 + row.name.count("|")
+    arguments = [] if row.handler is None else arguments_of(row.usage, words_of_name)
+    if arguments:
+        key_numbers = [0]  # a counter that all the descriptions share
         shown["arguments"] = [with_flag_set(argument.description(key_numbers)) for argument in arguments]
     if row.subcommands:
         shown["subcommands"] = {child.name: documented(child) for child in subcommands(row)}

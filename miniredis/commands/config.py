@@ -58,13 +58,16 @@ def config_set(session: Session, *words: bytes) -> Status:
     if len(words) % 2:
         raise SyntaxFault
     texts = [word.decode("utf-8", "surrogateescape") for word in words]
-    if session.engine.loading and NOT_WHILE_LOADING.intersection(name.lower() for name in texts[::2]):
+    names = texts[::2]
+    values = texts[1::2]
+    if session.engine.loading and any(name.lower() in NOT_WHILE_LOADING for name in names):
         raise RedisError("LOADING Redis is loading the dataset in memory")
+
     protected = session.engine.settings.enable_protected_configs
     allowed = protected == "yes" or (protected == "local" and session.is_local)
     default_user = session.engine.acl.default
     try:
-        session.engine.settings.set(zip(texts[::2], texts[1::2], strict=True), protected=allowed)
+        session.engine.settings.set(zip(names, values, strict=True), protected=allowed)
     except UnknownOption as error:
         raise RedisError(f"ERR Unknown option or number of arguments for CONFIG SET - '{error.name}'") from None
     except SettingError as error:
@@ -73,9 +76,11 @@ def config_set(session: Session, *words: bytes) -> Status:
         raise RedisError(
             f"ERR CONFIG SET failed (possibly related to argument '{error.name}') - {error.reason}"
         ) from None
-    changed = {OPTIONS.named[name.lower()].name for name in texts[::2]}
-    if names := [name for name in session.engine.settings.without_effect if name in changed]:
-        logger.info("Without effect here: %s", ", ".join(names))
+
+    changed = {OPTIONS.named[name.lower()].name for name in names}
+    ignored = [name for name in session.engine.settings.without_effect if name in changed]
+    if ignored:
+        logger.info("Without effect here: %s", ", ".join(ignored))
     return OK
 
 

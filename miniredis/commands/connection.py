@@ -31,7 +31,7 @@ def ping(session: Session, *message: bytes) -> Any:
     if len(message) > 1:
         raise wrong_arity("ping")
     if session.careful and session.subscriptions and session.protocol == 2:
-        return [b"pong", message[0] if message else b""]
+        return [b"pong", message[0] if message else b""]  # a subscriber of RESP2 gets it in the form of a message
     return message[0] if message else PONG
 
 
@@ -69,23 +69,25 @@ def reset(session: Session) -> Status:
     return Status("RESET")
 
 
-# -- logging in -----------------------------------------------------------------------------------------------------
+# -- authentication -------------------------------------------------------------------------------------------------
 
 
 def without_password(request: Request) -> Request:
     """Return an AUTH request as logs may show it: without its arguments."""
-    return [request[0], *([b"(redacted)"] * (len(request) - 1))]
+    redacted = [b"(redacted)" for _ in request[1:]]
+    return [request[0], *redacted]
 
 
 def without_hello_password(request: Request) -> Request:
     """Return a HELLO request as logs may show it: without the name and password after AUTH."""
     shown = list(request)
-    at = 2
+    word_counts = {b"AUTH": 3, b"SETNAME": 2}
+    at = 2  # after HELLO and the version
     while at < len(shown):
         option = shown[at].upper()
         if option == b"AUTH" and at + 2 < len(shown):
             shown[at + 1 : at + 3] = [b"(redacted)", b"(redacted)"]
-        at += {b"AUTH": 3, b"SETNAME": 2}.get(option, 1)
+        at += word_counts.get(option, 1)
     return shown
 
 
@@ -103,7 +105,9 @@ def auth(session: Session, *words: bytes) -> Status:
             "ERR AUTH <password> called without any password configured for the default user. "
             "Are you sure your configuration is correct?"
         )
-    log_in(session, words[0] if len(words) == 2 else b"default", words[-1])
+    user = words[0] if len(words) == 2 else b"default"
+    password = words[-1]
+    log_in(session, user, password)
     return OK
 
 
@@ -140,11 +144,11 @@ def hello(session: Session, *words: bytes) -> dict[bytes, Any]:
     at = 1
     while at < len(words):
         option = words[at].upper()
-        behind = len(words) - at - 1
-        if option == b"AUTH" and behind >= 2:
+        words_left = len(words) - at - 1
+        if option == b"AUTH" and words_left >= 2:
             credentials = words[at + 1], words[at + 2]
             at += 3
-        elif option == b"SETNAME" and behind:
+        elif option == b"SETNAME" and words_left:
             name = checked_name(words[at + 1], "Client names")
             at += 2
         else:

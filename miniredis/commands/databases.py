@@ -50,10 +50,20 @@ def flushall(db: Database, *how: bytes) -> Status:
 
 def _flush(engine: Engine, databases: Sequence[Database], how: tuple[bytes, ...]) -> None:
     """Remove all keys of `databases`, and free them as the option ASYNC or SYNC says.  Raises SyntaxFault."""
-    if how and (len(how) > 1 or how[0].upper() not in (b"ASYNC", b"SYNC")):
-        raise SyntaxFault
-    lazily = how[0].upper() == b"ASYNC" if how else engine.settings.lazyfree_lazy_user_flush
-    engine.dirty += engine.lazy_free.flush(databases) if lazily else sum(database.clear() for database in databases)
+    match [word.upper() for word in how]:
+        case []:
+            lazily = engine.settings.lazyfree_lazy_user_flush
+        case [b"ASYNC"]:
+            lazily = True
+        case [b"SYNC"]:
+            lazily = False
+        case _:
+            raise SyntaxFault
+
+    if lazily:
+        engine.dirty += engine.lazy_free.flush(databases)
+    else:
+        engine.dirty += sum(database.clear() for database in databases)
     engine.tracking.invalidate_all()
 
 

@@ -42,12 +42,17 @@ GIGABYTE = 1 << 30
 @command("DEBUG subcommand [arg [arg ...]]", ADMIN | NOSCRIPT | LOADING | STALE, group="server")
 def debug(session: Session, subcommand: bytes, *words: bytes) -> Any:
     """Inspect or change the internals of the server.  Depends on subcommand."""
-    fewest, most, handler = SUBCOMMANDS.get(subcommand.upper(), (1, 0, debug))
-    if len(words) < fewest or (most is not None and len(words) > most):
+    name = subcommand.upper()
+    if name not in SUBCOMMANDS:
+        raise wrong_subcommand(subcommand, "DEBUG")
+    fewest, most, handler = SUBCOMMANDS[name]
+    too_many = most is not None and len(words) > most
+    if len(words) < fewest or too_many:
         raise wrong_subcommand(subcommand, "DEBUG")
     return handler(session, *words)
 
 
+# No request fits this empty range of lengths.  So DEBUG never takes the fast path, which skips `enable-debug-command`.
 COMMANDS[b"DEBUG"].fewest = 1
 COMMANDS[b"DEBUG"].most = 0
 
@@ -56,7 +61,8 @@ def subcommand(name: str, fewest: int = 0, most: int | None = 0) -> Callable[[Su
     """Enter the decorated function into SUBCOMMANDS.  The subcommand takes from `fewest` to `most` arguments."""
 
     def enter(function: Subcommand) -> Subcommand:
-        SUBCOMMANDS[name.encode()] = (fewest, most if most is None else max(fewest, most), function)
+        limit = None if most is None else max(fewest, most)
+        SUBCOMMANDS[name.encode()] = (fewest, limit, function)
         return function
 
     return enter
@@ -66,8 +72,11 @@ def subcommand(name: str, fewest: int = 0, most: int | None = 0) -> Callable[[Su
 def debug_help(session: Session) -> list[Status]:
     """Print this help."""
     lines = ["DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
-    for name, (_, _, function) in sorted(SUBCOMMANDS.items(), key=lambda item: (item[0] == b"HELP", item[0])):
-        lines += [name.decode(), f"    {(function.__doc__ or '').strip()}"]
+    others = sorted(name for name in SUBCOMMANDS if name != b"HELP")
+    for name in [*others, b"HELP"]:
+        _, _, function = SUBCOMMANDS[name]
+        summary = (function.__doc__ or "").strip()
+        lines += [name.decode(), f"    {summary}"]
     return [Status(line) for line in lines]
 
 
@@ -94,7 +103,7 @@ def pause_cron(session: Session, switch: bytes) -> Status:
 @subcommand("SET-ACTIVE-EXPIRE", 1)
 def set_active_expire(session: Session, switch: bytes) -> Status:
     """Switch the search for expired keys off (0) or on (1)."""
-    session.engine.expiry.enabled = (parse_integer(switch) or 0) != 0
+    session.engine.expiry.enabled = bool(parse_integer(switch))
     return OK
 
 
@@ -116,11 +125,12 @@ def debug_object(session: Session, key: bytes) -> Status:
     eviction = session.engine.eviction
     database = session.database
     name = encoding(value)
+    is_shared = name == "int" and 0 <= int(value) < 10_000  # as in OBJECT REFCOUNT
     fields = {
-        "Value at": hex(xxh3_64_intdigest(key) >> 17),
-        "refcount": 2**31 - 1 if name == "int" and 0 <= int(value) < 10_000 else 1,
+        "Value at": hex(xxh3_64_intdigest(key) >> 17),  # a made-up address of 47 bits
+        "refcount": 2**31 - 1 if is_shared else 1,
         "encoding": name,
-        "serializedlength": len(dump(value)) - FOOTER - 1,
+        "serializedlength": len(dump(value)) - FOOTER - 1,  # the first byte of a payload is the type
         "lru": database.touched.get(key, 0),
         "lru_seconds_idle": 0 if eviction.frequency else eviction.idle_seconds(database, key),
     }
@@ -198,9 +208,10 @@ def digest_value(session: Session, *keys: bytes) -> list[Status]:
     for key in keys:
         value = session.database.values.get(key)
         expires = session.database.expires_at(key) is not None
-        found.append(
-            Status((digest.NOTHING if value is None else digest.of_value(digest.NOTHING, value, expires)).hex())
-        )
+        result = digest.NOTHING
+        if value is not None:
+            result = digest.of_value(digest.NOTHING, value, expires)
+        found.append(Status(result.hex()))
     return found
 
 

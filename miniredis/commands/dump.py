@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, READONLY, WRITE, command
+from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.persistence.damage import Damaged
@@ -41,18 +42,16 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
     # Parse the options.  IDLETIME and FREQ exclude each other.
     replace = absolute = False
     idle_seconds = frequency = None
-    remaining = iter(options)
-    for option in remaining:
-        word = option.upper()
+    for word, text in named_options(options, flags=(b"REPLACE", b"ABSTTL"), with_value=(b"IDLETIME", b"FREQ")):
         if word == b"REPLACE":
             replace = True
         elif word == b"ABSTTL":
             absolute = True
-        elif word == b"IDLETIME" and frequency is None and (text := next(remaining, None)) is not None:
+        elif word == b"IDLETIME" and frequency is None:
             idle_seconds = integer(text)
             if idle_seconds < 0:
                 raise RedisError("ERR Invalid IDLETIME value, must be >= 0")
-        elif word == b"FREQ" and idle_seconds is None and (text := next(remaining, None)) is not None:
+        elif word == b"FREQ" and idle_seconds is None:
             frequency = integer(text)
             if not 0 <= frequency <= FREQUENCY_MAX:
                 raise RedisError("ERR Invalid FREQ value, must be >= 0 and <= 255")

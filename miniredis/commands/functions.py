@@ -108,15 +108,20 @@ def function_list(session: Session, *words: bytes) -> list[dict[str, Any]]:
         if word.upper() == b"WITHCODE" and not with_code:
             with_code = True
         elif word.upper() == b"LIBRARYNAME" and pattern is None:
-            if (pattern := next(remaining, None)) is None:
+            pattern = next(remaining, None)
+            if pattern is None:
                 raise RedisError("ERR library name argument was not given")
         else:
             raise RedisError(b"ERR Unknown argument " + word)
-    return [
-        _described(library) | ({"library_code": library.code} if with_code else {})
-        for library in session.engine.functions.libraries.values()
-        if pattern is None or matches(pattern, library.name, ignore_case=True)
-    ]
+
+    descriptions = []
+    for library in session.engine.functions.libraries.values():
+        if pattern is None or matches(pattern, library.name, ignore_case=True):
+            description = _described(library)
+            if with_code:
+                description["library_code"] = library.code
+            descriptions.append(description)
+    return descriptions
 
 
 def _described(library: Library) -> dict[str, Any]:

@@ -22,8 +22,12 @@ from miniredis.values.hashes import DEADLINE_MAX_MS, Hash
 if TYPE_CHECKING:
     from miniredis.database import Database
 
-NO_FIELD, NO_EXPIRY, NOT_MET, CHANGED, DELETED = -2, -1, 0, 1, 2
-"""What a reply says of one field."""
+# A reply has one of these numbers for each field.
+NO_FIELD = -2
+NO_EXPIRY = -1
+NOT_MET = 0
+CHANGED = 1
+DELETED = 2
 
 CONDITIONS: dict[bytes, Callable[[int | None, int], bool]] = {
     b"NX": lambda old, new: old is None,
@@ -71,7 +75,8 @@ def parse_deadline(name: str, text: bytes, unit_ms: int, since_ms: int) -> int:
     amount = integer(text)
     if amount < 0:
         raise RedisError("ERR invalid expire time, must be >= 0")
-    if (at_ms := since_ms + amount * unit_ms) > DEADLINE_MAX_MS:
+    at_ms = since_ms + amount * unit_ms
+    if at_ms > DEADLINE_MAX_MS:
         raise invalid_expire_time(name)
     return at_ms
 
@@ -107,7 +112,7 @@ def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[
     if not changed:
         return results
 
-    # Tell the others, and the log.
+    # Report the change, and log it.
     db.note_deadlines(key, stored)
     db.changed(key, "hdel" if is_over else "hexpire", len(changed))
     if is_over:
@@ -115,7 +120,7 @@ def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[
         engine.stats.expired_fields += len(changed)
         engine.propagate_instead(db.index, *((b"HDEL", key, field) for field in changed))
     else:
-        keywords = words[: -len(fields) - 1]
+        keywords = words[: -len(fields) - 1]  # the condition, if there is one, and FIELDS
         request = (b"HPEXPIREAT", key, b"%d" % at_ms, *keywords, b"%d" % len(changed), *changed)
         engine.propagate_instead(db.index, request)
     return results
@@ -178,8 +183,12 @@ def _field_deadlines(db: Database, key: bytes, words: Sequence[bytes], unit_ms: 
     def time_of(field: bytes) -> int:
         if stored is None or field not in stored:
             return NO_FIELD
-        if (at_ms := stored.deadline(field)) is None:
+        at_ms = stored.deadline(field)
+        if at_ms is None:
             return NO_EXPIRY
-        return NO_FIELD if at_ms <= db.now_ms else (at_ms - since_ms + unit_ms - 1) // unit_ms
+        if at_ms <= db.now_ms:  # the field has expired, but is not removed yet
+            return NO_FIELD
+        duration_ms = at_ms - since_ms
+        return (duration_ms + unit_ms - 1) // unit_ms
 
     return [time_of(field) for field in fields]

@@ -38,19 +38,25 @@ class Options:
 
 def _parse(db: Database, words: Sequence[bytes], *, setting: bool) -> Options:
     """Read the options of HSETEX if `setting`, and else those of HGETEX.  They may come in any order.  Raises RedisError."""
-    name, timeless, width = ("hsetex", b"KEEPTTL", 2) if setting else ("hgetex", b"PERSIST", 1)
+    name = "hsetex" if setting else "hgetex"
+    timeless = b"KEEPTTL" if setting else b"PERSIST"  # the one option for the time to live that takes no time
+    words_per_field = 2 if setting else 1
+
+    # Each kind of option may come only once.
     options = Options()
     at = 0
     while at < len(words):
         word = words[at].upper()
-        at = at + 1
+        at += 1
         if word == b"FIELDS":
             if options.items:
                 raise RedisError("ERR FIELDS keyword specified multiple times")
             if at == len(words):
                 raise RedisError(f"ERR wrong number of arguments for '{name}' command")
-            count = width * integer_between(words[at], 1, 2**31 - 1, "ERR invalid number of fields")
-            options.items, at = words[at + 1 : at + 1 + count], at + 1 + count
+            field_count = integer_between(words[at], 1, 2**31 - 1, "ERR invalid number of fields")
+            first_item = at + 1
+            at = first_item + field_count * words_per_field
+            options.items = words[first_item:at]
             if at > len(words):
                 raise RedisError("ERR wrong number of arguments")
         elif word in EXPIRY_UNITS or word == timeless:
@@ -63,7 +69,9 @@ def _parse(db: Database, words: Sequence[bytes], *, setting: bool) -> Options:
                 if at == len(words):
                     raise RedisError("ERR missing expire time")
                 unit_ms, absolute = EXPIRY_UNITS[word]
-                options.at_ms, at = parse_deadline(name, words[at], unit_ms, 0 if absolute else db.now_ms), at + 1
+                since_ms = 0 if absolute else db.now_ms
+                options.at_ms = parse_deadline(name, words[at], unit_ms, since_ms)
+                at += 1
         elif word in (b"FNX", b"FXX") and setting:
             if options.condition:
                 raise RedisError("ERR Only one of FXX or FNX arguments can be specified")
@@ -84,6 +92,7 @@ def hgetex(db: Database, key: bytes, *words: bytes) -> list[bytes | None]:
     at_ms = options.at_ms
     if stored is None:
         return [None] * len(fields)
+
     if at_ms is not None:
         stored.make_room_for_deadlines()
     values = live_values(db, key, stored, fields)
@@ -94,13 +103,16 @@ def hgetex(db: Database, key: bytes, *words: bytes) -> list[bytes | None]:
         if taken:
             _remove(db, key, stored, list(taken), len(taken))
         return [taken.pop(field, None) for field in fields]
+
     if at_ms is not None and found:
         _let_expire(db, key, stored, found, at_ms)
         db.changed(key, "hexpire", len(found))
-    elif options.expiry == b"PERSIST" and (kept := [field for field in found if stored.persist(field)]):
-        db.note_deadlines(key, stored)
-        db.changed(key, "hpersist", len(kept))
-        db.engine.propagate_instead(db.index, (b"HPERSIST", key, b"FIELDS", b"%d" % len(kept), *kept))
+    elif options.expiry == b"PERSIST":
+        kept = [field for field in found if stored.persist(field)]
+        if kept:
+            db.note_deadlines(key, stored)
+            db.changed(key, "hpersist", len(kept))
+            db.engine.propagate_instead(db.index, (b"HPERSIST", key, b"FIELDS", b"%d" % len(kept), *kept))
     return values
 
 
@@ -117,6 +129,7 @@ def hsetex(db: Database, key: bytes, *words: bytes) -> int:
     at_ms = options.at_ms
     if options.condition and not _all_fields(db, key, fields, exist=options.condition == b"FXX"):
         return 0
+
     stored = db.get_or_create(key, Hash)
     if options.expiry != b"KEEPTTL" and stored.deadlines:
         for field in fields:
@@ -125,17 +138,20 @@ def hsetex(db: Database, key: bytes, *words: bytes) -> int:
         index_if_large(stored, db.engine.bucket_seed)
     db.note_deadlines(key, stored)
     db.changed(key, "hset", len(fields))
+
     if at_ms is not None and _is_over(db, at_ms):
         stored.make_room_for_deadlines()
         _remove(db, key, stored, fields, 0)
         return 1
+
     db.engine.propagate_instead(db.index, (b"HSET", key, *options.items))
     if at_ms is not None:
         _let_expire(db, key, stored, fields, at_ms)
         db.changed(key, "hexpire", 0)
     elif stored.deadlines:  # the logged HSET would end the times to live that KEEPTTL has kept
         for field in fields:
-            if (kept_ms := stored.deadline(field)) is not None:
+            kept_ms = stored.deadline(field)
+            if kept_ms is not None:
                 db.engine.propagate_instead(db.index, (b"HPEXPIREAT", key, b"%d" % kept_ms, b"FIELDS", b"1", field))
     return 1
 
@@ -145,10 +161,15 @@ def _all_fields(db: Database, key: bytes, fields: Sequence[bytes], *, exist: boo
     stored = db.write(key, Hash)
     if stored is None:
         return not exist
-    for count, field in enumerate(fields, 1):  # noqa: B007  the count is used after the loop
-        if not (holds := (field in stored and not has_expired(db, stored, field)) == exist):
+    holds = True
+    looked_at = []
+    for field in fields:
+        looked_at.append(field)
+        is_live = field in stored and not has_expired(db, stored, field)
+        if is_live != exist:
+            holds = False
             break
-    live_values(db, key, stored, fields[:count])
+    live_values(db, key, stored, looked_at)  # reading removes those that have expired
     return holds
 
 

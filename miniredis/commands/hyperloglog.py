@@ -58,7 +58,8 @@ def pfadd(db: Database, key: bytes, *elements: bytes) -> int:
         updated = 1
     sparse_max = db.engine.settings.hll_sparse_max_bytes
     for element in elements:
-        updated += hyperloglog.add(data, element, sparse_max)
+        if hyperloglog.add(data, element, sparse_max):
+            updated += 1
     if updated:
         hyperloglog.mark_stale(data)
         db.changed(key, "pfadd", updated)
@@ -71,9 +72,11 @@ def pfcount(db: Database, *keys: bytes) -> int:
     if len(keys) > 1:
         registers = bytes(hyperloglog.REGISTERS)
         for key in keys:
-            if (value := _read(db, key)) is not None:
+            value = _read(db, key)
+            if value is not None:
                 registers = hyperloglog.union(registers, hyperloglog.registers_of(value))
         return hyperloglog.estimate(registers)
+
     (key,) = keys
     value = _read(db, key)
     if value is None:
@@ -100,9 +103,11 @@ def pfmerge(db: Database, destination: bytes, *sources: bytes) -> Status:
     registers = bytes(hyperloglog.REGISTERS)
     dense = False
     for key in (destination, *sources):
-        if (value := _read(db, key)) is not None:
-            dense = dense or value[4] == hyperloglog.DENSE
+        value = _read(db, key)
+        if value is not None:
+            dense = dense or value[hyperloglog.ENCODING_BYTE] == hyperloglog.DENSE
             registers = hyperloglog.union(registers, hyperloglog.registers_of(value))
+
     data = _write(db, destination)
     if data is None:
         data = _create(db, destination)
@@ -121,20 +126,22 @@ def pfdebug(db: Database, subcommand: bytes, key: bytes) -> list[int] | Status |
     if data is None:
         raise RedisError("ERR The specified key does not exist")
     word = subcommand.upper()
+    is_dense = data[hyperloglog.ENCODING_BYTE] == hyperloglog.DENSE
     if word == b"GETREG":
         if hyperloglog.make_dense(data):
             db.engine.dirty += 1
         return list(hyperloglog.registers_of(data))
     if word == b"DECODE":
-        if data[4] == hyperloglog.DENSE:
+        if is_dense:
             raise RedisError("ERR HLL encoding is not sparse")
         return hyperloglog.described(data).encode()
     if word == b"ENCODING":
-        return Status("dense" if data[4] == hyperloglog.DENSE else "sparse")
+        return Status("dense" if is_dense else "sparse")
     if word == b"TODENSE":
-        converted = hyperloglog.make_dense(data)
-        db.engine.dirty += converted
-        return int(converted)
+        if not hyperloglog.make_dense(data):
+            return 0
+        db.engine.dirty += 1
+        return 1
     raise RedisError(f"ERR Unknown PFDEBUG subcommand '{subcommand.decode('latin-1')}'")
 
 
@@ -149,6 +156,7 @@ def pfselftest(db: Database) -> Status:
     registers = bytes(random.randrange(64) for _ in range(hyperloglog.REGISTERS))
     if hyperloglog.unpack(hyperloglog.pack(registers)) != registers:
         raise RedisError("TESTFAILED registers do not come back as they were packed")
+
     sparse = bytearray(hyperloglog.NEW)
     dense = bytearray(hyperloglog.NEW)
     hyperloglog.make_dense(dense)

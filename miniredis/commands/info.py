@@ -28,17 +28,20 @@ if TYPE_CHECKING:
 
 Fields = Iterator[tuple[str, Any]]
 
+LRU_CLOCK_MASK = 0xFFFFFF  # the clock has 24 bits
+TTL_SAMPLES = 16
+
 
 @command("INFO [section [section ...]]", LOADING | STALE, group="server")
 def info(session: Session, *sections: bytes) -> Verbatim:
     """Report the server's figures: the default sections, the named ones, `all` or `everything`.  O(1)."""
-    wanted = {word.decode("latin-1").lower() for word in sections} or {"default"}
-    if "default" in wanted:
-        wanted |= DEFAULT
-    everything = bool(wanted & {"all", "everything"})
+    requested = {word.decode("latin-1").lower() for word in sections} or {"default"}
+    if "default" in requested:
+        requested |= DEFAULT
+    everything = bool(requested & {"all", "everything"})
     shown = []
     for name, (title, fields) in SECTIONS.items():
-        if name in wanted or (everything and name != "debug"):
+        if name in requested or (everything and name != "debug"):
             lines = "".join(f"{field}:{value}\r\n" for field, value in fields(session.engine))
             shown.append(f"# {title}\r\n{lines}")
     return Verbatim("\r\n".join(shown))
@@ -48,14 +51,19 @@ def human(size: int) -> str:
     """Format a size for people to read: 100B, 1.50K, 2.00M."""
     if size < 1024:
         return f"{size}B"
-    power = min((size.bit_length() - 1) // 10, len(HUMAN_UNITS))
+    power = min((size.bit_length() - 1) // 10, len(HUMAN_UNITS))  # each unit is ten bits more
     return f"{size / 1024**power:.2f}{HUMAN_UNITS[power - 1]}"
 
 
 HUMAN_UNITS = "KMGTP"
 
 
+def _percent(part: int, whole: int) -> str:
+    return f"{100 * part / whole:.2f}" if whole else "0.00"
+
+
 def server(engine: Engine) -> Fields:
+    """Yield the fields of INFO server: the version, the process and its addresses."""
     facts = engine.host.facts
     settings = engine.settings
     uptime = (engine.clock.now_ms() - engine.started_ms) // 1000
@@ -79,7 +87,7 @@ def server(engine: Engine) -> Fields:
     yield "uptime_in_days", uptime // 86400
     yield "hz", settings.hz
     yield "configured_hz", settings.hz
-    yield "lru_clock", engine.now_ms // 1000 & 0xFFFFFF
+    yield "lru_clock", (engine.now_ms // 1000) & LRU_CLOCK_MASK
     yield "executable", facts.executable
     yield "config_file", facts.config_file
     yield "io_threads_active", 0
@@ -100,6 +108,7 @@ def listeners(settings: RedisSettings) -> Fields:
 
 
 def clients(engine: Engine) -> Fields:
+    """Yield the fields of INFO clients: how many are connected, blocked or tracking keys."""
     measured = [session.measure() for session in engine.sessions.values()]
     waiting = {key for database in engine.databases for key in database.blocked}
     yield "connected_clients", len(engine.sessions) - len(engine.replication.master.replicas)
@@ -107,18 +116,19 @@ def clients(engine: Engine) -> Fields:
     yield "maxclients", engine.settings.maxclients
     yield "client_recent_max_input_buffer", max((unread for unread, _ in measured), default=0)
     yield "client_recent_max_output_buffer", max((unsent for _, unsent in measured), default=0)
-    yield "blocked_clients", sum(session.blocked for session in engine.sessions.values())
-    yield "tracking_clients", sum(session.tracker is not None for session in engine.tracking.keys_of)
-    yield "clients_in_timeout_table", sum(blocked.timer is not None for blocked in engine.waiting.sessions.values())
+    yield "blocked_clients", sum(1 for session in engine.sessions.values() if session.blocked)
+    yield "tracking_clients", sum(1 for session in engine.tracking.keys_of if session.tracker is not None)
+    yield "clients_in_timeout_table", sum(1 for wait in engine.waiting.sessions.values() if wait.timer is not None)
     yield "total_blocking_keys", len(waiting)
     yield "total_blocking_keys_on_nokey", len(engine.waiting.needed_keys)
 
 
 def memory(engine: Engine) -> Fields:
+    """Yield the fields of INFO memory: what the data, the scripts and the buffers take."""
     use = memory_use(engine)
     limit = engine.settings.maxmemory
     system = engine.host.facts.system_memory
-    scripts = vars(engine).get("scripts")
+    scripts = vars(engine).get("scripts")  # None before the first script; reading `engine.scripts` would start Lua
     for_replicas = sum(replica.session.unsent_bytes for replica in engine.replication.master.replicas)
 
     # The size of the data is an estimate.  The size of the process comes from the operating system.
@@ -128,7 +138,7 @@ def memory(engine: Engine) -> Fields:
     yield "used_memory_rss_human", human(use.resident)
     yield "used_memory_peak", use.peak
     yield "used_memory_peak_human", human(use.peak)
-    yield "used_memory_peak_perc", f"{100 * use.data / use.peak if use.peak else 0:.2f}%"
+    yield "used_memory_peak_perc", _percent(use.data, use.peak) + "%"
     yield "used_memory_overhead", use.overhead
     yield "used_memory_startup", 0
     yield "used_memory_dataset", use.dataset
@@ -180,12 +190,15 @@ def memory(engine: Engine) -> Fields:
 
 
 def persistence(engine: Engine) -> Fields:
+    """Yield the fields of INFO persistence: the state of snapshots and of the append-only file."""
     state = engine.persistence.state
     now_ms = engine.clock.now_ms()
     saving = state.child in ("rdb", "copy")
     rewriting = state.child == "aof"
     running_s = (now_ms - state.child_started_ms) // 1000
-    done, total = (state.child_keys_done, state.child_keys_total) if state.child is not None else (0, 0)
+    has_child = state.child is not None
+    done = state.child_keys_done if has_child else 0
+    total = state.child_keys_total if has_child else 0
     yield "loading", int(engine.loading)
     yield "async_loading", int(engine.replication.is_loading)
 
@@ -193,7 +206,7 @@ def persistence(engine: Engine) -> Fields:
     yield "current_cow_peak", 0
     yield "current_cow_size", 0
     yield "current_cow_size_age", 0
-    yield "current_fork_perc", f"{100 * done / total if total else 0:.2f}"
+    yield "current_fork_perc", _percent(done, total)
     yield "current_save_keys_processed", done
     yield "current_save_keys_total", total
 
@@ -239,11 +252,12 @@ def persistence(engine: Engine) -> Fields:
         yield "loading_total_bytes", size
         yield "loading_rdb_used_mem", 0
         yield "loading_loaded_bytes", loaded
-        yield "loading_loaded_perc", f"{100 * loaded / size if size else 0:.2f}"
+        yield "loading_loaded_perc", _percent(loaded, size)
         yield "loading_eta_seconds", elapsed * (size - loaded) // (loaded + 1) if elapsed else 1
 
 
 def stats(engine: Engine) -> Fields:
+    """Yield the fields of INFO stats: the counters since the start, or since CONFIG RESETSTAT."""
     counted = engine.stats
     pubsub = engine.pubsub
     rates = engine.rates
@@ -299,12 +313,15 @@ def stats(engine: Engine) -> Fields:
     yield "dump_payload_sanitizations", 0
     yield "total_reads_processed", counted.total_reads
     yield "total_writes_processed", counted.total_writes
-    for field in ("io_threaded_reads_processed", "io_threaded_writes_processed", "reply_buffer_shrinks",
-                  "reply_buffer_expands"):  # fmt: skip
-        yield field, 0
-    for field in ("eventloop_cycles", "eventloop_duration_sum", "eventloop_duration_cmd_sum",
-                  "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec"):  # fmt: skip
-        yield field, counted.microseconds if field == "eventloop_duration_cmd_sum" else 0
+    yield "io_threaded_reads_processed", 0
+    yield "io_threaded_writes_processed", 0
+    yield "reply_buffer_shrinks", 0
+    yield "reply_buffer_expands", 0
+    yield "eventloop_cycles", 0
+    yield "eventloop_duration_sum", 0
+    yield "eventloop_duration_cmd_sum", counted.microseconds
+    yield "instantaneous_eventloop_cycles_per_sec", 0
+    yield "instantaneous_eventloop_duration_usec", 0
     yield "acl_access_denied_auth", counted.failed_logins
     yield "acl_access_denied_cmd", counted.denials["command"]
     yield "acl_access_denied_key", counted.denials["key"]
@@ -330,11 +347,11 @@ def replication(engine: Engine) -> Fields:
     yield "connected_slaves", len(master.replicas)
     if settings.min_replicas_to_write and settings.min_replicas_max_lag:
         yield "min_slaves_good_slaves", master.good_replicas()
-    for number, each in enumerate(master.replicas):
-        state = {ONLINE: "online", SENDING: "send_bulk"}.get(each.state, "wait_bgsave")
-        offset = max(each.acknowledged, 0)
-        lag = master.lag_s(each) if each.state == ONLINE else 0
-        yield f"slave{number}", f"ip={each.ip},port={each.port},state={state},offset={offset},lag={lag}"
+    for number, connected in enumerate(master.replicas):
+        state = {ONLINE: "online", SENDING: "send_bulk"}.get(connected.state, "wait_bgsave")
+        offset = max(connected.acknowledged, 0)
+        lag = master.lag_s(connected) if connected.state == ONLINE else 0
+        yield f"slave{number}", f"ip={connected.ip},port={connected.port},state={state},offset={offset},lag={lag}"
 
     # Redis shows the last two offsets as the numbers of bytes, which begin at 1.
     yield "master_failover_state", "no-failover"
@@ -366,7 +383,7 @@ def link_to_master(replica: Replica) -> Fields:
         yield "master_sync_total_bytes", total
         yield "master_sync_read_bytes", copy.received
         yield "master_sync_left_bytes", total - copy.received
-        yield "master_sync_perc", f"{100 * copy.received / total if total else 0:.2f}"
+        yield "master_sync_perc", _percent(copy.received, total)
         yield "master_sync_last_io_seconds_ago", int(now_s - replica.heard_s)
     if not is_up:
         since_s = replica.down_since_s
@@ -379,6 +396,7 @@ def link_to_master(replica: Replica) -> Fields:
 
 
 def cpu(engine: Engine) -> Fields:
+    """Yield the fields of INFO cpu: the processor time of the server and of its children, in seconds."""
     use = engine.host.use()
     yield "used_cpu_sys", f"{use.system_seconds:.6f}"
     yield "used_cpu_user", f"{use.user_seconds:.6f}"
@@ -419,11 +437,11 @@ def latencystats(engine: Engine) -> Fields:
     shares = engine.settings.latency_tracking_info_percentiles
     for name, counters in engine.stats.commands.items():
         if counters:
-            found = zip(shares, counters.percentiles(shares), strict=True)
-            yield (
-                f"latency_percentiles_usec_{name}",
-                ",".join(f"p{share:g}={highest_equivalent_ns(us * 1000) / 1000:.3f}" for share, us in found),
-            )
+            parts = []
+            for share, duration_us in zip(shares, counters.percentiles(shares), strict=True):
+                shown_us = highest_equivalent_ns(duration_us * 1000) / 1000
+                parts.append(f"p{share:g}={shown_us:.3f}")
+            yield f"latency_percentiles_usec_{name}", ",".join(parts)
 
 
 def cluster(engine: Engine) -> Fields:
@@ -431,6 +449,7 @@ def cluster(engine: Engine) -> Fields:
 
 
 def keyspace(engine: Engine) -> Fields:
+    """Yield the fields of INFO keyspace: the number of keys in each database that has any."""
     for database in engine.databases:
         if database.values:
             counts = f"keys={len(database.values)},expires={len(database.expires)},avg_ttl={average_ttl_ms(database)}"
@@ -445,8 +464,12 @@ def average_ttl_ms(database: Any) -> int:
     expires = database.expires
     if not expires:
         return 0
-    keys = [database.expiring.pick(database.engine.random) for _ in range(min(16, len(expires)))]
-    return int(sum(max(0, expires[key] - now_ms) for key in keys) // len(keys))
+    sample_size = min(TTL_SAMPLES, len(expires))
+    total_ms = 0
+    for _ in range(sample_size):
+        key = database.expiring.pick(database.engine.random)
+        total_ms += max(0, expires[key] - now_ms)
+    return int(total_ms // sample_size)
 
 
 SECTIONS: dict[str, tuple[str, Callable[[Engine], Fields]]] = {

@@ -68,9 +68,11 @@ def latency_doctor(session: Session) -> Verbatim:
         values = [ms for _, ms in series.samples]
         mean = sum(values) / len(values)
         spread = sum(abs(value - mean) for value in values) / len(values)
+        first_word, _, _ = name.partition("-")
+        advice = ADVICE.get(first_word, "")
         lines.append(
             f"{number}. {name}: {len(values)} spikes (average {mean:.0f} ms, mean deviation {spread:.0f} ms, "
-            f"worst so far {series.worst_ms} ms). {ADVICE.get(name.partition('-')[0], '')}".rstrip()
+            f"worst so far {series.worst_ms} ms). {advice}".rstrip()
         )
     return Verbatim("\n".join(lines) + "\n")
 
@@ -91,18 +93,19 @@ def latency_histogram(session: Session, *names: bytes) -> dict[bytes, Any]:
     engine = session.engine
     if not engine.settings.latency_tracking:
         return {}
-    rows: list[Command] = []
-    for row in _named(engine.commands, names) if names else dict.fromkeys(engine.commands.values()):
-        rows += [row, *dict.fromkeys(row.subcommands.values())] if row.subcommands else [row]
-    counted = {row.name: engine.stats.commands.get(row.name) for row in rows}
-    return {
-        name.encode(): {b"calls": counters.calls, b"histogram_usec": cumulative(counters)}
-        for name, counters in counted.items()
-        if counters
-    }
+    requested = _named(engine.commands, names) if names else dict.fromkeys(engine.commands.values())
+    histograms = {}
+    for parent in requested:
+        for row in (parent, *dict.fromkeys(parent.subcommands.values())):
+            counters = engine.stats.commands.get(row.name)
+            name = row.name.encode()
+            if counters and name not in histograms:
+                histograms[name] = {b"calls": counters.calls, b"histogram_usec": cumulative(counters)}
+    return histograms
 
 
 def _named(commands: CommandTable, names: tuple[bytes, ...]) -> list[Command]:
+    """Return the commands with names such as `get` or `config|get`.  Unknown names are skipped."""
     found = []
     for name in names:
         first, _, second = name.upper().partition(b"|")
@@ -124,7 +127,9 @@ def cumulative(counters: CommandStats) -> dict[int, int]:
     total = 0
     for duration in sorted(counters):
         total += counters[duration]
-        buckets[BOUNDS_US[min(bisect_left(BOUNDS_US, duration), len(BOUNDS_US) - 1)]] = total
+        index = bisect_left(BOUNDS_US, duration)
+        bound_us = BOUNDS_US[index] if index < len(BOUNDS_US) else BOUNDS_US[-1]
+        buckets[bound_us] = total
     return buckets
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from mini_former import keep_former_names
 from miniredis.clients.listing import bytes_of
 from miniredis.command import READONLY, Flag, command
+from miniredis.commands.options import named_options
 from miniredis.errors import SyntaxFault
 from miniredis.introspection.help import add_help
 from miniredis.keyspace.weights import EXPIRY_OVERHEAD, KEY_OVERHEAD, SAMPLES, weight_of
@@ -74,9 +75,9 @@ def memory_use(engine: Engine) -> MemoryUse:
         resident=engine.host.use().resident_bytes,
         clients=sum(map(bytes_of, engine.sessions.values())),
         tables={
-            one.index: (len(one.values) * KEY_OVERHEAD, len(one.expires) * EXPIRY_OVERHEAD)
-            for one in engine.databases
-            if one.values
+            db.index: (len(db.values) * KEY_OVERHEAD, len(db.expires) * EXPIRY_OVERHEAD)
+            for db in engine.databases
+            if db.values
         },
         lua=0 if scripts is None else scripts.lua_bytes(),
         scripts=0 if scripts is None else sum(len(script.text) for script in scripts.scripts.values()),
@@ -94,18 +95,17 @@ PLAIN = Flag(0)
 def memory_usage(db: Database, key: bytes, *words: bytes) -> int | None:
     """Estimate the bytes of a key and its value from `count` sample elements (0: all).  O(N) in the samples."""
     samples = SAMPLES
-    remaining = iter(words)
-    for option in remaining:
-        text = next(remaining, None)
-        if option.upper() != b"SAMPLES" or text is None:
-            raise SyntaxFault
+    for _, text in named_options(words, with_value=(b"SAMPLES",)):
         samples = integer(text)
         if samples < 0:
             raise SyntaxFault
     value = db.values.get(key)  # an expired key uses memory until it is removed
     if value is None:
         return None
-    return weight_of(key, value, samples) + (EXPIRY_OVERHEAD if db.expires_at(key) is not None else 0)
+    weight = weight_of(key, value, samples)
+    if db.expires_at(key) is not None:
+        weight += EXPIRY_OVERHEAD
+    return weight
 
 
 @command("MEMORY DOCTOR", PLAIN, since="4.0.0", group="server")
@@ -121,7 +121,9 @@ def memory_doctor(session: Session) -> Verbatim:
         findings.append("The process is more than three times as large as its data: it has held more before.")
     if engine.settings.maxmemory and used > engine.settings.maxmemory:
         findings.append("The data is larger than maxmemory; the policy finds nothing to evict.")
-    if len(engine.sessions) and sum(session.measure()[1] for session in engine.sessions.values()) > used // 10:
+    buffers = [client.measure() for client in engine.sessions.values()]
+    unsent_bytes = sum(unsent for _, unsent in buffers)
+    if unsent_bytes > used // 10:
         findings.append("Unsent replies take more than a tenth of the data's size: see `obl` in CLIENT LIST.")
     return Verbatim("\n".join(findings or ["Nothing unusual."]) + "\n")
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from miniredis.session import Session
 
 FIRST_OPTION = 6
+DEFAULT_TIMEOUT_MS = 1000
 ARGUMENTS = {b"COPY": 0, b"REPLACE": 0, b"AUTH": 1, b"AUTH2": 2}
 """The options before KEYS, and how many words follow each."""
 
@@ -33,20 +34,30 @@ def _options(words: Sequence[bytes]) -> Iterator[tuple[bytes, Sequence[bytes]]]:
     at = 0
     while at < len(words):
         option = words[at].upper()
-        end = len(words) if option == b"KEYS" else at + 1 + ARGUMENTS.get(option, 0)
+        if option == b"KEYS":  # all further words are keys
+            yield option, words[at + 1 :]
+            return
+        end = at + 1 + ARGUMENTS.get(option, 0)
         yield option, words[at + 1 : end]
         at = end
 
 
 def migrate_keys(request: Request) -> Sequence[bytes]:
     """Return the keys of a MIGRATE request: those after KEYS, or else its one key."""
-    return dict(_options(request[FIRST_OPTION:])).get(b"KEYS", request[3:4])
+    options = dict(_options(request[FIRST_OPTION:]))
+    return options.get(b"KEYS", request[3:4])
 
 
 def without_passwords(request: Request) -> Request:
+    """Return a MIGRATE request as logs may show it: without the arguments of AUTH and AUTH2."""
     shown = list(request[:FIRST_OPTION])
     for option, arguments in _options(request[FIRST_OPTION:]):
-        shown += [request[len(shown)], *([b"(redacted)"] * len(arguments) if option.startswith(b"AUTH") else arguments)]
+        option_as_sent = request[len(shown)]
+        shown.append(option_as_sent)
+        if option.startswith(b"AUTH"):
+            shown += [b"(redacted)"] * len(arguments)
+        else:
+            shown += arguments
     return shown
 
 
@@ -65,15 +76,18 @@ def migrate(
     """Move keys to another server, and delete them here when it has them.  O(N) in the size of their values."""
     engine = session.engine
     db = session.database
+
+    # Parse the arguments.  The target gets AUTH and SELECT before the keys.
     options: dict[bytes, Sequence[bytes]] = {}
-    login: list[Request] = []
+    authentication: list[Request] = []
     for option, arguments in _options(words):
         if option == b"KEYS" and key:
             raise RedisError("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string")
         if option != b"KEYS" and len(arguments) != ARGUMENTS.get(option):
             raise SyntaxFault
         options[option] = arguments
-        login = [(b"AUTH", *arguments)] if option.startswith(b"AUTH") else login
+        if option.startswith(b"AUTH"):
+            authentication = [(b"AUTH", *arguments)]
     timeout_ms = integer(timeout)
     select = (b"SELECT", b"%d" % integer(index))
 
@@ -81,13 +95,15 @@ def migrate(
     name = b"RESTORE-ASKING" if engine.cluster else b"RESTORE"
     encoding = Encoding.of(engine.settings)
     replace = [b"REPLACE"] if b"REPLACE" in options else []
-    restores = [
-        (name, each, _time_to_live(db, each), dump(value, encoding), *replace)
-        for each in options.get(b"KEYS", [key])
-        if (value := db.find(each)) is not None
-    ]
+    restores = []
+    for moved_key in options.get(b"KEYS", [key]):
+        value = db.find(moved_key)
+        if value is not None:
+            restores.append((name, moved_key, _time_to_live(db, moved_key), dump(value, encoding), *replace))
     if not restores:
         return Status("NOKEY")
+
+    # Only this client waits for the target's replies.
     if session.in_exec or session.in_script or engine.replaying:
         raise RedisError(
             "ERR MIGRATE waits without blocking miniredis, so it cannot be part of a transaction or a script"
@@ -97,10 +113,10 @@ def migrate(
     wait: Wait = engine.migration.begin(
         session,
         (host.decode("latin-1"), parse_integer(port) or 0),
-        [*login, select],
+        [*authentication, select],
         restores,
         keeps_keys=b"COPY" in options,
-        timeout_ms=timeout_ms if timeout_ms > 0 else 1000,
+        timeout_ms=timeout_ms if timeout_ms > 0 else DEFAULT_TIMEOUT_MS,
     )
     return wait
 

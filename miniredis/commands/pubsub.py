@@ -32,37 +32,43 @@ KINDS = {"": "channels", "p": "patterns", "s": "shard_channels"}
 
 
 def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
+    """Subscribe to each of `names`, and confirm each with a reply of its own.  `kind` is one of KINDS."""
     if session.in_script or (kind == "s" and session.in_exec):
         raise RedisError(f"ERR {kind.upper()}SUBSCRIBE isn't allowed for a DENY BLOCKING client")
-    mine = getattr(session, KINDS[kind])
-    all_ = getattr(session.engine.pubsub, KINDS[kind])
+    session_table = getattr(session, KINDS[kind])
+    server_table = getattr(session.engine.pubsub, KINDS[kind])
     for name in names:
-        if name not in mine:
-            mine[name] = None
-            session.engine.pubsub.subscribe(all_, name, session)
+        if name not in session_table:
+            session_table[name] = None
+            session.engine.pubsub.subscribe(server_table, name, session)
         session.confirm(Push([f"{kind}subscribe".encode(), name, _count(session, kind)]))
     session.state_changed()
     return NO_REPLY
 
 
 def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
-    mine = getattr(session, KINDS[kind])
-    all_ = getattr(session.engine.pubsub, KINDS[kind])
+    """End the subscriptions to `names`, or all of this `kind` if none is named, and confirm each."""
+    session_table = getattr(session, KINDS[kind])
+    server_table = getattr(session.engine.pubsub, KINDS[kind])
     word = f"{kind}unsubscribe".encode()
-    leaving = names or list(mine) or [None]  # a client without subscriptions gets one reply, with a nil channel
+    leaving = (
+        names or list(session_table) or [None]
+    )  # a client without subscriptions gets one reply, with a nil channel
     for name in leaving:
-        if name in mine:
-            del mine[name]
-            session.engine.pubsub.unsubscribe(all_, name, session)
+        if name in session_table:
+            del session_table[name]
+            session.engine.pubsub.unsubscribe(server_table, name, session)
         session.confirm(Push([word, name, _count(session, kind)]))
-    shrink(mine)
+    shrink(session_table)
     session.state_changed()
     return NO_REPLY
 
 
 def _count(session: Session, kind: str) -> int:
     """Count the client's subscriptions.  Channels and patterns count together, and shard channels separately."""
-    return len(session.shard_channels) if kind == "s" else len(session.channels) + len(session.patterns)
+    if kind == "s":
+        return len(session.shard_channels)
+    return len(session.channels) + len(session.patterns)
 
 
 @command("SUBSCRIBE channel [channel ...]", LISTENING, since="2.0.0")
@@ -142,15 +148,22 @@ def _matching(session: Session, table: dict[bytes, Any], pattern: tuple[bytes, .
 @command("PUBSUB NUMSUB [channel [channel ...]]", ASKING, since="2.8.0")
 def pubsub_numsub(session: Session, *channels: bytes) -> list[Any]:
     """Count the listeners of each named channel.  O(N) in the channels named."""
-    table = session.engine.pubsub.channels
-    return [item for channel in channels for item in (channel, len(table.get(channel, ())))]
+    return _listener_counts(session.engine.pubsub.channels, channels)
 
 
 @command("PUBSUB SHARDNUMSUB [shardchannel [shardchannel ...]]", ASKING, since="7.0.0")
 def pubsub_shardnumsub(session: Session, *channels: bytes) -> list[Any]:
     """Count the listeners of each named shard channel.  O(N) in the channels named."""
-    table = session.engine.pubsub.shard_channels
-    return [item for channel in channels for item in (channel, len(table.get(channel, ())))]
+    return _listener_counts(session.engine.pubsub.shard_channels, channels)
+
+
+def _listener_counts(table: dict[bytes, Any], channels: tuple[bytes, ...]) -> list[Any]:
+    """Return each channel, followed by the number of its listeners."""
+    reply: list[Any] = []
+    for channel in channels:
+        listeners = table.get(channel, ())
+        reply += [channel, len(listeners)]
+    return reply
 
 
 @command("PUBSUB NUMPAT", ASKING, since="2.8.0")

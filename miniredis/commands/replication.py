@@ -56,7 +56,8 @@ def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) 
     """Become a replica that gets the stream from byte `offset` on, or else a full resync.  O(N) in the bytes sent."""
     if more and more[0].upper() == b"FAILOVER":
         raise RedisError("ERR PSYNC FAILOVER is not supported: FAILOVER is missing in miniredis")
-    return _attach(session, replication_id.decode("latin-1").lower(), integer(offset) - 1, old_sync=False)
+    received = integer(offset) - 1  # a replica asks for the byte after the last one that it has
+    return _attach(session, replication_id.decode("latin-1").lower(), received, old_sync=False)
 
 
 @command("SYNC", COPYING, group="server")
@@ -81,7 +82,8 @@ def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) 
 def _replica_state(session: Session) -> ConnectedReplica:
     """Return what `session` has said about itself with REPLCONF."""
     if session.replica is None:
-        session.replica = ConnectedReplica(session, ip=session.address.rpartition(":")[0].strip("[]"))
+        host, _, _ = session.address.rpartition(":")
+        session.replica = ConnectedReplica(session, ip=host.strip("[]"))  # an IPv6 address has brackets
     return session.replica
 
 
@@ -94,10 +96,10 @@ def replconf(session: Session, *words: bytes) -> Any:
     for at in range(0, len(words), 2):
         option = words[at].lower()
         value = words[at + 1]
-        if option == b"ack":
-            fsynced = words[at + 3] if len(words) > at + 3 and words[at + 2].lower() == b"fack" else b"-1"
+        if option == b"ack":  # ACK offset [FACK fsynced-offset]
             offset = parse_integer(value)
-            durable = parse_integer(fsynced)
+            has_fack = len(words) > at + 3 and words[at + 2].lower() == b"fack"
+            durable = parse_integer(words[at + 3]) if has_fack else -1
             if session.type == "slave" and offset is not None and durable is not None:
                 replication.master.acknowledge(_replica_state(session), offset, durable)
             return NO_REPLY
@@ -116,7 +118,9 @@ def _apply_replconf(replica: ConnectedReplica, option: bytes, value: bytes) -> N
     elif option == b"ip-address":
         replica.ip = checked_host(value)
     elif option == b"capa":
-        replica.capabilities |= {value.lower()} & {b"eof", b"psync2"}
+        capability = value.lower()
+        if capability in (b"eof", b"psync2"):  # others are ignored
+            replica.capabilities |= {capability}
     elif option == b"rdb-only":
         replica.snapshot_only = bool(integer_between(value, 0, 1, "ERR value is out of range, must be between 0 and 1"))
     elif option == b"rdb-filter-only":

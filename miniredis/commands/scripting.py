@@ -50,8 +50,11 @@ def run_program(session: Session, name: str, words: tuple[bytes, ...], program: 
         raise RedisError("ERR Number of keys can't be greater than number of args")
     if key_count < 0:
         raise RedisError("ERR Number of keys can't be negative")
+
+    keys = rest[:key_count]
+    arguments = rest[key_count:]
     scripts = engine.scripts
-    reply = scripts.run(session, program(), rest[:key_count], rest[key_count:], read_only=name.endswith("_ro"))
+    reply = scripts.run(session, program(), keys, arguments, read_only=name.endswith("_ro"))
     if scripts.old_errors or scripts.new_errors:
         engine.stats.commands[name].failed += scripts.failures
     return reply
@@ -119,7 +122,7 @@ def script_exists(session: Session, *shas: bytes) -> list[int]:
 @command("SCRIPT FLUSH [ASYNC | SYNC]", NOSCRIPT, since="2.6.0")
 def script_flush(session: Session, *options: bytes) -> Status:
     """Forget all programs.  O(N) in the programs."""
-    if len(options) > 1 or (options and options[0].upper() not in (b"ASYNC", b"SYNC")):
+    if [option.upper() for option in options] not in ([], [b"ASYNC"], [b"SYNC"]):
         raise RedisError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
     session.engine.scripts.flush()
     return OK

@@ -41,7 +41,8 @@ def time(session: Session) -> list[bytes]:
     stands_still = session.in_exec or (session.in_script and not engine.scripts.busy)
     if not stands_still or engine.told_time_us is None:
         engine.told_time_us = engine.clock.now_us()
-    return [b"%d" % part for part in divmod(engine.told_time_us, 1_000_000)]
+    seconds, microseconds = divmod(engine.told_time_us, 1_000_000)
+    return [b"%d" % seconds, b"%d" % microseconds]
 
 
 @command("ROLE", NOSCRIPT | LOADING | STALE | FAST, since="2.8.12")
@@ -53,8 +54,12 @@ def role(session: Session) -> list[Any]:
     if replica is not None:
         known = offset if replica.state == CONNECTED else -1
         return [b"slave", replica.host.encode(), replica.port, replica.state.encode(), known]
-    rows = [(each.ip, each.port, max(each.acknowledged, 0)) for each in replication.master.online()]
-    return [b"master", offset, [[str(field).encode() for field in row] for row in rows]]
+
+    rows = []
+    for connected in replication.master.online():
+        acknowledged = max(connected.acknowledged, 0)
+        rows.append([connected.ip.encode(), b"%d" % connected.port, b"%d" % acknowledged])
+    return [b"master", offset, rows]
 
 
 @command("MONITOR", ADMIN | NOSCRIPT | LOADING | STALE)
@@ -74,7 +79,9 @@ def monitor(session: Session) -> Any:
 def lolwut(session: Session, *words: bytes) -> Verbatim:
     """Show a piece of computer art, and the version of the server.  O(1)."""
     if len(words) >= 2 and words[0].upper() == b"VERSION":
-        integer(words[1])
+        integer(words[1])  # the number is only checked
+
+    # The picture is a random walk through these shades.
     random = session.engine.random
     blocks = " ░▒▓█"
     rows = []
@@ -82,7 +89,8 @@ def lolwut(session: Session, *words: bytes) -> Verbatim:
     for _ in range(8):
         row = ""
         for _ in range(48):
-            height = min(max(height + random.uniform(-0.9, 0.9), 0), len(blocks) - 1)
+            height += random.uniform(-0.9, 0.9)
+            height = min(max(height, 0), len(blocks) - 1)
             row += blocks[round(height)]
         rows.append(row)
     return Verbatim("\n".join(rows) + f"\n\nRedis ver. {session.engine.version}\n")
@@ -107,14 +115,15 @@ def save(session: Session) -> Status:
 @command("BGSAVE [SCHEDULE]", ADMIN | NOSCRIPT | NO_ASYNC_LOADING)
 def bgsave(session: Session, *words: bytes) -> Status:
     """Let a child process write a snapshot.  O(1), except for the fork."""
-    if words and (len(words) > 1 or words[0].upper() != b"SCHEDULE"):
+    may_schedule = len(words) == 1 and words[0].upper() == b"SCHEDULE"
+    if words and not may_schedule:
         raise SyntaxFault
     persistence = session.engine.persistence
     state = persistence.state
     if state.child == "rdb":
         raise RedisError("ERR Background save already in progress")
     if state.child is not None or session.in_exec:
-        if not words and not session.in_exec:
+        if not may_schedule and not session.in_exec:
             raise RedisError(
                 "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in order to "
                 "schedule a BGSAVE whenever possible."
@@ -153,7 +162,8 @@ def lastsave(session: Session) -> int:
 def shutdown(session: Session, *words: bytes) -> Any:
     """Wait for the replicas, save if required, and stop the server.  O(N) in all keys when saving, otherwise O(1)."""
     given = {word.upper() for word in words}
-    if given - {b"SAVE", b"NOSAVE", b"NOW", b"FORCE", b"ABORT"} or given >= {b"SAVE", b"NOSAVE"}:
+    unknown = given - {b"SAVE", b"NOSAVE", b"NOW", b"FORCE", b"ABORT"}
+    if unknown or (b"SAVE" in given and b"NOSAVE" in given):
         raise SyntaxFault
     engine = session.engine
     if b"ABORT" in given:
@@ -162,9 +172,14 @@ def shutdown(session: Session, *words: bytes) -> Any:
         if not engine.shutdown.abort() and not engine.host.stop_shutdown():
             raise RedisError("ERR No shutdown in progress.")
         return OK
-    keep = True if b"SAVE" in given else False if b"NOSAVE" in given else None
+
+    must_save = None  # the server then saves if it has save points
+    if b"SAVE" in given:
+        must_save = True
+    elif b"NOSAVE" in given:
+        must_save = False
     failure = RedisError("ERR Errors trying to SHUTDOWN. Check logs.")
-    if not engine.host.shut_down(ShutdownOptions(keep, b"NOW" in given, b"FORCE" in given)):
+    if not engine.host.shut_down(ShutdownOptions(save=must_save, now=b"NOW" in given, force=b"FORCE" in given)):
         raise failure
     return Wait((), 0, timeout_reply=failure) if engine.shutdown.is_waiting else NO_REPLY
 
@@ -186,9 +201,10 @@ def wait(session: Session, numreplicas: bytes, timeout: bytes) -> Any:
     offset = master.last_write
 
     def reached() -> int:
-        return sum(replica.acknowledged >= offset for replica in master.online())
+        """Count the replicas that have acknowledged the last write."""
+        return sum(1 for replica in master.online() if replica.acknowledged >= offset)
 
-    if reached() >= needed or session.in_exec or session.in_script:
+    if reached() >= needed or session.in_exec or session.in_script:  # a transaction or a script cannot wait
         return reached()
     return master.wait(session, Wait((), timeout_ms, timeout_reply=reached), lambda: reached() >= needed)
 
@@ -223,11 +239,12 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
     def reached() -> list[int]:
         # A write from before the log was switched on has no offset of its own: it is durable only with the log's base.
         durable = bool(engine.settings.appendonly) and persistence.log_is_whole and persistence.durable_offset >= offset
-        return [int(durable), sum(replica.fsynced >= streamed for replica in master.online())]
+        durable_replicas = sum(1 for replica in master.online() if replica.fsynced >= streamed)
+        return [1 if durable else 0, durable_replicas]
 
     def is_over() -> bool:
-        here, there = reached()
-        return here >= local and there >= replicas
+        durable_locally, durable_replicas = reached()
+        return durable_locally >= local and durable_replicas >= replicas
 
     if is_over() or session.in_exec:
         return reached()

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
-from miniredis.commands.options import counted_keys
+from miniredis.commands.options import counted_keys, named_options
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.numbers import INT64_MAX, integer_between
@@ -61,19 +61,23 @@ def srem(db: Database, key: bytes, *members: bytes) -> int:
 @command("SMOVE source destination member", WRITE | FAST)
 def smove(db: Database, source: bytes, destination: bytes, member: bytes) -> int:
     """Transfer a member to another set.  Return 1 if the source had it.  O(1)."""
-    value, there = db.find_to_write(source), db.find_to_write(destination)  # either key may have expired
-    if value is None:
+    # Both keys are looked up first, because either may have expired.
+    taken_from: Set | None = db.find_to_write(source)
+    target: Set | None = db.find_to_write(destination)
+    if taken_from is None:
         return 0
-    if type(value) is not Set or type(there) not in (Set, type(None)):
+    if type(taken_from) is not Set:
         raise WrongType
-    taken_from: Set = value
-    target: Set | None = there
+    if target is not None and type(target) is not Set:
+        raise WrongType
     if taken_from is target:
         return int(member in target)
+
     if not taken_from.remove(member):
         return 0
     db.changed(source, "srem")
     db.removed_if_empty(source, taken_from)
+
     if target is None:
         target = db.get_or_create(destination, Set)
         target.make_room((member,), db.engine.settings)
@@ -94,7 +98,9 @@ def sismember(db: Database, key: bytes, member: bytes) -> int:
 def smismember(db: Database, key: bytes, *members: bytes) -> list[int]:
     """Return 1 for each member that the set has, and 0 for each other one.  O(N) in the members asked for."""
     stored = db.read(key, Set)
-    return [0] * len(members) if stored is None else [int(member in stored) for member in members]
+    if stored is None:
+        return [0] * len(members)
+    return [1 if member in stored else 0 for member in members]
 
 
 @command("SCARD key", READONLY | FAST)
@@ -121,11 +127,11 @@ def sscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
     options = parse_options(words)
     if stored.encoding == "hashtable":
         index = stored.indexed(db.engine.bucket_seed)
-        following, found = scan_buckets(index.scan, start, options.count)
+        next_cursor, found = scan_buckets(index.scan, start, options.count)
     else:
-        following = 0
+        next_cursor = 0
         found = list(stored.members())
-    return reply(following, [member for member in found if options.fits(member)])
+    return reply(next_cursor, [member for member in found if options.fits(member)])
 
 
 # -- random members -----------------------------------------------------------------------------------------------
@@ -137,8 +143,9 @@ def spop(db: Database, key: bytes, *count: bytes) -> Any:
     if len(count) > 1:
         raise SyntaxFault
     if count:
-        wanted = integer_between(count[0], 0, INT64_MAX, "ERR value is out of range, must be positive")
-        return _pop_many(db, key, wanted)
+        amount = integer_between(count[0], 0, INT64_MAX, "ERR value is out of range, must be positive")
+        return _pop_many(db, key, amount)
+
     stored = db.write(key, Set)
     if stored is None:
         return None
@@ -163,6 +170,7 @@ def _pop_many(db: Database, key: bytes, count: int) -> SetReply:
         name = b"UNLINK" if db.engine.settings.lazyfree_lazy_server_del else b"DEL"
         db.engine.propagate_instead(db.index, (name, key))
         return SetReply(members)
+
     taken = _take_most(db, key, stored, count) if _is_most(stored, count) else _take_some(db, stored, count)
     db.changed(key, "spop", count)
     batches = (taken[start : start + REMOVED_BATCH] for start in range(0, count, REMOVED_BATCH))
@@ -202,13 +210,16 @@ def srandmember(db: Database, key: bytes, *count: bytes) -> Any:
     if not count:
         stored = db.read(key, Set)
         return None if stored is None else stored.pick(random, seed)
-    wanted = random_count(count[0])
+
+    amount = random_count(count[0])
     stored = db.read(key, Set)
-    if stored is None or not wanted:
+    if stored is None or not amount:
         return []
-    if wanted < 0:
-        return stored.picks(random, -wanted, seed)
-    return list(stored.members() if wanted >= len(stored) else stored.sample(random, wanted, seed))
+    if amount < 0:
+        return stored.picks(random, -amount, seed)
+    if amount >= len(stored):
+        return list(stored.members())
+    return list(stored.sample(random, amount, seed))
 
 
 def random_count(text: bytes) -> int:
@@ -229,7 +240,7 @@ def _operands(db: Database, keys: Iterable[bytes]) -> list[Set | None]:
 
 def _common(sets: Sequence[Set | None]) -> tuple[Set, Iterable[bytes]]:
     """Return the smallest of `sets`, and the members that all sets share, in the order of the smallest."""
-    present = sorted((one for one in sets if one is not None), key=len)
+    present = sorted((operand for operand in sets if operand is not None), key=len)
     if len(present) < len(sets):
         return Set(), ()
     smallest, *others = present
@@ -242,9 +253,9 @@ def _common(sets: Sequence[Set | None]) -> tuple[Set, Iterable[bytes]]:
 
 def _union(db: Database, keys: Iterable[bytes]) -> Set:
     result = Set()
-    for one in _operands(db, keys):
-        if one is not None:
-            result.add(one.members(), db.engine.settings)
+    for operand in _operands(db, keys):
+        if operand is not None:
+            result.add(operand.members(), db.engine.settings)
     return result
 
 
@@ -274,22 +285,23 @@ def _store(db: Database, destination: bytes, result: Set, event: str) -> int:
 @command("SINTER key [key ...]", READONLY)
 def sinter(db: Database, *keys: bytes) -> SetReply:
     """Return the members that all sets have.  O(N*M), N members in the smallest of M sets."""
-    return SetReply(_common(_operands(db, keys))[1])
+    _, members = _common(_operands(db, keys))
+    return SetReply(members)
 
 
 @command("SINTERCARD numkeys key [key ...] [LIMIT limit]", READONLY, since="7.0.0", keys=counted_keys(1))
 def sintercard(db: Database, numkeys: bytes, *words: bytes) -> int:
     """Count the members that all sets have, up to `limit`.  O(N*M), N members in the smallest of M sets."""
-    number = integer_between(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
-    if number > len(words):
+    key_count = integer_between(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
+    if key_count > len(words):
         raise RedisError("ERR Number of keys can't be greater than number of args")
-    keys, options = words[:number], words[number:]
+    keys = words[:key_count]
     limit = 0
-    for at in range(0, len(options), 2):
-        if options[at].upper() != b"LIMIT" or at + 1 == len(options):
-            raise SyntaxFault
-        limit = integer_between(options[at + 1], 0, INT64_MAX, "ERR LIMIT can't be negative")
-    return sum(1 for _ in islice(_common(_operands(db, keys))[1], limit or None))
+    for _, value in named_options(words[key_count:], with_value=(b"LIMIT",)):
+        limit = integer_between(value, 0, INT64_MAX, "ERR LIMIT can't be negative")
+
+    _, members = _common(_operands(db, keys))
+    return sum(1 for _ in islice(members, limit or None))
 
 
 @command("SINTERSTORE destination key [key ...]", WRITE | DENYOOM)

@@ -31,6 +31,8 @@ def slowlog_get(session: Session, *words: bytes) -> list[Any]:
             raise RedisError("ERR count should be greater than or equal to -1")
         count = number
     entries = list(session.engine.slowlog.entries)
+    if count != -1:
+        entries = entries[:count]
     return [
         [
             entry.id,
@@ -40,7 +42,7 @@ def slowlog_get(session: Session, *words: bytes) -> list[Any]:
             entry.address,
             entry.client_name,
         ]
-        for entry in (entries if count == -1 else entries[:count])
+        for entry in entries
     ]
 
 

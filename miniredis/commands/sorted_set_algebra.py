@@ -14,11 +14,10 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
-from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, READONLY, WRITE, command
-from miniredis.commands.options import counted_keys
+from miniredis.commands.options import counted_keys, named_options
 from miniredis.commands.sorted_set_ranges import GROUP, store_result
 from miniredis.commands.sorted_sets import with_scores
 from miniredis.errors import RedisError, SyntaxFault, WrongType
@@ -75,20 +74,23 @@ def _operands(db: Database, name: str, arguments: Sequence[bytes]) -> tuple[list
 class _Options:
     """WEIGHTS, AGGREGATE and WITHSCORES, as far as the command takes them."""
 
-    def __init__(self, words: Sequence[bytes], operands: int, *, weighing: bool, storing: bool) -> None:
-        self.weights = [1.0] * operands
+    def __init__(self, words: Sequence[bytes], operand_count: int, *, weighing: bool, storing: bool) -> None:
+        self.weights = [1.0] * operand_count
         self.aggregate: Callable[[float, float], float] = _sum
         self.scores = False
         at = 0
         while at < len(words):
             word = words[at].upper()
-            left = len(words) - at
-            if word == b"WEIGHTS" and weighing and left > operands:
-                texts = words[at + 1 : at + 1 + operands]
+            words_left = len(words) - at - 1
+            if word == b"WEIGHTS" and weighing and words_left >= operand_count:
+                texts = words[at + 1 : at + 1 + operand_count]
                 self.weights = [float_number(text, "ERR weight value is not a float") for text in texts]
-                at += operands + 1
-            elif word == b"AGGREGATE" and weighing and left > 1 and words[at + 1].upper() in AGGREGATES:
-                self.aggregate = AGGREGATES[words[at + 1].upper()]
+                at += operand_count + 1
+            elif word == b"AGGREGATE" and weighing and words_left:
+                name = words[at + 1].upper()
+                if name not in AGGREGATES:
+                    raise SyntaxFault
+                self.aggregate = AGGREGATES[name]
                 at += 2
             elif word == b"WITHSCORES" and not storing:
                 self.scores = True
@@ -98,14 +100,17 @@ class _Options:
 
 
 def _by_size(operands: Sequence[Operand], weights: Sequence[float]) -> list[tuple[Operand, float]]:
+    """Return each set with its weight, the smallest set first."""
     return sorted(zip(operands, weights, strict=True), key=lambda operand: len(operand[0]))
 
 
 def _times(score: float | None, weight: float) -> float:
+    """Return `score` times `weight`.  None is the score of a plain set's member, which counts as 1."""
     return weight if score is None else score * weight
 
 
 def _weighted_score(score: float | None, weight: float) -> float:
+    """Return `score` times `weight`, or 0 if that is not a number, as for inf times 0."""
     weighed = _times(score, weight)
     return 0.0 if math.isnan(weighed) else weighed
 
@@ -137,9 +142,11 @@ def intersection(operands: Sequence[Operand], options: _Options) -> Scores:
 
 def difference(operands: Sequence[Operand], options: _Options) -> Scores:
     first, *others = operands
-    return {
-        member: _times(score, 1.0) for member, score in first.items() if not any(member in scores for scores in others)
-    }
+    result: Scores = {}
+    for member, score in first.items():
+        if not any(member in scores for scores in others):
+            result[member] = 1.0 if score is None else score
+    return result
 
 
 Combination = Callable[[Sequence[Operand], _Options], Scores]
@@ -151,7 +158,7 @@ def _combined_reply(
     operands, words = _operands(db, name, arguments)
     options = _Options(words, len(operands), weighing=weighing, storing=False)
     pairs = sorted((score, member) for member, score in combine(operands, options).items())
-    return with_scores(pairs) if options.scores else list(map(itemgetter(1), pairs))
+    return with_scores(pairs) if options.scores else [member for _, member in pairs]
 
 
 def _store(
@@ -165,19 +172,21 @@ def _store(
 ) -> int:
     operands, words = _operands(db, name, arguments)
     options = _Options(words, len(operands), weighing=weighing, storing=True)
-    return store_result(db, destination, make_sorted_set(db, combine(operands, options)), name)
+    result = make_sorted_set(db, combine(operands, options))
+    return store_result(db, destination, result, name)
 
 
 def make_sorted_set(db: Database, scores: Mapping[bytes, float]) -> SortedSet:
     """Build a sorted set from `scores`.  Its encoding follows from its final size."""
     settings = db.engine.settings
-    small = len(scores) <= settings.zset_max_listpack_entries and (
-        max(map(len, scores), default=0) <= settings.zset_max_listpack_value
-    )
-    result = (
-        SortedSet((member, score or 0.0) for member, score in scores.items()) if small else SortedSet(scores.items())
-    )
-    result.encoding = "listpack" if small else "skiplist"
+    if len(scores) <= settings.zset_max_listpack_entries:
+        longest = max(map(len, scores), default=0)
+        if longest <= settings.zset_max_listpack_value:
+            # A new set is a listpack, which has no minus zero.
+            return SortedSet((member, score or 0.0) for member, score in scores.items())
+
+    result = SortedSet(scores.items())
+    result.encoding = "skiplist"
     return result
 
 
@@ -252,10 +261,8 @@ def zintercard(db: Database, *arguments: bytes) -> int:
     """Count the members that all sets have, up to `limit`.  O(N*K), N members in the smallest of K sets."""
     operands, words = _operands(db, "zintercard", arguments)
     limit = 0
-    for at in range(0, len(words), 2):
-        if words[at].upper() != b"LIMIT" or at + 1 == len(words):
-            raise SyntaxFault
-        limit = integer_between(words[at + 1], 0, INT64_MAX, "ERR LIMIT can't be negative")
+    for _, value in named_options(words, with_value=(b"LIMIT",)):
+        limit = integer_between(value, 0, INT64_MAX, "ERR LIMIT can't be negative")
     smallest, *others = sorted(operands, key=len)
     shared = (member for member in smallest if all(member in scores for scores in others))
     return sum(1 for _ in islice(shared, limit or None))

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from miniredis.database import Database
 
 GROUP = "sorted_sets"
+NO_LIMIT = -1
 
 
 # -- the ends of a range ----------------------------------------------------------------------------------------------
@@ -37,12 +38,14 @@ def score_range(low: bytes, high: bytes) -> ScoreRange:
 
 def _score_bound(text: bytes) -> tuple[float, bool]:
     """Parse a bound into (score, excluded).  As in strtod, leading blanks are skipped, a zero byte ends it, "" is 0."""
-    opened = text[:1] == b"("
-    spelled = text[opened:].partition(b"\0")[0]
+    is_open = text[:1] == b"("
+    if is_open:
+        text = text[1:]
+    spelled, _, _ = text.partition(b"\0")
     number = parse_float(spelled.lstrip(b" \t\n\v\f\r")) if spelled else 0.0
     if number is None:
         raise RedisError("ERR min or max is not a float")
-    return number, opened
+    return number, is_open
 
 
 def lex_range(low: bytes, high: bytes) -> LexRange:
@@ -72,8 +75,8 @@ class Query(NamedTuple):
     """The parsed arguments of ZRANGE or a related command.  `by` is RANK, BYSCORE or BYLEX."""
 
     by: bytes
-    low: Any
-    high: Any
+    low: Any  # for RANK the first rank, and otherwise the whole ScoreRange or LexRange
+    high: Any  # for RANK the last rank, and otherwise None
     reverse: bool
     offset: int
     limit: int  # negative: all
@@ -92,33 +95,36 @@ def _query(
     """Parse the arguments after the key.  If `by` or `reverse` is given, the option that would set it is refused."""
     scores = False
     offset = 0
-    limit = -1
-    remaining = iter(range(len(options)))
-    for at in remaining:
+    limit = NO_LIMIT
+    at = 0
+    while at < len(options):
         word = options[at].upper()
         if word == b"WITHSCORES" and not storing:
             scores = True
         elif word == b"LIMIT" and len(options) - at > 2:
             offset = integer(options[at + 1])
             limit = integer(options[at + 2])
-            next(remaining), next(remaining)
+            at += 2
         elif word == b"REV" and reverse is None:
             reverse = True
         elif word in (b"BYLEX", b"BYSCORE") and by is None:
             by = word
         else:
             raise SyntaxFault
+        at += 1
+
     by = by or b"RANK"
     reverse = bool(reverse)
-    if limit != -1 and by == b"RANK":
+    if limit != NO_LIMIT and by == b"RANK":
         raise RedisError("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
     if scores and by == b"BYLEX":
         raise RedisError("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+
     if by == b"RANK":
-        return Query(by, integer(first), integer(second), reverse, 0, -1, scores)
-    low, high = (second, first) if reverse else (first, second)
-    wanted = score_range(low, high) if by == b"BYSCORE" else lex_range(low, high)
-    return Query(by, wanted, None, reverse, offset, limit, scores)
+        return Query(by, integer(first), integer(second), reverse, 0, NO_LIMIT, scores)
+    low, high = (second, first) if reverse else (first, second)  # a reverse range names its upper bound first
+    bounds = score_range(low, high) if by == b"BYSCORE" else lex_range(low, high)
+    return Query(by, bounds, None, reverse, offset, limit, scores)
 
 
 def _select(stored: SortedSet, query: Query) -> list[Pair]:
@@ -146,6 +152,7 @@ def _select(stored: SortedSet, query: Query) -> list[Pair]:
                 start = max(start, stop - query.limit)
             else:
                 stop = min(stop, start + query.limit)
+
     if start >= stop:
         return []
     pairs: list[Pair] = stored.order[start:stop]
@@ -168,15 +175,19 @@ def _range(db: Database, key: bytes, query: Query) -> Any:
 )
 def zrange(db: Database, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Any:
     """Return the members in a range of ranks, scores or members.  O(log N + M) for M members returned."""
-    if not options:
-        first = integer(start)
-        last = integer(stop)
-        stored = db.read(key, SortedSet)
-        if stored is None:
-            return []
-        low, high = rank_slice(first, last, len(stored.scores))
-        return [member for _, member in stored.order[low:high]] if low < high else []
-    return _range(db, key, _query(start, stop, options))
+    if options:
+        return _range(db, key, _query(start, stop, options))
+
+    # The rest is the fast path for a plain range of ranks.
+    first = integer(start)
+    last = integer(stop)
+    stored = db.read(key, SortedSet)
+    if stored is None:
+        return []
+    low, high = rank_slice(first, last, len(stored.scores))
+    if low >= high:
+        return []
+    return [member for _, member in stored.order[low:high]]
 
 
 @command("ZREVRANGE key start stop [WITHSCORES]", READONLY, since="1.2.0", group=GROUP)
@@ -246,22 +257,22 @@ def store_result(db: Database, destination: bytes, result: SortedSet, event: str
 @command("ZCOUNT key min max", READONLY | FAST, since="2.0.0", group=GROUP)
 def zcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
     """Count the scores that lie in a range.  O(log N)."""
-    wanted = score_range(low, high)
+    bounds = score_range(low, high)
     stored = db.read(key, SortedSet)
     if stored is None:
         return 0
-    start, stop = stored.slice_by_score(wanted)
+    start, stop = stored.slice_by_score(bounds)
     return max(stop - start, 0)
 
 
 @command("ZLEXCOUNT key min max", READONLY | FAST, since="2.8.9", group=GROUP)
 def zlexcount(db: Database, key: bytes, low: bytes, high: bytes) -> int:
     """Count the members between two strings.  All scores must be equal.  O(log N)."""
-    wanted = lex_range(low, high)
+    bounds = lex_range(low, high)
     stored = db.read(key, SortedSet)
     if stored is None:
         return 0
-    start, stop = stored.slice_by_member(wanted)
+    start, stop = stored.slice_by_member(bounds)
     return max(stop - start, 0)
 
 
@@ -279,21 +290,21 @@ def zremrangebyrank(db: Database, key: bytes, start: bytes, stop: bytes) -> int:
 @command("ZREMRANGEBYSCORE key min max", WRITE, since="1.2.0", group=GROUP)
 def zremrangebyscore(db: Database, key: bytes, low: bytes, high: bytes) -> int:
     """Remove the members in a range of scores, and return their number.  O(log N + M)."""
-    wanted = score_range(low, high)
+    bounds = score_range(low, high)
     stored = db.write(key, SortedSet)
     if stored is None:
         return 0
-    return _remove(db, key, stored, stored.slice_by_score(wanted), "zremrangebyscore")
+    return _remove(db, key, stored, stored.slice_by_score(bounds), "zremrangebyscore")
 
 
 @command("ZREMRANGEBYLEX key min max", WRITE, since="2.8.9", group=GROUP)
 def zremrangebylex(db: Database, key: bytes, low: bytes, high: bytes) -> int:
     """Remove the members between two strings, and return their number.  O(log N + M)."""
-    wanted = lex_range(low, high)
+    bounds = lex_range(low, high)
     stored = db.write(key, SortedSet)
     if stored is None:
         return 0
-    return _remove(db, key, stored, stored.slice_by_member(wanted), "zremrangebylex")
+    return _remove(db, key, stored, stored.slice_by_member(bounds), "zremrangebylex")
 
 
 def _remove(db: Database, key: bytes, stored: SortedSet, positions: tuple[int, int], event: str) -> int:

@@ -13,6 +13,7 @@ Source: Redis 7.2 `sort.c`.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -50,33 +51,28 @@ class _Options:
 
         # Each option that names other keys, with its pattern.  A BY counts even if a later one replaces it.
         self.reading_keys: list[tuple[str, bytes]] = []
-        remaining = iter(words)
-        left = len(words)
-        for word in remaining:
-            left -= 1
-            match word.upper():
+        remaining = deque(words)
+        while remaining:
+            match remaining.popleft().upper():
                 case b"ASC":
                     self.descending = False
                 case b"DESC":
                     self.descending = True
                 case b"ALPHA":
                     self.alpha = True
-                case b"LIMIT" if left >= 2:
-                    self.offset = integer(next(remaining))
-                    self.count = integer(next(remaining))
-                    left -= 2
-                case b"STORE" if may_store and left:
-                    self.destination = next(remaining)
-                    left -= 1
-                case b"BY" if left:
-                    self.by = next(remaining)
+                case b"LIMIT" if len(remaining) >= 2:
+                    self.offset = integer(remaining.popleft())
+                    self.count = integer(remaining.popleft())
+                case b"STORE" if may_store and remaining:
+                    self.destination = remaining.popleft()
+                case b"BY" if remaining:
+                    self.by = remaining.popleft()
                     if b"*" in self.by:
                         self.reading_keys.append(("BY", self.by))
-                    left -= 1
-                case b"GET" if left:
-                    self.get.append(next(remaining))
-                    self.reading_keys.append(("GET", self.get[-1]))
-                    left -= 1
+                case b"GET" if remaining:
+                    pattern = remaining.popleft()
+                    self.get.append(pattern)
+                    self.reading_keys.append(("GET", pattern))
                 case _:
                     raise SyntaxFault
 
@@ -136,13 +132,25 @@ def _check_patterns(session: Session, options: _Options, request: Request) -> No
     """Raise RedisError if BY or GET would read keys that may be on another node, or that the user may not read."""
     if not options.reading_keys or session.engine.replaying:  # a command in the log was allowed when it was written
         return
-    for option, pattern in options.reading_keys if session.engine.cluster else ():
-        fixed = pattern.partition(b"*")[0]  # a hash tag in this part gives all such keys the slot of this part
-        if pattern != b"#" and not (hash_tag(fixed) and key_slot(fixed) == key_slot(request[1])):
-            reason = " when keys formed by the pattern may be in different slots" if session.engine.is_7_4 else ""
-            raise RedisError(f"ERR {option} option of SORT denied in Cluster mode{reason}.")
-    if not session.account.may_read_any_key(COMMANDS[request[0]], request):
-        raise RedisError(f"ERR {options.reading_keys[0][0]} option of SORT denied due to insufficient ACL permissions.")
+    name, key, *_ = request
+    if session.engine.cluster:
+        for option, pattern in options.reading_keys:
+            if not _stays_in_slot(pattern, key):
+                reason = " when keys formed by the pattern may be in different slots" if session.engine.is_7_4 else ""
+                raise RedisError(f"ERR {option} option of SORT denied in Cluster mode{reason}.")
+    if not session.account.may_read_any_key(COMMANDS[name], request):
+        option, _ = options.reading_keys[0]
+        raise RedisError(f"ERR {option} option of SORT denied due to insufficient ACL permissions.")
+
+
+def _stays_in_slot(pattern: bytes, key: bytes) -> bool:
+    """Return whether all keys that `pattern` can name are in the slot of `key`."""
+    if pattern == b"#":
+        return True
+    prefix, _, _ = pattern.partition(b"*")
+    if not hash_tag(prefix):  # only a hash tag before the star gives all such keys one slot
+        return False
+    return key_slot(prefix) == key_slot(key)
 
 
 def _store(db: Database, destination: bytes, elements: list[bytes]) -> int:
@@ -160,8 +168,13 @@ def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> l
     by = options.by
     alpha = options.alpha
     leave_order = by is not None and b"*" not in by
-    if leave_order and type(value) is Set and (options.destination is not None or scripted):
-        leave_order, alpha, by = False, True, None  # a set has no order that every replica would agree on
+    must_be_repeatable = options.destination is not None or scripted
+    if leave_order and type(value) is Set and must_be_repeatable:
+        # A set has no order that every replica would agree on, so it is sorted by its members.
+        leave_order = False
+        alpha = True
+        by = None
+
     elements = _elements(value)
     if leave_order:
         if options.descending and type(value) is not Set:
@@ -170,6 +183,7 @@ def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> l
         binary = options.destination is not None
         rank = _Alphabetic(db, by, binary=binary) if alpha else _Numeric(db, by)
         elements.sort(key=rank, reverse=options.descending)
+
     chosen = elements[options.part(len(elements))]
     if not options.get:
         return [*chosen]
@@ -198,7 +212,8 @@ class _Numeric:
 
     def __call__(self, element: bytes) -> tuple[float, bytes]:
         text = element if self.by is None else look_up(self.db, self.by, element)
-        return (0.0 if text is None else score(text)), element
+        number = 0.0 if text is None else score(text)
+        return number, element
 
 
 class _Alphabetic:
@@ -213,7 +228,9 @@ class _Alphabetic:
         text = element if self.by is None else look_up(self.db, self.by, element)
         if text is None:
             return False, b""
-        return True, text if self.binary else text.partition(b"\0")[0]
+        if not self.binary:
+            text, _, _ = text.partition(b"\0")
+        return True, text
 
 
 def score(text: bytes) -> float:

@@ -62,7 +62,8 @@ def seen_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consum
 
 
 def _add_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consumer:
-    group.add_consumer(consumer := Consumer(name, db.now_ms))
+    consumer = Consumer(name, db.now_ms)
+    group.add_consumer(consumer)
     db.metadata_changed(key, "xgroup-createconsumer", 1, group)
     return consumer
 
@@ -103,7 +104,13 @@ def xgroup_create(db: Database, key: bytes, name: bytes, id_text: bytes, *words:
     stream = db.write(key, Stream) if create else _existing_stream(db, key)
     if len(words) > 3:
         raise _wrong_options(db)
-    last_id = parse_id(id_text) if id_text != b"$" else 0 if stream is None else stream.last_id
+    if id_text != b"$":
+        last_id = parse_id(id_text)
+    elif stream is not None:
+        last_id = stream.last_id
+    else:
+        last_id = 0
+
     if stream is None:
         stream = db.get_or_create(key, Stream)
         db.invalidate(key)
@@ -178,8 +185,10 @@ def _parse_options(db: Database, words: Sequence[bytes], flags: Sequence[bytes] 
     for option, value in named_options(words, flags, (b"ENTRIESREAD",), unknown=lambda _: _wrong_options(db)):
         if option == b"MKSTREAM":
             create = True
-        elif (entries_read := integer(value)) < UNKNOWN:
-            raise RedisError("ERR value for ENTRIESREAD must be positive or -1")
+        else:
+            entries_read = integer(value)
+            if entries_read < UNKNOWN:
+                raise RedisError("ERR value for ENTRIESREAD must be positive or -1")
     return create, entries_read
 
 

@@ -42,7 +42,8 @@ def xinfo_stream(db: Database, key: bytes, *words: bytes) -> Facts:
     }
     match [word.upper() for word in words]:
         case []:
-            (_, first), (_, last) = stream.range(count=1), stream.reverse_range(count=1)
+            _, first = stream.range(count=1)
+            _, last = stream.reverse_range(count=1)
             return facts | {
                 "groups": len(stream.groups),
                 "first-entry": Encoded(first[0]) if first else None,
@@ -51,11 +52,17 @@ def xinfo_stream(db: Database, key: bytes, *words: bytes) -> Facts:
         case [b"FULL"]:
             count = FULL_COUNT
         case [b"FULL", b"COUNT", text]:
-            count = FULL_COUNT if integer(text) < 0 else integer(text) or ALL
+            count = integer(text)
+            if count < 0:
+                count = FULL_COUNT
+            elif count == 0:
+                count = ALL
         case _:
             raise wrong_subcommand(db.engine.request[1], "XINFO")
+
+    _, entries = stream.range(count=count)
     return facts | {
-        "entries": encoded_array(stream.range(count=count)[1]),
+        "entries": encoded_array(entries),
         "groups": [_whole_group(stream, group, count) for group in stream.sorted_groups()],
     }
 
@@ -116,7 +123,8 @@ def _whole_group(stream: Stream, group: Group, count: int) -> Facts:
         **_progress(stream, group),
         "pel-count": len(group.pending),  # PEL: pending entries list
         "pending": [
-            [id_text, one.consumer.name, one.at_ms, one.count] for id_text, one in deliveries(group.pending_ids)
+            [id_text, delivery.consumer.name, delivery.at_ms, delivery.count]
+            for id_text, delivery in deliveries(group.pending_ids)
         ],
         "consumers": [
             {
@@ -124,7 +132,10 @@ def _whole_group(stream: Stream, group: Group, count: int) -> Facts:
                 "seen-time": consumer.seen_ms,
                 "active-time": consumer.active_ms,
                 "pel-count": len(group.ids_of(consumer)),
-                "pending": [[id_text, one.at_ms, one.count] for id_text, one in deliveries(group.ids_of(consumer))],
+                "pending": [
+                    [id_text, delivery.at_ms, delivery.count]
+                    for id_text, delivery in deliveries(group.ids_of(consumer))
+                ],
             }
             for consumer in group.sorted_consumers()
         ],

@@ -41,7 +41,8 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
     if len(id_texts) == 1:
         acknowledged = 1 if group.acknowledge(parse_id(id_texts[0])) else 0
     else:  # an invalid id must stop the command before its first change
-        acknowledged = sum(map(group.acknowledge, [*map(parse_id, id_texts)]))
+        ids = list(map(parse_id, id_texts))
+        acknowledged = sum(map(group.acknowledge, ids))
     if acknowledged:
         db.metadata_changed(key, None, acknowledged, group)
     return acknowledged
@@ -51,7 +52,9 @@ def xack(db: Database, key: bytes, name: bytes, *id_texts: bytes) -> int:
 def xpending(db: Database, key: bytes, name: bytes, *words: bytes) -> list[Any]:
     """Return a summary of a group's pending entries, or those in a range of ids.  O(N) in the entries looked at."""
     if not words:
-        return _summary(read_group(db, key, name)[1])
+        _, group = read_group(db, key, name)
+        return _summary(group)
+
     min_idle_ms = 0
     if not 3 <= len(words) <= 6:
         raise SyntaxFault
@@ -60,19 +63,27 @@ def xpending(db: Database, key: bytes, name: bytes, *words: bytes) -> list[Any]:
         words = words[2:]
         if len(words) < 3:
             raise SyntaxFault
-    count = integer(words[2])
-    start = parse_start(words[0])
-    end = parse_end(words[1])
+    start_text, end_text, count_text = words[:3]
+    consumer_name = words[3] if len(words) > 3 else None
+    count = integer(count_text)
+    start = parse_start(start_text)
+    end = parse_end(end_text)
+
     _, group = read_group(db, key, name)
-    if len(words) > 3 and words[3] not in group.consumers:
+    if consumer_name is None:
+        ids = group.pending_ids
+    elif consumer_name in group.consumers:
+        ids = group.ids_of(group.consumers[consumer_name])
+    else:
         return []
-    ids = group.ids_of(group.consumers[words[3]]) if len(words) > 3 else group.pending_ids
+
     found: list[Any] = []
     for entry_id in ids.irange(start, end):
         if len(found) >= count:
             break
         delivery = group.pending[entry_id]
-        if (idle_ms := max(db.now_ms - delivery.at_ms, 0)) >= min_idle_ms:
+        idle_ms = max(db.now_ms - delivery.at_ms, 0)
+        if idle_ms >= min_idle_ms:
             found.append([format_id(entry_id), delivery.consumer.name, idle_ms, delivery.count])
     return found
 
@@ -82,7 +93,11 @@ def _summary(group: Group) -> list[Any]:
     ids = group.pending_ids
     if not ids:
         return [0, None, None, NULL_ARRAY]
-    owners = [[one.name, b"%d" % len(group.ids_of(one))] for one in group.sorted_consumers() if group.ids_of(one)]
+    owners = []
+    for consumer in group.sorted_consumers():
+        pending_count = len(group.ids_of(consumer))
+        if pending_count:
+            owners.append([consumer.name, b"%d" % pending_count])
     return [len(ids), format_id(ids[0]), format_id(ids[-1]), owners]
 
 
@@ -114,11 +129,21 @@ class Claim:
             group.acknowledge(entry_id)  # the XCLAIM in the log will not find the entry either, and do the same
             self.deleted.append(format_id(entry_id))
         else:
-            wanted = self.force if delivery is None else max(db.now_ms - delivery.at_ms, 0) >= self.min_idle_ms
-            if not wanted:
-                return
-            counted = min((1 if delivery is None else delivery.count) + (not self.just_id), INT64_MAX)
-            delivery = Delivery(consumer, self.at_ms, self.count if self.count >= 0 else counted)
+            if delivery is None:
+                if not self.force:
+                    return
+                delivery_count = 1
+            else:
+                idle_ms = max(db.now_ms - delivery.at_ms, 0)
+                if idle_ms < self.min_idle_ms:
+                    return
+                delivery_count = min(delivery.count, INT64_MAX)
+
+            if self.count >= 0:
+                delivery_count = self.count
+            elif not self.just_id and delivery_count < INT64_MAX:
+                delivery_count += 1
+            delivery = Delivery(consumer, self.at_ms, delivery_count)
             group.deliver(entry_id, delivery)
             consumer.active_ms = db.now_ms
             self.claimed.append(format_id(entry_id) if self.just_id else Encoded(entry))
@@ -141,20 +166,22 @@ def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle
             ids.append(parse_id(word))
     claim = _parse_claim(db.now_ms, min_idle, words[len(ids) :])
 
-    db.engine.propagate_instead(db.index)
-    moves = claim.last_id > group.last_id
-    if moves and db.engine.replaying and ids == [claim.last_id]:
+    db.engine.propagate_instead(db.index)  # the log gets the effects and not the request
+    moves_group = claim.last_id > group.last_id
+    if moves_group and db.engine.replaying and ids == [claim.last_id]:
         # This is a logged XREADGROUP: count the entry, so that the lag stays right.
         stream.advance(group, claim.last_id)
-    elif moves:
+    elif moves_group:
         group.last_id = claim.last_id
+
     consumer = seen_consumer(db, key, group, consumer_name)
     for entry_id in ids:
         claim.attempt(db, key, stream, group, consumer, entry_id)
-    if moves and not claim.claimed and not claim.deleted:
+
+    if moves_group and not claim.claimed and not claim.deleted:
         log_position(db, key, group)
         db.metadata_changed(key, None, 1, group)
-    elif moves and claim.last_id in ids:  # in the log this claim looks like a read, which a replay would count
+    elif moves_group and claim.last_id in ids:  # in the log this claim looks like a read, which a replay would count
         log_position(db, key, group)
     return claim.claimed
 
@@ -206,11 +233,12 @@ def xautoclaim(
         raise
     stream, group = read_group(db, key, name)
 
-    db.engine.propagate_instead(db.index)
+    db.engine.propagate_instead(db.index)  # the log gets the effects and not the request
     consumer = seen_consumer(db, key, group, consumer_name)
     cursor = next(group.pending_ids.irange(start_id), None)
     for _ in range(count * AUTOCLAIM_ATTEMPTS):
-        if cursor is None or len(claim.claimed) + len(claim.deleted) == count:
+        handled = len(claim.claimed) + len(claim.deleted)
+        if cursor is None or handled == count:
             break
         claim.attempt(db, key, stream, group, consumer, cursor)
         # A new search, as the attempt may have changed the list.

@@ -58,7 +58,10 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
     """Read the arguments of the command `name`.  Raises RedisError."""
     reading = Reading()
     at = 0
-    while at < len(words) and (option := words[at].upper()) != b"STREAMS":
+    while at < len(words):
+        option = words[at].upper()
+        if option == b"STREAMS":
+            break
         if option not in OPTION_WORDS or at + OPTION_WORDS[option] > len(words):
             raise SyntaxFault
         if option == b"COUNT":
@@ -73,10 +76,13 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
         elif name == "xread":
             raise RedisError(b"ERR The %b option is only supported by XREADGROUP. You called XREAD instead." % option)
         elif option == b"GROUP":
-            reading.group, reading.consumer = words[at + 1], words[at + 2]
-        else:
+            reading.group = words[at + 1]
+            reading.consumer = words[at + 2]
+        else:  # NOACK
             reading.no_ack = True
         at += OPTION_WORDS[option]
+
+    # After STREAMS come all the keys, and then an id for each.
     rest = words[at + 1 :]
     if not rest:
         raise SyntaxFault
@@ -85,7 +91,9 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
         raise RedisError(
             f"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be specified."
         )
-    reading.keys, reading.id_texts = rest[: len(rest) // 2], rest[len(rest) // 2 :]
+    key_count = len(rest) // 2
+    reading.keys = rest[:key_count]
+    reading.id_texts = rest[key_count:]
     return reading
 
 
@@ -112,7 +120,10 @@ def stream_keys(request: Request) -> Request:
     The options are skipped one by one, because a group or a consumer may be called "streams" too.
     """
     at = 1
-    while at < len(request) and (option := request[at].upper()) != b"STREAMS":
+    while at < len(request):
+        option = request[at].upper()
+        if option == b"STREAMS":
+            break
         at += OPTION_WORDS.get(option, 1)
     rest = request[at + 1 :]
     return rest[: len(rest) // 2]
@@ -152,7 +163,9 @@ def _position(db: Database, key: bytes, id_text: bytes) -> StreamId:
     if id_text == b"$":
         return 0 if stream is None else stream.last_id
     if id_text == b"+":  # just before the last entry, which need not have the last id: that one may be deleted
-        ids = [] if stream is None else stream.reverse_range(count=1)[0]
+        if stream is None:
+            return 0
+        ids, _ = stream.reverse_range(count=1)
         return ids[0] - 1 if ids else 0
     if id_text == b">":
         raise RedisError(
@@ -181,7 +194,9 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
     stream, group = read_group(db, key, reading.group, WITH_GROUP)
     db.engine.replaced = True  # the log gets the effects and not the request
     db.engine.keyspace_hits += 1
-    if entries := _deliver_new(db, key, stream, group, seen_consumer(db, key, group, reading.consumer), reading):
+    consumer = seen_consumer(db, key, group, reading.consumer)
+    entries = _deliver_new(db, key, stream, group, consumer, reading)
+    if entries:
         db.metadata_changed(key, None, 1, group)
         return encoded_nested_map(key, entries, session.protocol)
     return _nothing_new(reading)
@@ -195,7 +210,8 @@ def _read_groups(db: Database, reading: Reading) -> Any:
     sources = []
     for index, key in enumerate(reading.keys):
         stream, group = read_group(db, key, reading.group, WITH_GROUP)
-        sources.append((key, stream, group, _group_position(reading.id_texts[index])))
+        position = _group_position(reading.id_texts[index])
+        sources.append((key, stream, group, position))
 
     # Deliver.  The log gets the effects and not the request.
     db.engine.propagate_instead(db.index)
@@ -214,10 +230,13 @@ def _read_groups(db: Database, reading: Reading) -> Any:
 
 def _nothing_new(reading: Reading) -> Any:
     """Return the result of an XREADGROUP that has found no entries: nil, or with BLOCK a Wait."""
-    return NULL_ARRAY if reading.timeout_ms is None else Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
+    if reading.timeout_ms is None:
+        return NULL_ARRAY
+    return Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
 
 
 def _group_position(id_text: bytes) -> StreamId:
+    """Return the id after which a consumer reads its pending entries again, or NEW_ENTRIES.  Raises RedisError."""
     if id_text in (b"$", b"+"):
         raise RedisError(
             b"ERR The %b ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
@@ -236,11 +255,13 @@ def _deliver_new(
     ids, entries = stream.after(group.last_id, reading.count)
     if not ids:
         return []
+
     if reading.no_ack:
         for entry_id in ids:
             stream.advance(group, entry_id)
         log_position(db, key, group)
         return entries
+
     engine = db.engine
     consumer.active_ms = engine.now_ms
     delivery = Delivery(consumer, engine.now_ms, 1)
@@ -263,6 +284,8 @@ def _deliver_again(
             found.append([format_id(entry_id), NULL_ARRAY])
         else:
             found.append(Encoded(entry))
-            group.pending[entry_id] = Delivery(consumer, db.now_ms, min(group.pending[entry_id].count + 1, INT64_MAX))
-            log_redelivery(db, key, group, entry_id, group.pending[entry_id])
+            delivery_count = min(group.pending[entry_id].count + 1, INT64_MAX)
+            delivery = Delivery(consumer, db.now_ms, delivery_count)
+            group.pending[entry_id] = delivery
+            log_redelivery(db, key, group, entry_id, delivery)
     return found

@@ -35,6 +35,11 @@ from miniredis.wire.replies import NULL_ARRAY, OK, Status, encoded_array
 if TYPE_CHECKING:
     from miniredis.database import Database
 
+# Without LIMIT, an approximate trim removes only so much, so that one command does not hold up the server.
+TRIM_BLOCKS = 100
+TRIM_ENTRIES = 10_000  # if the number of entries in a block has no limit
+TRIM_ENTRIES_MAX = 1_000_000
+
 # -- the options of XADD and XTRIM ------------------------------------------------------------------------------------
 
 
@@ -63,8 +68,12 @@ class Trimming:
         """Trim `stream`, and return how many entries were removed."""
         if self.exact or self.limit == 0 or db.engine.replaying:
             limit = ALL
-        else:  # a hundred blocks by default, so that one command does not hold up the server
-            limit = self.limit or min(100 * db.engine.settings.stream_node_max_entries or 10_000, 1_000_000)
+        elif self.limit:
+            limit = self.limit
+        else:
+            in_blocks = TRIM_BLOCKS * db.engine.settings.stream_node_max_entries
+            limit = min(in_blocks or TRIM_ENTRIES, TRIM_ENTRIES_MAX)
+
         if self.strategy == b"MAXLEN":
             return stream.trim(max_length=self.threshold, exact=self.exact, limit=limit)
         return stream.trim(min_id=self.threshold, exact=self.exact, limit=limit)
@@ -75,7 +84,8 @@ class Trimming:
         if not self.exact:
             first_id = stream.blocks[0].first_id if stream.blocks else ID_MAX
             reached = b"%d" % stream.length if self.strategy == b"MAXLEN" else format_id(first_id)
-            logged[self.threshold_at - 1 : self.threshold_at + 1] = b"=", reached
+            logged[self.threshold_at - 1] = b"="
+            logged[self.threshold_at] = reached
         return logged
 
 
@@ -85,18 +95,21 @@ def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
     at = 0
     while at < len(words):
         option = words[at].upper()
-        following = len(words) - at - 1
-        if option in (b"MAXLEN", b"MINID") and following:
+        words_left = len(words) - at - 1
+        if option in (b"MAXLEN", b"MINID") and words_left:
             if options.strategy:
                 raise RedisError("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
             at += 1
-            if following > 1 and words[at] in (b"=", b"~"):
+            if words_left > 1 and words[at] in (b"=", b"~"):
                 options.exact = words[at] == b"="
                 at += 1
             options.strategy = option
             options.threshold_at = at
-            options.threshold = _not_negative(words[at], "MAXLEN") if option == b"MAXLEN" else parse_id(words[at])
-        elif option == b"LIMIT" and following:
+            if option == b"MAXLEN":
+                options.threshold = _not_negative(words[at], "MAXLEN")
+            else:
+                options.threshold = parse_id(words[at])
+        elif option == b"LIMIT" and words_left:
             at += 1
             options.limit = _not_negative(words[at], "LIMIT")
         elif option == b"NOMKSTREAM" and adding:
@@ -109,7 +122,8 @@ def _parse_trimming(words: Sequence[bytes], *, adding: bool) -> Trimming:
 
 
 def _not_negative(text: bytes, option: str) -> int:
-    if (number := integer(text)) < 0:
+    number = integer(text)
+    if number < 0:
         raise RedisError(f"ERR The {option} argument must be >= 0.")
     return number
 
@@ -127,14 +141,19 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     if words[0] != b"*" or not len(words) % 2:
         return _add_with_options(db, key, words)
 
-    # The usual request has no options, and lets the server choose the id.
+    # This is the fast path for the usual request, which has no options and lets the server choose the id.
     engine = db.engine
     fields = words[1:]
     size = sum(map(len, fields))
-    if size > LISTPACK_MAX or (stream := db.write(key, Stream)) is None or stream.last_id == ID_MAX:
+    if size > LISTPACK_MAX:
         return _add_with_options(db, key, words)
+    stream = db.write(key, Stream)
+    if stream is None or stream.last_id == ID_MAX:
+        return _add_with_options(db, key, words)
+
     lowest = engine.now_ms << SEQUENCE_BITS
-    id_text = stream.append(lowest if lowest > stream.last_id else stream.last_id + 1, fields, size, engine.settings)
+    entry_id = lowest if lowest > stream.last_id else stream.last_id + 1
+    id_text = stream.append(entry_id, fields, size, engine.settings)
     db.changed(key, "xadd")
     if engine.propagating:
         engine.propagate_instead(db.index, (b"XADD", key, id_text, *fields))
@@ -149,7 +168,8 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
     engine = db.engine
     options = _parse_trimming(words, adding=True)
     id_at = options.end
-    lowest, highest = _allowed_ids(words[id_at] if id_at < len(words) else b"*", engine.now_ms)
+    requested_id = words[id_at] if id_at < len(words) else b"*"  # a missing id fails below, with the fields
+    lowest, highest = _allowed_ids(requested_id, engine.now_ms)
     if id_at:
         options.check(db, required=False)
     fields = words[id_at + 1 :]
@@ -157,7 +177,8 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
         raise wrong_arity("xadd")
     if not highest:
         raise RedisError("ERR The ID specified in XADD must be greater than 0-0")
-    if (size := sum(map(len, fields))) > LISTPACK_MAX:
+    size = sum(map(len, fields))
+    if size > LISTPACK_MAX:
         raise RedisError("ERR Elements are too large to be stored")
 
     # Choose the id.  It grows even if the clock goes back.
@@ -177,7 +198,7 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
         db.changed(key, "xtrim", 0)
     if engine.propagating:
         logged = options.for_the_log(words, stream)
-        if lowest != highest:
+        if lowest != highest:  # the server has chosen the id
             logged[id_at] = id_text
         engine.propagate_instead(db.index, (b"XADD", key, *logged))
     db.wake(key)
@@ -207,16 +228,21 @@ def xsetid(db: Database, key: bytes, id_text: bytes, *words: bytes) -> Status:
     max_deleted_id = 0
     for option, value in named_options(words, with_value=(b"ENTRIESADDED", b"MAXDELETEDID")):
         if option == b"ENTRIESADDED":
-            if (entries_added := integer(value)) < 0:
+            entries_added = integer(value)
+            if entries_added < 0:
                 raise RedisError("ERR entries_added must be positive")
-        elif (max_deleted_id := parse_id(value)) > last_id:
-            raise RedisError("ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
+        else:
+            max_deleted_id = parse_id(value)
+            if max_deleted_id > last_id:
+                raise RedisError("ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")
+
     stream = db.write(key, Stream)
     if stream is None:
         raise NoSuchKey
     if last_id < stream.max_deleted_id and not db.engine.replaying:  # Redis 7.0 allows this, so its log may hold it
         raise RedisError("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
-    if stream.range(last_id + 1, count=1)[0]:
+    later_ids, _ = stream.range(last_id + 1, count=1)
+    if later_ids:
         raise RedisError("ERR The ID specified in XSETID is smaller than the target stream top item")
     if entries_added is not None:
         if entries_added < stream.length:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 COMPARISONS = (b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE")
 """The conditions of Redis 8: the string, or its digest (D), equals (EQ) or does not equal (NE) the next word."""
 IF_COMPARED = "IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest"
+DIGEST_LENGTH = 16  # hexadecimal digits
 
 
 @command("GET key", READONLY | FAST)
@@ -79,7 +80,10 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
                 raise SyntaxFault
         else:
             raise SyntaxFault
-    at_ms = expiry_at_ms(db, "set", expiry, at_text) if expiry and at_text is not None else None
+
+    at_ms = None
+    if expiry and at_text is not None:
+        at_ms = expiry_at_ms(db, "set", expiry, at_text)
     old = db.string(key) if want_old else None
     exists = db.find_to_write(key) is not None
 
@@ -90,17 +94,18 @@ def set_(db: Database, key: bytes, value: bytes, *options: bytes) -> Any:
         current = db.string(key) if exists else None
         if not _holds(comparison, operand, current):
             return old
+
     _put(db, key, value, at_ms, keep_ttl=keep_ttl)
-    if comparison and at_ms is None:  # older servers do not know the comparisons
-        kept_options = [b"KEEPTTL"] if keep_ttl else []
-        db.engine.propagate_instead(db.index, (b"SET", key, value, *kept_options))
-        return old if want_old else OK
-    if not want_old:
-        return OK
-    if at_ms is None:  # the log does not need the GET option
-        others = [option for option in options if option.upper() != b"GET"]
-        db.engine.propagate_instead(db.index, (b"SET", key, value, *others))
-    return old
+
+    # With an expiry, `_put` has chosen what to log already.
+    if at_ms is None:
+        if comparison:  # older servers do not know the comparisons
+            kept_options = [b"KEEPTTL"] if keep_ttl else []
+            db.engine.propagate_instead(db.index, (b"SET", key, value, *kept_options))
+        elif want_old:  # the log does not need the GET option
+            kept_options = [option for option in options if option.upper() != b"GET"]
+            db.engine.propagate_instead(db.index, (b"SET", key, value, *kept_options))
+    return old if want_old else OK
 
 
 def _put(db: Database, key: bytes, value: bytes, at_ms: int | None, *, keep_ttl: bool = False) -> None:
@@ -119,11 +124,13 @@ def _put(db: Database, key: bytes, value: bytes, at_ms: int | None, *, keep_ttl:
 def _holds(comparison: bytes, operand: bytes, value: bytes | bytearray | None) -> bool:
     """Return whether `value` meets one of the COMPARISONS.  A missing value equals nothing.  Raises RedisError."""
     if value is not None and comparison.startswith(b"IFD"):
-        if len(operand) != 16:
+        if len(operand) != DIGEST_LENGTH:
             raise RedisError("ERR must be exactly 16 hexadecimal characters")
         value = xxh3_64_hexdigest(value).encode()
         operand = operand.lower()
-    return (value == operand) == comparison.endswith(b"EQ")
+    if comparison.endswith(b"EQ"):
+        return value == operand
+    return value != operand
 
 
 @command("DIGEST key", READONLY | FAST, since="8.4.0")
@@ -144,9 +151,11 @@ def delex(db: Database, key: bytes, *words: bytes) -> int:
     if words:
         if not isinstance(value, STRING):
             raise RedisError("ERR Key should be of string type if conditions are specified")
-        if words[0].upper() not in COMPARISONS:
+        option, operand = words
+        comparison = option.upper()
+        if comparison not in COMPARISONS:
             raise RedisError("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")
-        if not _holds(words[0].upper(), words[1], value):
+        if not _holds(comparison, operand, value):
             return 0
     db.displace(key)
     db.changed(key, "del")
@@ -247,6 +256,7 @@ def getex(db: Database, key: bytes, *options: bytes) -> bytes | bytearray | None
                 raise SyntaxFault
         else:
             raise SyntaxFault
+
     value = db.string(key)
     if value is None:
         return None
@@ -291,6 +301,7 @@ def changeable(db: Database, key: bytes, value: bytes | bytearray) -> bytearray:
 
 
 def check_length(db: Database, size: int) -> None:
+    """Raise StringTooLong if a string may not grow to `size` bytes.  A replica accepts whatever its master sends."""
     if size > db.engine.settings.proto_max_bulk_len and not db.engine.obeying:
         raise StringTooLong
 
@@ -304,6 +315,7 @@ def setrange(db: Database, key: bytes, offset: bytes, patch: bytes) -> int:
     value = db.string_to_write(key)
     if not patch:
         return 0 if value is None else len(value)
+
     check_length(db, start + len(patch))
     buffer = changeable(db, key, b"" if value is None else value)
     if len(buffer) < start:
@@ -319,11 +331,13 @@ def getrange(db: Database, key: bytes, start: bytes, end: bytes) -> bytes:
     first = integer(start)
     last = integer(end)
     value = db.string(key)
-    if value is None or (first < 0 and last < 0 and first > last):
+    if value is None or last < first < 0:
         return b""
     size = len(value)
-    first = max(first + size, 0) if first < 0 else first
-    last = max(last + size, 0) if last < 0 else min(last, size - 1)
+    if first < 0:
+        first = max(first + size, 0)
+    if last < 0:
+        last = max(last + size, 0)
     return bytes(value[first : last + 1])
 
 
@@ -344,6 +358,7 @@ def _increment(db: Database, key: bytes, amount: int) -> int:
     number += amount
     if not INT64_MIN <= number <= INT64_MAX:
         raise RedisError("ERR increment or decrement would overflow")
+
     if value is None:
         db.store(key, b"%d" % number)
     else:
@@ -397,6 +412,7 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     second = db.find(key2)
     if any(value is not None and not isinstance(value, (bytes, bytearray)) for value in (first, second)):
         raise RedisError("ERR The specified keys must contain string values")
+
     want_length = want_index = with_length = False
     shortest = 0
     remaining = iter(options)
@@ -408,7 +424,10 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
             want_index = True
         elif word == b"WITHMATCHLEN":
             with_length = True
-        elif word == b"MINMATCHLEN" and (text := next(remaining, None)) is not None:
+        elif word == b"MINMATCHLEN":
+            text = next(remaining, None)
+            if text is None:
+                raise SyntaxFault
             shortest = max(integer(text), 0)
         else:
             raise SyntaxFault
@@ -429,7 +448,10 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
     for start1, end1, start2, end2 in matches:
         size = end1 - start1 + 1
         if size >= shortest:
-            shown.append([[start1, end1], [start2, end2], *([size] if with_length else [])])
+            row: list[Any] = [[start1, end1], [start2, end2]]
+            if with_length:
+                row.append(size)
+            shown.append(row)
     return {b"matches": shown, b"len": length}
 
 

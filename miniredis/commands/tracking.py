@@ -43,7 +43,8 @@ def client_tracking(session: Session, switch: bytes, *words: bytes) -> Status:
     if new.broadcast:
         existing = old.prefixes if old else []
         _check_prefixes(new.prefixes, existing)
-        new.prefixes = sorted({*existing, *(new.prefixes or [b""])})
+        added = new.prefixes or [b""]  # without PREFIX, every key matches
+        new.prefixes = sorted({*existing, *added})
     new.caching_said = old is not None and old.caching_said
     session.engine.tracking.start(session, new)
     return OK
@@ -81,11 +82,15 @@ def _check_mode(new: Tracker, old: Tracker | None) -> None:
 
 def _check_prefixes(new: list[bytes], existing: list[bytes]) -> None:
     """Raise RedisError if a key could match a new prefix and another one, because it would be invalidated twice."""
-    prefixes = [*new, *([b""] if b"" in existing else existing)]  # the empty prefix covers all others
+    if b"" in existing:  # the empty prefix covers all others
+        existing = [b""]
+    prefixes = [*new, *existing]
+
     # In sorted order, a prefix is directly followed by one of those that begin with it, if there are any.
-    for shorter, longer in pairwise(sorted(range(len(prefixes)), key=prefixes.__getitem__)):
-        first, second = sorted((shorter, longer))
+    positions = sorted(range(len(prefixes)), key=lambda position: prefixes[position])
+    for shorter, longer in pairwise(positions):
         if prefixes[longer].startswith(prefixes[shorter]):
+            first, second = sorted((shorter, longer))  # the error names a new prefix first
             origin = "another provided" if second < len(new) else "an existing"
             raise RedisError(
                 f"ERR Prefix '{printed_whole(prefixes[first])}' overlaps with {origin} prefix "
@@ -104,7 +109,8 @@ def client_caching(session: Session, choice: bytes) -> Status:
         )
     if word not in (b"YES", b"NO"):
         raise SyntaxFault
-    mode, enabled = (b"OPTIN", tracker.opt_in) if word == b"YES" else (b"OPTOUT", tracker.opt_out)
+    mode = b"OPTIN" if word == b"YES" else b"OPTOUT"
+    enabled = tracker.opt_in if word == b"YES" else tracker.opt_out
     if not enabled:
         raise RedisError(b"ERR CLIENT CACHING %b is only valid when tracking is enabled in %b mode." % (word, mode))
     tracker.caching_said = True

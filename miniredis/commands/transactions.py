@@ -52,13 +52,14 @@ def exec_(session: Session) -> Any:
     # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
     session.in_exec = True
-    session.engine.told_time_us = None
+    session.engine.told_time_us = None  # TIME reads the clock only once in a transaction
     try:
         for row, request in queued:
             try:
                 session.engine.acl.check(session, row, request)  # the permissions may have changed since it was queued
             except RedisError as error:
-                _deny(session, error, is_last=request is queued[-1][1])
+                _, last_request = queued[-1]
+                _deny(session, error, is_last=request is last_request)
             else:
                 session.reply(session.carry_out(row, request))
     finally:

@@ -25,18 +25,20 @@ def add_help(container: str, since: str) -> None:
         """Print this help.  O(1)."""
         return help_lines(COMMANDS[container.encode()], session.engine.request[0])
 
-    group = next(iter(COMMANDS[container.encode()].subcommands.values())).group
-    command(f"{container} HELP", LOADING | STALE, since=since, group=group)(show_help)
+    first_subcommand, *_ = COMMANDS[container.encode()].subcommands.values()
+    declare = command(f"{container} HELP", LOADING | STALE, since=since, group=first_subcommand.group)
+    declare(show_help)
 
 
 def help_lines(container: Command, name: bytes = b"") -> list[Status]:
     """Return a heading, then the usage and summary of each subcommand, HELP last.  `name` is what the client sent."""
-    rows = list(dict.fromkeys(container.subcommands.values()))
+    rows = list(dict.fromkeys(container.subcommands.values()))  # the table has each in upper and in lower case
     rows.sort(key=lambda row: row.name.endswith("|help"))
     title = name.decode("latin-1") or container.name
     lines = [f"{title.upper()} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"]
     for row in rows:
-        lines += [row.usage.partition(" ")[2], f"    {summary(row)}"]
+        _, _, own_usage = row.usage.partition(" ")
+        lines += [own_usage, f"    {summary(row)}"]
     return [Status(line) for line in lines]
 
 

@@ -38,7 +38,9 @@ class Argument:
 
     def is_one_word(self) -> bool:
         """Return whether this argument is exactly one word in every request."""
-        return not (self.optional or self.multiple or self.parts) and (self.kind == "pure-token" or not self.token)
+        if self.optional or self.multiple or self.parts:
+            return False
+        return self.kind == "pure-token" or not self.token
 
     def has_key(self) -> bool:
         """Return whether this argument or one of its parts is a key."""
@@ -69,6 +71,8 @@ def arguments_of(usage: str, words_of_name: int) -> list[Argument]:
 
 
 class _Reader:
+    """A recursive descent parser for the words and brackets of a usage line."""
+
     def __init__(self, tokens: list[str]) -> None:
         self.tokens = tokens
         self.at = 0
@@ -89,33 +93,37 @@ class _Reader:
                 if found:
                     found[-1].multiple = True
                 continue
-            for argument in self._one():
-                if not _repeats(found, argument):
-                    found.append(argument)
+            argument = self._argument()
+            if not _repeats(found, argument):
+                found.append(argument)
         return found
 
-    def _one(self) -> list[Argument]:
+    def _argument(self) -> Argument:
+        """Read one argument: a group in brackets, a name, or a token with what belongs to it."""
         word = self.take()
         if word in ("[", "<"):
             group = self._alternatives()
-            self.take()
+            self.take()  # the closing bracket
             argument = _as_one(group)
-            argument.optional = argument.optional or word == "["
-            return [argument]
+            if word == "[":
+                argument.optional = True
+            return argument
         if _is_name(word):
-            return [_named(word)]
+            return _named(word)
+
+        # The word is a token, as in `LIMIT offset count`, `AGGREGATE <SUM | MIN | MAX>` or `NX`.
         following = self.peek()
         if _is_name(following):
-            names = [_named(self.take())]
+            names = []
             while _is_name(self.peek()):
                 names.append(_named(self.take()))
-            argument = names[0] if len(names) == 1 else _block(names)
+            argument = _joined(names)
         elif following == "<":
-            argument = self._one()[0]
+            argument = self._argument()
         else:
-            return [Argument(word.lower(), "pure-token", word)]
+            argument = Argument(word.lower(), "pure-token")
         argument.token = word
-        return [argument]
+        return argument
 
     def _alternatives(self) -> list[list[Argument]]:
         """Read the alternatives between two brackets.  Each is a sequence."""
@@ -133,28 +141,29 @@ def _is_name(word: str) -> bool:
 
 def _as_one(alternatives: list[list[Argument]]) -> Argument:
     """Return a bracketed group as one argument: its only member, a block of several, or a choice."""
-    nodes = [parts[0] if len(parts) == 1 else _block(parts) for parts in alternatives]
+    nodes = [_joined(parts) for parts in alternatives]
     if len(nodes) == 1:
         return nodes[0]
     return Argument("_".join(node.name for node in nodes), "oneof", parts=nodes)
 
 
-def _block(parts: list[Argument]) -> Argument:
-    return Argument("_".join(part.name for part in parts), "block", parts=parts, multiple=_only_dots(parts))
-
-
-def _only_dots(parts: list[Argument]) -> bool:
-    """Take the dots off the last part, and return whether it had any.  In `key value ...` they repeat the whole block."""
-    repeated = parts[-1].multiple if parts else False
-    if repeated:
+def _joined(parts: list[Argument]) -> Argument:
+    """Return a sequence as one argument: its only part, or a block of its parts."""
+    if len(parts) == 1:
+        return parts[0]
+    block = Argument("_".join(part.name for part in parts), "block", parts=parts)
+    if parts and parts[-1].multiple:  # in `key value ...`, the dots repeat the whole block
         parts[-1].multiple = False
-    return repeated
+        block.multiple = True
+    return block
 
 
 def _repeats(found: list[Argument], argument: Argument) -> bool:
     """Merge `argument` into the end of `found` if it repeats that end, as in `key [key ...]`.  Return whether it did."""
     parts = argument.parts if argument.kind == "block" else [argument]
-    if not argument.multiple or [part.name for part in found[-len(parts) :]] != [part.name for part in parts]:
+    names = [part.name for part in parts]
+    previous_names = [part.name for part in found[-len(parts) :]]
+    if not argument.multiple or names != previous_names:
         return False
     if len(parts) == 1:
         found[-1].multiple = True

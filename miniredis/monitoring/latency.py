@@ -21,12 +21,14 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import zip_longest
 
 from miniredis.environment import Environment
 
 HISTORY = 160  # samples kept of each event
 GRAPH_ROWS = 4
 GRAPH_WIDTH = 80
+COLUMN_TOPS = "_o#"  # how full the highest cell of a column is
 
 
 @dataclass(slots=True)
@@ -37,11 +39,14 @@ class Series:
     worst_ms: int = 0
 
     def add(self, second: int, ms: int) -> None:
+        """Add a sample.  Of several in the same second, only the worst is kept."""
         self.worst_ms = max(self.worst_ms, ms)
-        if self.samples and self.samples[-1][0] == second:
-            self.samples[-1] = second, max(self.samples[-1][1], ms)
-        else:
-            self.samples.append((second, ms))
+        if self.samples:
+            last_second, last_ms = self.samples[-1]
+            if last_second == second:
+                self.samples[-1] = (second, max(last_ms, ms))
+                return
+        self.samples.append((second, ms))
 
 
 class LatencyMonitor:
@@ -55,7 +60,8 @@ class LatencyMonitor:
         """Record that `event` took `ms`, if `latency-monitor-threshold` is set and `ms` reaches it."""
         threshold = self.engine.settings.latency_monitor_threshold
         if 0 < threshold <= ms:
-            self.events.setdefault(event, Series()).add(self.engine.clock.now_ms() // 1000, ms)
+            series = self.events.setdefault(event, Series())
+            series.add(self.engine.clock.now_ms() // 1000, ms)
 
     @contextmanager
     def timed(self, event: str) -> Iterator[None]:
@@ -69,7 +75,10 @@ class LatencyMonitor:
 
     def reset(self, events: Sequence[str]) -> int:
         """Forget `events`, or all when none is named; returns how many there were."""
-        return sum(self.events.pop(event, None) is not None for event in events or list(self.events))
+        count_before = len(self.events)
+        for event in events or list(self.events):
+            self.events.pop(event, None)
+        return count_before - len(self.events)
 
     def graph(self, event: str) -> str:
         """Draw one event: a column for each sample, with its age below it."""
@@ -99,14 +108,28 @@ def sparkline(values: Sequence[int], labels: Sequence[str], start: int, end: int
     """
     low = min(values)
     spread = (max(values) - min(values)) or 1
-    steps = 3 * GRAPH_ROWS
-    heights = [min((value - low) * steps // spread, steps - 1) for value in values[start:end]]
+    steps = len(COLUMN_TOPS) * GRAPH_ROWS
+    heights = []
+    for value in values[start:end]:
+        height = (value - low) * steps // spread
+        heights.append(min(height, steps - 1))
+
     rows = []
     for row in reversed(range(GRAPH_ROWS)):
-        levels = (height - 3 * row for height in heights)
-        rows.append("".join(" " if level < 0 else "_o#|"[min(level, 3)] for level in levels))
+        rows.append("".join(_cell(height, row) for height in heights))
+
     shown = labels[start:end]
     rows.append(" " * len(shown))
-    for depth in range(max(map(len, shown))):
-        rows.append("".join(label[depth] if depth < len(label) else " " for label in shown))
+    for letters in zip_longest(*shown, fillvalue=" "):
+        rows.append("".join(letters))
     return "".join(row + "\n" for row in rows)
+
+
+def _cell(height: int, row: int) -> str:
+    """Return the character that a column of this `height` has in `row`.  Row 0 is the lowest."""
+    top_row, fullness = divmod(height, len(COLUMN_TOPS))
+    if row > top_row:
+        return " "
+    if row < top_row:
+        return "|"
+    return COLUMN_TOPS[fullness]

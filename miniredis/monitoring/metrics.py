@@ -20,16 +20,16 @@ def metrics_of(server: Server) -> list[Metric]:
     stats = engine.stats
     state = server.persistence.state
 
-    def per_database(read: str) -> dict[tuple[str, ...], float]:
-        return {(str(one.index),): len(getattr(one, read)) for one in engine.databases if one.values}
+    def per_database(table: str) -> dict[tuple[str, ...], float]:
+        return {(str(db.index),): len(getattr(db, table)) for db in engine.databases if db.values}
 
     return [
         *connection_metrics(server.connections),
         Metric("commands_processed", "counter", "Commands carried out.", lambda: stats.calls),
         Metric("command_calls", "counter", "Calls of each command.",
-               lambda: {(name,): one.calls for name, one in list(stats.commands.items())}, labels=("cmd",)),
+               lambda: {(name,): counters.calls for name, counters in list(stats.commands.items())}, labels=("cmd",)),
         Metric("command_seconds", "counter", "Seconds spent in each command.",
-               lambda: {(name,): one.microseconds / 1e6 for name, one in list(stats.commands.items())},
+               lambda: {(name,): counters.microseconds / 1e6 for name, counters in list(stats.commands.items())},
                labels=("cmd",)),
         Metric("errors", "counter", "Error replies by their code.",
                lambda: {(code,): count for code, count in stats.errors.items()}, labels=("err",)),

@@ -62,7 +62,9 @@ class Slowlog:
 
 def shortened(request: Request) -> list[bytes]:
     """Return at most 32 arguments of at most 128 bytes each.  A note at each cut says how much is missing."""
-    shown = list(request) if len(request) <= ARGUMENTS_SHOWN else list(request[: ARGUMENTS_SHOWN - 1])
+    shown = list(request[:ARGUMENTS_SHOWN])
+    if len(request) > ARGUMENTS_SHOWN:
+        shown.pop()  # the note takes the last place
     for index, argument in enumerate(shown):
         if len(argument) > BYTES_SHOWN:
             missing = len(argument) - BYTES_SHOWN

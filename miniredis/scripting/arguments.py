@@ -22,5 +22,7 @@ def _text_of(number: Any) -> bytes:
     if type(number) is int and -EXACT_MAX <= number <= EXACT_MAX:
         return b"%d" % number
     if type(number) is int or type(number) is float:
-        return b"-nan" if number != number and math.copysign(1, number) < 0 else format_float(float(number))
+        if math.isnan(number) and math.copysign(1, number) < 0:
+            return b"-nan"
+        return format_float(float(number))
     raise RedisError("ERR Lua redis lib command arguments must be strings or integers")

@@ -103,7 +103,8 @@ class FastCalls:
         # Log what it has changed.
         if command.writes:
             scripts.wrote = True
-            if (engine.propagate_to or engine.replicate_to) and engine.dirty != dirty and not engine.replaced:
+            is_logging = engine.propagate_to or engine.replicate_to
+            if is_logging and engine.dirty != dirty and not engine.replaced:
                 engine.pending.append((database.index, request))
         engine.replaced = False
 

@@ -96,9 +96,12 @@ class Functions:
         for code in codes:
             library = self._compile(code, taken=new)
             new[library.name] = library
-        if policy == b"APPEND" and (both := new.keys() & self.libraries.keys()):
-            raise RedisError(b"ERR Library %b already exists" % min(both))
-        self._install(new, leaving=set(self.libraries if policy == b"FLUSH" else new))
+
+        duplicates = new.keys() & self.libraries.keys()
+        if policy == b"APPEND" and duplicates:
+            raise RedisError(b"ERR Library %b already exists" % min(duplicates))
+        leaving = set(self.libraries) if policy == b"FLUSH" else set(new)
+        self._install(new, leaving)
 
     def delete(self, name: bytes) -> bool:
         """Remove a library with its functions.  Returns whether it existed."""
@@ -128,9 +131,11 @@ class Functions:
         functions: dict[bytes, Function] = {}
         for library in new.values():
             for name, function in library.functions.items():
-                if name in functions or (name in self.by_name and self.by_name[name].library not in leaving):
+                stays_taken = name in self.by_name and self.by_name[name].library not in leaving
+                if stays_taken or name in functions:
                     raise RedisError(b"ERR Function %b already exists" % function.name)
                 functions[name] = function
+
         for name in leaving:
             self.delete(name)
         self.libraries |= new
@@ -156,11 +161,12 @@ class Functions:
             return None
 
         sandbox = self.sandbox
+        body = code[code.index(b"\n") :]  # without the `#!lua` line, but with the same line numbers
 
         # A library in a file was accepted once.  It must load again, however slow the machine is now.
         self._deadline_us = None if self.engine.replaying else self.engine.clock.monotonic_us() + LOAD_TIMEOUT_US
         try:
-            failure = sandbox.load_library(code[code.index(b"\n") :], register)
+            failure = sandbox.load_library(body, register)
         finally:
             self._deadline_us = None
         if failure is not None or not library.functions:
@@ -176,8 +182,10 @@ def _library_name(code: bytes) -> bytes:
     words = split_words(line)
     if not newline or not words:
         raise RedisError("ERR Invalid library metadata")
+
+    shebang, *options = words
     name = None
-    for word in words[1:]:
+    for word in options:
         if not word.lower().startswith(b"name="):
             raise RedisError(b"ERR Invalid metadata value given: " + word)
         if name is not None:
@@ -187,6 +195,6 @@ def _library_name(code: bytes) -> bytes:
         raise RedisError("ERR Library name was not given")
     if not re.fullmatch(rb"\w+", name):
         raise RedisError(BAD_NAME)
-    if words[0].lower() != b"#!lua":
-        raise RedisError(b"ERR Engine '%b' not found" % words[0][2:])
+    if shebang.lower() != b"#!lua":
+        raise RedisError(b"ERR Engine '%b' not found" % shebang[len(b"#!") :])
     return name

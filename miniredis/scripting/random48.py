@@ -9,19 +9,21 @@ MULTIPLIER = 0x5DEECE66D
 INCREMENT = 0xB
 MASK = (1 << 48) - 1
 INT32_MAX = 2**31 - 1
+SEED_LOW_BITS = 0x330E  # a seed sets the upper 32 bits of the state, and these are the lower 16
 
 
 class Random48:
     """The generator that all scripts of a server share.  `state` is any number of 48 bits, by default that of seed 0."""
 
-    def __init__(self, state: int = 0x330E) -> None:
+    def __init__(self, state: int = SEED_LOW_BITS) -> None:
         self.state = state
 
     def seed(self, value: int) -> None:
         """Start a new sequence.  Equal seeds lead to equal numbers."""
-        self.state = (value & 0xFFFFFFFF) << 16 | 0x330E
+        self.state = ((value & 0xFFFFFFFF) << 16) | SEED_LOW_BITS
 
     def fraction(self) -> float:
         """Return the next number in [0, 1)."""
         self.state = (self.state * MULTIPLIER + INCREMENT) & MASK
-        return (self.state >> 17) % INT32_MAX / INT32_MAX
+        upper_31_bits = self.state >> 17
+        return (upper_31_bits % INT32_MAX) / INT32_MAX  # the remainder keeps the result below 1

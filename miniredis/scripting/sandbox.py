@@ -12,7 +12,6 @@ tables are read without their metatables, because no code of the script may run 
 
 from __future__ import annotations
 
-import math
 import struct
 from collections.abc import Callable
 from functools import cache
@@ -271,7 +270,8 @@ def _is_table(value: Any) -> bool:
 
 def _truncated(number: float) -> int:
     """Convert a double to a 64-bit integer, as a cast in C does."""
-    if math.isnan(number) or abs(number) >= 2**63:
+    is_nan = number != number
+    if is_nan or abs(number) >= 2**63:
         return INT64_MIN
     return int(number)
 

@@ -93,7 +93,8 @@ class Scripts:
         self.memory_full = False  # when the script began
         self.wrote = False
         self.slot: int | None = None  # in a cluster: the slot of the keys that the script has named or used
-        self.old_errors = self.new_errors = 0  # in the reply: those of commands, and those of the script itself
+        self.old_errors = 0  # the errors in the reply that commands have raised
+        self.new_errors = 0  # and those that the script itself has made
         self.kill_asked = False
         self.busy = False
         self.started_us = 0
@@ -132,12 +133,14 @@ class Scripts:
     def load(self, text: bytes) -> Script:
         """Compile and keep a program.  Raises RedisError."""
         sha = sha1(text).hexdigest()
-        if (script := self.scripts.get(sha)) is not None:
+        script = self.scripts.get(sha)
+        if script is not None:
             return script
         body, declared = without_shebang(text)
         compiled = self.sandbox.compile(body)
         if isinstance(compiled, tuple):
-            raise RedisError(b"ERR Error compiling script (new function): " + compiled[1])
+            _, message = compiled
+            raise RedisError(b"ERR Error compiling script (new function): " + message)
         script = self.scripts[sha] = Script(sha, text, compiled, declared)
         return script
 
@@ -156,16 +159,18 @@ class Scripts:
 
         A script that does not write need not wait for the end of CLIENT PAUSE, and runs when the disk or memory is full.
         """
+        if len(request) < 2:
+            return command
         flags = None
-        if len(request) > 1 and command.name.startswith("evalsha"):
+        if command.name.startswith("evalsha"):
             script = self.scripts.get(request[1].decode("latin-1").lower())
             if script is not None:
                 flags = script.declared
-        elif len(request) > 1 and command.name.startswith("fcall"):
+        elif command.name.startswith("fcall"):
             function = self.engine.functions.by_name.get(request[1].lower())
             if function is not None:
                 flags = function.declared
-        elif len(request) > 1:
+        else:
             with suppress(RedisError):
                 _, flags = without_shebang(request[1])
         return command if flags is None else with_flags(command, flags)
@@ -212,13 +217,13 @@ class Scripts:
         self.started_us = engine.clock.monotonic_us()
         self.spent_instructions = 0
         if not caller.in_exec:
-            engine.told_time_us = None
+            engine.told_time_us = None  # TIME reads the clock only once in a script
         self.fast.begin()
 
         # Run the Lua code.  Each `redis.call` in it comes back to `self.call`.
         try:
             result = start(body, sandbox.table_from(keys), sandbox.table_from(arguments))
-            if type(result) is tuple:
+            if type(result) is tuple:  # Lua returns several values only for an error
                 return self._failure(script, *result[1:])
             return sandbox.to_reply(result, self.protocol)
         finally:
@@ -276,7 +281,7 @@ class Scripts:
         As in Redis (`networking.c`, afterErrorReply), each error of a command in its reply counts, and all errors of
         the script itself count as one.
         """
-        return self.old_errors + (self.new_errors > 0)
+        return self.old_errors + min(self.new_errors, 1)
 
     def busy_error(self) -> Busy:
         """Return the error for other clients while a program runs too long.  It names the command that ends the program."""
@@ -336,11 +341,12 @@ class Scripts:
             engine.stats.count_error(error.code)
             raise
         assert command is not None
+
         session.protocol = self.protocol
-        noted = len(engine.pending)
+        pending_before = len(engine.pending)
         reply = session.carry_out(command, request)
         if self.replicate != REPLICATE_ALL:
-            engine.restrict(noted, self.replicate)
+            engine.restrict(pending_before, self.replicate)
         if type(reply) is Wait:  # a script cannot wait, so the command replies as if it had timed out
             reply = reply.reply_at_once()
             session.count(command, request, 0, reply)
@@ -353,11 +359,15 @@ class Scripts:
             raise absent_error(request) or RedisError("ERR Unknown Redis command called from script")
         if command.handler is None or not command.accepts(len(request)):
             raise RedisError("ERR Wrong number of args calling Redis command from script")
+
         refused, changes, grows = _traits(command)
-        if refused and not (self.may_debug and b" ".join(request[:2]).upper() in ALLOWED_FOR_DEBUGGING):
-            raise RedisError("ERR This Redis command is not allowed from script")
+        if refused:
+            name = b" ".join(request[:2]).upper()
+            if not self.may_debug or name not in ALLOWED_FOR_DEBUGGING:
+                raise RedisError("ERR This Redis command is not allowed from script")
         if not self.engine.replaying:  # an old Redis logs and replicates scripts, which it has allowed before
             self.engine.acl.check(self.session, command, request)
+
         role = self.engine.replication
         if role.may_refuse and role.is_stale and not command.flags & Flag.STALE:
             raise RedisError("ERR Can not execute the command on a stale replica")
@@ -370,6 +380,7 @@ class Scripts:
                 role.check_write()
             if self.memory_full and grows:
                 raise OutOfMemory
+
         if self.engine.cluster is not None and not self.engine.replaying:
             self._check_slot(self.engine.cluster.check_in_script(self.caller, command, request))
         if command.writes:
@@ -403,10 +414,11 @@ class Scripts:
             return b"ERR FUNCTION LOAD timeout" if engine.functions.load_is_overdue() else None
         self.spent_instructions += instructions
         elapsed_us = engine.clock.monotonic_us() - self.started_us
+        budget = engine.script_instructions_max
+        is_over_budget = budget and self.spent_instructions > budget
         if not self.busy:
             threshold_ms = engine.settings.busy_reply_threshold
-            budget = engine.script_instructions_max
-            if elapsed_us < threshold_ms * 1000 and not (budget and self.spent_instructions > budget):
+            if elapsed_us < threshold_ms * 1000 and not is_over_budget:
                 return None
             self.become_busy()
             logger.warning(
@@ -416,7 +428,7 @@ class Scripts:
                 "FUNCTION" if isinstance(self.running, Function) else "SCRIPT",
                 self.running.name.decode(),
             )
-        if engine.script_instructions_max and self.spent_instructions > engine.script_instructions_max:
+        if is_over_budget:
             return KILLED
         engine.serve_while_busy()
         return KILLED if self.kill_asked else None

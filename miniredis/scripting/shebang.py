@@ -33,12 +33,15 @@ def without_shebang(text: bytes) -> tuple[bytes, frozenset[bytes] | None]:
     engine, *options = line.split()
     if engine != b"#!lua":
         raise RedisError(b"ERR Unexpected engine in script shebang: " + engine)
+
     flags: set[bytes] = set()
     for option in options:
         if not option.startswith(b"flags="):
             raise RedisError(b"ERR Unknown lua shebang option: " + option)
         names = option.removeprefix(b"flags=")
-        for flag in names.split(b",") if names else ():
+        if not names:
+            continue
+        for flag in names.split(b","):
             if flag not in DECLARABLE:
                 raise RedisError(b"ERR Unexpected flag in script shebang: " + flag)
             flags.add(flag)

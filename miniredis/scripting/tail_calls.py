@@ -16,7 +16,15 @@ Source: Lua 5.1 `lopcodes.h` (the instructions), `ldump.c` (the layout of a comp
 from mini_former import keep_former_names
 
 HEADER = 12  # bytes: signature, version, format, byte order, sizes of int, size_t, instruction, number, integral
+INT_BYTES = 4
+SIZE_T_BYTES = 8
+INSTRUCTION_BYTES = 4
+
+# From its lowest bit on, an instruction has the opcode (6 bits) and the operands A (8), C (9) and B (9).
 OPCODE = 0x3F
+A_SHIFT = 6
+B_SHIFT = 23
+
 GETGLOBAL = 5
 GETTABLE = 6
 CALL = 28
@@ -42,59 +50,78 @@ class _Walker:
 
     def function(self, at: int, *, whole: bool, everywhere: bool) -> int:
         """Change the tail calls of the function at `at`, all of them if `whole`.  Return the position after it."""
-        at = self._string(at) + 4 + 4 + 4  # its source; first line, last line; upvalues, parameters, vararg, stack
-        instructions = self._count(at)
-        at += 4
-        for offset in range(at, at + 4 * instructions, 4):
-            if self.code[offset] & OPCODE == TAILCALL and (whole or self._of_a_library(at, offset)):
-                self.code[offset] = self.code[offset] & ~OPCODE | CALL
-        at += 4 * instructions
+        at = self._after_string(at)  # the name of its source
+        at += 2 * INT_BYTES  # its first and last line
+        at += 4  # a byte each for upvalues, parameters, vararg and stack size
 
-        # Skip the constants, change the nested functions, and skip the debug information.
-        constants = self._count(at)
-        at += 4
-        for _ in range(constants):
-            size = CONSTANT_SIZES.get(self.code[at])
-            at = self._string(at + 1) if size is None else at + 1 + size
-        functions = self._count(at)
-        at += 4
-        for _ in range(functions):
+        instruction_count = self._integer(at)
+        first = at + INT_BYTES
+        at = first + instruction_count * INSTRUCTION_BYTES
+        for offset in range(first, at, INSTRUCTION_BYTES):
+            opcode = self.code[offset] & OPCODE
+            if opcode == TAILCALL and (whole or self._of_a_library(first, offset)):
+                self.code[offset] = (self.code[offset] & ~OPCODE) | CALL
+
+        at = self._after_constants(at)
+        nested_count = self._integer(at)
+        at += INT_BYTES
+        for _ in range(nested_count):
             at = self.function(at, whole=everywhere, everywhere=everywhere)
-        at += 4 + 4 * self._count(at)  # the line of each instruction
-        variables = self._count(at)
-        at += 4
-        for _ in range(variables):
-            at = self._string(at) + 4 + 4  # name, from, to
-        upvalues = self._count(at)
-        at += 4
-        for _ in range(upvalues):
-            at = self._string(at)
+        return self._after_debug_information(at)
+
+    def _after_constants(self, at: int) -> int:
+        constant_count = self._integer(at)
+        at += INT_BYTES
+        for _ in range(constant_count):
+            constant_type = self.code[at]
+            at += 1
+            if constant_type in CONSTANT_SIZES:
+                at += CONSTANT_SIZES[constant_type]
+            else:
+                at = self._after_string(at)
+        return at
+
+    def _after_debug_information(self, at: int) -> int:
+        line_count = self._integer(at)  # each instruction has a line number
+        at += INT_BYTES + line_count * INT_BYTES
+
+        variable_count = self._integer(at)
+        at += INT_BYTES
+        for _ in range(variable_count):
+            at = self._after_string(at) + 2 * INT_BYTES  # its name, and where its scope begins and ends
+
+        upvalue_count = self._integer(at)
+        at += INT_BYTES
+        for _ in range(upvalue_count):
+            at = self._after_string(at)
         return at
 
     def _of_a_library(self, first: int, offset: int) -> bool:
         """Return whether the function that is called at `offset` was read from a global, or from a field of one."""
         register = self._register(offset)
-        for before in range(offset - 4, first - 1, -4):
+        for before in reversed(range(first, offset, INSTRUCTION_BYTES)):
             if self._register(before) == register:  # the last value put there; arguments are in higher registers
                 opcode = self.code[before] & OPCODE
-                if opcode != GETTABLE or self._table(before) != register:
+                reads_field = opcode == GETTABLE and self._table(before) == register
+                if not reads_field:  # otherwise the search goes on, for the origin of the table
                     return opcode == GETGLOBAL
         return False
 
     def _register(self, offset: int) -> int:
         """Return the register in which the instruction at `offset` puts its result."""
-        return self._count(offset) >> 6 & 0xFF
+        return (self._integer(offset) >> A_SHIFT) & 0xFF
 
     def _table(self, offset: int) -> int:
         """Return the register of the table that GETTABLE reads."""
-        return self._count(offset) >> 23
+        return self._integer(offset) >> B_SHIFT
 
-    def _count(self, at: int) -> int:
-        return int.from_bytes(self.code[at : at + 4], "little")
+    def _integer(self, at: int) -> int:
+        return int.from_bytes(self.code[at : at + INT_BYTES], "little")
 
-    def _string(self, at: int) -> int:
-        """Return the position after a string, which consists of an 8-byte size and that many bytes."""
-        return at + 8 + int.from_bytes(self.code[at : at + 8], "little")
+    def _after_string(self, at: int) -> int:
+        """Return the position after a string, which consists of its size and that many bytes."""
+        size = int.from_bytes(self.code[at : at + SIZE_T_BYTES], "little")
+        return at + SIZE_T_BYTES + size
 
 
 keep_former_names(globals())

@@ -47,7 +47,10 @@ def duplicate(value: Any) -> Any:
         return bytearray(value)
     if type(value) is Stream or type(value) is Hash:
         return value.copy()
-    copy = SortedSet(value.scores.items()) if type(value) is SortedSet else type(value)(value)
+
+    collection_type = type(value)
+    elements = value.scores.items() if collection_type is SortedSet else value
+    copy = collection_type(elements)
     copy.encoding = value.encoding
     if type(value) is not List and value.index:
         copy.index = value.index.copy()

@@ -17,7 +17,7 @@ STALE_ALLOWED = 8  # entries beyond twice the live ones, so that a small heap is
 
 
 class Deadlines(dict[bytes, int]):
-    """name -> ms since 1970, in the order in which they were set.  Changed by `set` and `discard` only."""
+    """A dict from names to ms since 1970, in the order in which they were set.  Only `set` and `discard` may change it."""
 
     __slots__ = ("_heap",)
 
@@ -50,9 +50,11 @@ class Deadlines(dict[bytes, int]):
     def earliest(self) -> tuple[int, bytes]:
         """Return the earliest deadline and its name.  There must be one."""
         heap = self._heap
-        while self.get(heap[0][1]) != heap[0][0]:
-            heappop(heap)
-        return heap[0]
+        while True:
+            at_ms, name = heap[0]
+            if self.get(name) == at_ms:
+                return heap[0]
+            heappop(heap)  # this entry is stale
 
     def _limit_stale(self) -> None:
         if len(self._heap) > 2 * len(self) + STALE_ALLOWED:

@@ -15,6 +15,7 @@ DECIMALS = 17
 POWER_MAX = 16384  # a number of 2**POWER_MAX or more overflows
 POWER_MIN = -16446  # a number of 2**POWER_MIN or less underflows to 0
 LONG_DOUBLE_TEXT_MAX = 5 * 1024
+NOT_FINITE = "ERR increment would produce NaN or Infinity"
 
 LongDouble = tuple[int, int]
 """(mantissa, exponent) stands for mantissa * 2**exponent."""
@@ -24,13 +25,20 @@ def add_floats(number: bytes, increment: bytes) -> bytes:
     """Return the sum as Redis computes it, and prints it: with 17 decimals, but without trailing zeros."""
     one = _long_double(number)
     other = _long_double(increment)
-    if one is None or other is None or _overflows(total := _add(one, other)):
-        raise RedisError("ERR increment would produce NaN or Infinity")
+    if one is None or other is None:
+        raise RedisError(NOT_FINITE)
+    total = _add(one, other)
+    if _overflows(total):
+        raise RedisError(NOT_FINITE)
+
+    # Multiply by 10**DECIMALS and round to an integer.  Its last digits are then the decimals.
     mantissa, exponent = total
-    scaled = _nearest(*_times_power_of_two(abs(mantissa) * 10**DECIMALS, 1, exponent))
+    numerator, denominator = _times_power_of_two(abs(mantissa) * 10**DECIMALS, 1, exponent)
+    scaled = _nearest(numerator, denominator)
     digits = str(Decimal(scaled)).zfill(DECIMALS + 1)  # Python refuses to print an int of over 4,300 digits
     sign = "-" if mantissa < 0 and scaled else ""
-    return f"{sign}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}".rstrip("0").removesuffix(".").encode()
+    text = f"{sign}{digits[:-DECIMALS]}.{digits[-DECIMALS:]}"
+    return text.rstrip("0").removesuffix(".").encode()
 
 
 def _long_double(text: bytes) -> LongDouble | None:
@@ -50,7 +58,7 @@ def _decimal(text: str) -> LongDouble:
     """Parse a number such as `1.5e3`.  Raises NotAFloat if it is far out of range."""
     digits, _, power = text.partition("e")
     if power and abs(Decimal(power)) > 2 * LONG_DOUBLE_TEXT_MAX:  # do not compute the huge power
-        if digits.strip("+-0."):
+        if digits.strip("+-0."):  # only zero is in range with such a power
             raise NotAFloat
         return 0, 0
     return _rounded(*Decimal(text).as_integer_ratio())
@@ -83,7 +91,8 @@ def _overflows(number: LongDouble) -> bool:
 
 def _underflows(number: LongDouble) -> bool:
     mantissa, exponent = number
-    return mantissa != 0 and (abs(mantissa) - 1).bit_length() + exponent <= POWER_MIN
+    log2_rounded_up = (abs(mantissa) - 1).bit_length() + exponent
+    return mantissa != 0 and log2_rounded_up <= POWER_MIN
 
 
 def _rounded(numerator: int, denominator: int) -> LongDouble:
@@ -97,7 +106,10 @@ def _rounded(numerator: int, denominator: int) -> LongDouble:
 
 
 def _times_power_of_two(numerator: int, denominator: int, power: int) -> tuple[int, int]:
-    return (numerator << power, denominator) if power >= 0 else (numerator, denominator << -power)
+    """Return a fraction times 2**power, as its numerator and denominator."""
+    if power >= 0:
+        return numerator << power, denominator
+    return numerator, denominator << -power
 
 
 def _nearest(numerator: int, denominator: int) -> int:

@@ -45,19 +45,23 @@ class Set(IndexedDict[None]):
         if not self:
             if count <= settings.set_max_intset_entries and parse_integer(members[0]) is not None:
                 self.encoding = "intset"
+            elif count <= settings.set_max_listpack_entries:
+                self.encoding = "listpack"
             else:
-                self.encoding = "listpack" if count <= settings.set_max_listpack_entries else "hashtable"
-        elif (self.encoding == "listpack" and count > settings.set_max_listpack_entries) or (
-            self.encoding == "intset" and count > settings.set_max_intset_entries
-        ):
-            self.encoding = "hashtable"
+                self.encoding = "hashtable"
+        elif self.encoding != "hashtable":
+            limit = settings.set_max_intset_entries if self.encoding == "intset" else settings.set_max_listpack_entries
+            if count > limit:
+                self.encoding = "hashtable"
 
     def add(self, members: Iterable[bytes], settings: RedisSettings) -> int:
         """Add `members`, converting where Redis would, and return how many are new."""
         before = len(self)
         if self.element_bytes is not None:
-            members = dict.fromkeys(filterfalse(self.__contains__, members))
+            members = dict.fromkeys(filterfalse(self.__contains__, members))  # only the new ones, and each once
             self.element_bytes += sum(map(len, members))
+
+        # A small set takes the members one by one, because each may convert it.
         if self.encoding != "hashtable":
             members = iter(members)  # the loop leaves the rest of them when the set has become a hashtable
             for member in members:
@@ -68,6 +72,7 @@ class Set(IndexedDict[None]):
                         self.encoding = "hashtable"
                     if self.encoding == "hashtable":
                         break
+
         if self.encoding == "hashtable":
             self.update(dict.fromkeys(members))
             if self.index is not None:
@@ -89,7 +94,9 @@ class Set(IndexedDict[None]):
 
     def become_intset(self, settings: RedisSettings) -> None:
         """Convert to an intset if the members allow it.  SINTERSTORE does this with its result."""
-        if len(self) <= settings.set_max_intset_entries and all(parse_integer(member) is not None for member in self):
+        if len(self) > settings.set_max_intset_entries:
+            return
+        if all(parse_integer(member) is not None for member in self):
             self.encoding = "intset"
 
     def _unpack_integers(self) -> None:

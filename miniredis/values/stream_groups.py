@@ -24,11 +24,11 @@ from serving.shrinking import CHECKED_LENGTHS, shrink
 UNKNOWN = -1
 """The value of `Group.entries_read` if it cannot be computed, and of `Consumer.active_ms` before the first delivery."""
 
-GROUP_BYTES, CONSUMER_BYTES, PENDING_BYTES = (
-    800,
-    600,
-    150,
-)  # of memory; a pending entry takes less if it shares its Delivery
+# These are estimates of memory.
+GROUP_BYTES = 800
+CONSUMER_BYTES = 600
+PENDING_BYTES = 150  # a pending entry takes less if it shares its Delivery
+
 UNSORTED_MAX = 512
 
 
@@ -123,7 +123,10 @@ class Group:
         self._name_bytes -= len(name)
         consumer = self.consumers.pop(name)
         shrink(self.consumers)
-        return sum(map(self.acknowledge, list(self.ids_of(consumer))))
+        ids = list(self.ids_of(consumer))
+        for entry_id in ids:
+            self.acknowledge(entry_id)
+        return len(ids)
 
     def sorted_consumers(self) -> list[Consumer]:
         """Return the consumers in the order of their names, as replies and snapshots list them."""
@@ -137,7 +140,9 @@ class Group:
 
     def copy(self) -> Group:
         """Return an equal group that shares nothing with this one."""
-        consumers = {name: Consumer(name, one.seen_ms, one.active_ms) for name, one in self.consumers.items()}
+        consumers = {
+            name: Consumer(name, original.seen_ms, original.active_ms) for name, original in self.consumers.items()
+        }
         copy = Group(self.name, self.last_id, self.entries_read, consumers, _name_bytes=self._name_bytes)
         for entry_id, delivery in self.pending.items():
             copy.deliver(entry_id, Delivery(consumers[delivery.consumer.name], delivery.at_ms, delivery.count))

@@ -122,10 +122,12 @@ class Stream:
         ):
             block = Block(entry_id, fields[::2])
             self.append_block(block)
+
         id_text = format_id(entry_id)
         weight_before = block.weight
         block.append(entry_id, encode_entry(id_text, fields), fields)
         self.blocks_weight += block.weight - weight_before
+
         if not self.length:
             self.first_id = entry_id
         self.last_id = entry_id
@@ -150,7 +152,8 @@ class Stream:
         The ids of deleted entries may then be used again, so no block may go on covering them.
         """
         self.last_id = last_id
-        self._remove_blocks(bisect_right(self.blocks, last_id, key=_FIRST_ID), len(self.blocks))
+        first_beyond = bisect_right(self.blocks, last_id, key=_FIRST_ID)
+        self._remove_blocks(first_beyond, len(self.blocks))
         if self.blocks:
             self.blocks[-1].last_id = min(self.blocks[-1].last_id, last_id)
 
@@ -167,7 +170,10 @@ class Stream:
         found: list[Entry] = []
         blocks = self.blocks
         index = bisect_left(blocks, start, key=_LAST_ID)
-        while count > 0 and index < len(blocks) and (block := blocks[index]).first_id <= end:
+        while count > 0 and index < len(blocks):
+            block = blocks[index]
+            if block.first_id > end:
+                break
             ids, entries = block.read()
             low = bisect_left(ids, start)
             high = len(ids) if block.last_id <= end else bisect_right(ids, end, low)
@@ -188,7 +194,8 @@ class Stream:
             if block.first_id <= entry_id < block.last_id:
                 ids, entries = block.read()
                 low = bisect_right(ids, entry_id)
-                if (high := low + count) <= block.length:
+                high = low + count
+                if high <= block.length:
                     return ids[low:high], entries[low:high]
         self._read_last = bisect_right(self.blocks, entry_id, key=_LAST_ID)
         return self.range(entry_id + 1, ID_MAX, count)
@@ -199,10 +206,14 @@ class Stream:
         found: list[Entry] = []
         blocks = self.blocks
         index = bisect_right(blocks, end, key=_FIRST_ID) - 1
-        while len(found) < count and index >= 0 and blocks[index].last_id >= start:
-            ids, entries = blocks[index].read()
+        while len(found) < count and index >= 0:
+            block = blocks[index]
+            if block.last_id < start:
+                break
+            ids, entries = block.read()
+            missing = count - len(found)
             high = bisect_right(ids, end)
-            low = max(bisect_left(ids, start), high - count + len(found))
+            low = max(bisect_left(ids, start), high - missing)
             found_ids += reversed(ids[low:high])
             found += reversed(entries[low:high])
             index -= 1
@@ -229,7 +240,8 @@ class Stream:
         if block.length == 1:
             self._remove_blocks(index, index + 1)
         else:
-            position = bisect_left(block.read()[0], entry_id)
+            ids, _ = block.read()
+            position = bisect_left(ids, entry_id)
             self._remove_entries(block, position, position + 1)
             if 0 < index < len(self.blocks) - 1:  # the blocks at both ends will probably change again soon
                 self._pack(block)
@@ -245,18 +257,29 @@ class Stream:
         """
         length_before = self.length
         excess = self.length - max_length
-        whole = removed = 0
+
+        # Remove whole blocks.
+        block_count = 0
+        removed = 0
         for block in self.blocks:
-            too_many = removed < excess and removed + block.length <= excess
-            if not (too_many or block.last_id < min_id) or removed + block.length > limit:
+            with_block = removed + block.length
+            is_excess = removed < excess and with_block <= excess
+            is_too_old = block.last_id < min_id
+            if not (is_excess or is_too_old) or with_block > limit:
                 break
-            whole += 1
-            removed += block.length
-        self._remove_blocks(0, whole)
+            block_count += 1
+            removed = with_block
+        self._remove_blocks(0, block_count)
+
+        # An exact trim goes on inside the first block that is left.
         if exact and self.blocks:
             block = self.blocks[0]
-            if count := max(excess - removed, bisect_left(block.read()[0], min_id)):
+            ids, _ = block.read()
+            below_min_id = bisect_left(ids, min_id)
+            count = max(excess - removed, below_min_id)
+            if count:
                 self._remove_entries(block, 0, count)
+
         if self.length < length_before:
             self.find_first_id()
         return length_before - self.length
@@ -275,7 +298,12 @@ class Stream:
 
     def find_first_id(self) -> None:
         """Set `first_id` from the entries that are there now."""
-        self.first_id = next((block.read()[0][0] for block in self.blocks if block.length), 0)
+        for block in self.blocks:
+            if block.length:
+                ids, _ = block.read()
+                self.first_id = ids[0]
+                return
+        self.first_id = 0
 
     # -- how far behind a group is --------------------------------------------------------------------------------
     #
@@ -286,7 +314,8 @@ class Stream:
 
     def advance(self, group: Group, entry_id: StreamId) -> None:
         """Move `group` to `entry_id`, which is the next entry after its last id."""
-        if group.entries_read != UNKNOWN and group.last_id >= self.first_id and group.last_id > self.max_deleted_id:
+        nothing_removed_ahead = group.last_id >= self.first_id and group.last_id > self.max_deleted_id
+        if group.entries_read != UNKNOWN and nothing_removed_ahead:
             group.entries_read += 1
         elif self.entries_added:
             group.entries_read = self.entries_up_to(entry_id)
@@ -295,7 +324,7 @@ class Stream:
     def lag(self, group: Group) -> int | None:
         """Return how many entries `group` has not read yet, or None if that is unknown."""
         if not self.length or max(group.last_id, self.max_deleted_id) < self.first_id:
-            return self.length
+            return self.length  # every entry that is left is unread
         read = group.entries_read
         if read == UNKNOWN or group.last_id <= self.max_deleted_id:
             read = self.entries_up_to(group.last_id)
@@ -309,6 +338,8 @@ class Stream:
             return UNKNOWN
         if entry_id == self.last_id:
             return self.entries_added
-        if entry_id <= self.first_id and self.max_deleted_id < self.first_id:
-            return self.entries_added - self.length + (entry_id == self.first_id)
+        has_no_gap = self.max_deleted_id < self.first_id
+        if entry_id <= self.first_id and has_no_gap:
+            before_first = self.entries_added - self.length
+            return before_first + 1 if entry_id == self.first_id else before_first
         return UNKNOWN
