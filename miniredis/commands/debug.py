@@ -125,7 +125,7 @@ def debug_object(session: Session, key: bytes) -> Status:
     eviction = session.engine.eviction
     database = session.database
     name = encoding(value)
-    is_shared = name == "int" and 0 <= int(value) < 10_000  # as in OBJECT REFCOUNT
+    is_shared = name == "int" and 0 <= int(value) < 10_000  # Redis shares small integers
     fields = {
         "Value at": hex(xxh3_64_intdigest(key) >> 17),  # a made-up address of 47 bits
         "refcount": 2**31 - 1 if is_shared else 1,

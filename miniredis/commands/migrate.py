@@ -103,7 +103,7 @@ def migrate(
     if not restores:
         return Status("NOKEY")
 
-    # Only this client waits for the target's replies.
+    # The client now waits for the target's replies, while the server goes on.
     if session.in_exec or session.in_script or engine.replaying:
         raise RedisError(
             "ERR MIGRATE waits without blocking miniredis, so it cannot be part of a transaction or a script"

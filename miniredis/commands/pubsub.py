@@ -51,9 +51,8 @@ def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     session_table = getattr(session, KINDS[kind])
     server_table = getattr(session.engine.pubsub, KINDS[kind])
     word = f"{kind}unsubscribe".encode()
-    leaving = (
-        names or list(session_table) or [None]
-    )  # a client without subscriptions gets one reply, with a nil channel
+    # A client without subscriptions gets one reply, with a nil channel.
+    leaving = names or list(session_table) or [None]
     for name in leaving:
         if name in session_table:
             del session_table[name]

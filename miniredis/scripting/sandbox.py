@@ -63,9 +63,9 @@ class Sandbox:
             register_builtins=False,
             attribute_filter=_deny,
         )
-
-        # These Lua functions do what Python cannot do from outside, or only slowly.
         self.table_from: Callable[[Any], Any] = self.runtime.table_from
+
+        # These Lua functions are for Python's own use.
         loadstring = self.runtime.eval(b"loadstring")
         self._unpack: Callable[[Any, int, int], Any] = self.runtime.eval(b"unpack")
         minus_zero = b"function(t) return 1 / rawget(t, 'double') == -1 / 0 end"
@@ -265,7 +265,7 @@ def _fields(table: Any) -> dict[Any, Any]:
 def _is_table(value: Any) -> bool:
     if value is None or isinstance(value, (bytes, bool, int, float)):
         return False
-    return bool(lua.lua_type(value) == "table")
+    return lua.lua_type(value) == "table"
 
 
 def _truncated(number: float) -> int:

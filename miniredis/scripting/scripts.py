@@ -217,7 +217,7 @@ class Scripts:
         self.started_us = engine.clock.monotonic_us()
         self.spent_instructions = 0
         if not caller.in_exec:
-            engine.told_time_us = None  # TIME reads the clock only once in a script
+            engine.told_time_us = None  # the first TIME of this script reads the clock
         self.fast.begin()
 
         # Run the Lua code.  Each `redis.call` in it comes back to `self.call`.
