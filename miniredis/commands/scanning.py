@@ -15,6 +15,7 @@ from miniredis.numbers import integer
 
 COUNT_DEFAULT = 10
 CURSOR_MAX = 2**64 - 1
+CURSOR_DIGITS_MAX = len(str(CURSOR_MAX))
 EMPTY_BUCKETS_MAX = 10  # buckets visited per requested element; this limits a call when most buckets are empty
 
 
@@ -36,7 +37,10 @@ def parse_cursor(text: bytes) -> int:
     if not text:
         return 0
     digits = text[1:] if text[:1] in (b"+", b"-") else text
-    if not digits.isdigit() or int(digits) > CURSOR_MAX:
+    if not digits.isdigit():
+        raise RedisError("ERR invalid cursor")
+    digits = digits.lstrip(b"0") or b"0"
+    if len(digits) > CURSOR_DIGITS_MAX or int(digits) > CURSOR_MAX:  # `int` refuses thousands of digits
         raise RedisError("ERR invalid cursor")
     if text[:1] == b"-":
         return -int(digits) & CURSOR_MAX  # an unsigned number wraps around
