@@ -265,7 +265,7 @@ def _fields(table: Any) -> dict[Any, Any]:
 def _is_table(value: Any) -> bool:
     if value is None or isinstance(value, (bytes, bool, int, float)):
         return False
-    return lua.lua_type(value) == "table"
+    return bool(lua.lua_type(value) == "table")
 
 
 def _truncated(number: float) -> int:
