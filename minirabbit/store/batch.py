@@ -38,7 +38,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Iterable, Iterator
 from struct import Struct
-from typing import Final
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
@@ -46,17 +46,21 @@ FILE_HEADER: Final = b"minirabbit log 1\n"
 MAGIC: Final = b"\xb1mrl"
 HEADER: Final = Struct("<4sIQQQQII")
 CHECKSUM: Final = Struct("<I")
+CHECKSUM_AT: Final = 4
 CHECKED_FROM: Final = 8  # the checksum covers everything from here on
 ROW: Final = Struct("<QIIIQBB")
 NOTE: Final = Struct("<BBHII")
+VALUE_BYTES: Final = 8  # of each value of a note
 BODY_OF: Final = Struct("<Q")
 TRAILER: Final = Struct("<Q")
 
+# The flags of a row.
 PERSISTENT: Final = 1
 DEAD_LETTER: Final = 2
 SHARED: Final = 4
 AGAIN: Final = 8
 
+# The kinds of notes.
 SETTLED: Final = 1
 """The queue no longer holds these messages: number, number, ..."""
 RETURNED: Final = 2
@@ -92,6 +96,27 @@ REPLACED: Final = 14
 
 EMPTY_HEADER = bytes(HEADER.size)
 
+Row = tuple[int, int, int, int, int, int, int]
+"""The fields of a row, as drawn above: number, queue, head, body, expires_at_ms, priority, flags."""
+
+
+class Header(NamedTuple):
+    """The fields of HEADER, as drawn above."""
+
+    magic: bytes
+    checksum: int
+    size: int
+    number: int
+    durable: int
+    first: int
+    rows: int
+    notes_size: int
+
+
+def header_at(buffer: bytes | memoryview, offset: int = 0) -> Header:
+    """Return the header of the batch that begins at this offset, without checking it."""
+    return Header(*HEADER.unpack_from(buffer, offset))
+
 
 def encode_batch(
     number: int, durable: int, first: int, rows: list[bytes], notes: list[bytes], data: Iterable[bytes]
@@ -99,13 +124,16 @@ def encode_batch(
     """Return one batch as it is stored: a header with a checksum, then the rows, the notes and the messages' data."""
     whole = bytearray().join((EMPTY_HEADER, *rows, *notes, *data))
     notes_size = sum(map(len, notes)) if notes else 0
+
+    # The checksum covers the rest of the header too, so it is 0 at first, and is filled in last.
     HEADER.pack_into(whole, 0, MAGIC, 0, len(whole), number, durable, first, len(rows), notes_size)
-    CHECKSUM.pack_into(whole, 4, crc32c(memoryview(whole)[CHECKED_FROM:]))
+    checksum = crc32c(memoryview(whole)[CHECKED_FROM:])
+    CHECKSUM.pack_into(whole, CHECKSUM_AT, checksum)
     return whole
 
 
 def encode_note(kind: int, values: array[int], queue: int = 0, priority: int = 0) -> bytes:
-    """The bytes of one note."""
+    """Return the bytes of one note."""
     return NOTE.pack(kind, priority, 0, queue, len(values)) + values.tobytes()
 
 
@@ -119,43 +147,45 @@ class Batch:
     __slots__ = ("data_place", "durable", "first", "notes_place", "notes_size", "number", "place", "rows", "size")
 
     def __init__(self, place: int, header: tuple[bytes, int, int, int, int, int, int, int]) -> None:
+        """Take the fields in the order of `Header`.  A plain tuple is faster, and a start may read very many."""
         self.place = place
         _, _, self.size, self.number, self.durable, self.first, self.rows, self.notes_size = header
         self.notes_place = place + HEADER.size + self.rows * ROW.size
         self.data_place = self.notes_place + self.notes_size
 
-    def read_rows(self, buffer: memoryview) -> Iterator[tuple[int, int, int, int, int, int, int]]:
-        """The rows: number, queue, head, body, expires_at_ms, priority, flags."""
+    def read_rows(self, buffer: memoryview) -> Iterator[Row]:
+        """Return the rows of the batch."""
         return ROW.iter_unpack(buffer[self.place + HEADER.size : self.notes_place])
 
     def read_notes(self, buffer: memoryview) -> Iterator[tuple[int, int, int, array[int]]]:
-        """The notes: kind, queue, priority, values."""
+        """Yield each note of the batch: its kind, queue, priority and values."""
         offset = self.notes_place
         end = self.data_place
         while offset < end:
             kind, priority, _, queue, count = NOTE.unpack_from(buffer, offset)
-            offset += NOTE.size
+            values_start = offset + NOTE.size
+            offset = values_start + count * VALUE_BYTES
             values = array("Q")
-            values.frombytes(buffer[offset : offset + 8 * count])
-            offset += 8 * count
+            values.frombytes(buffer[values_start:offset])
             yield kind, queue, priority, values
 
 
 def batch_at(buffer: memoryview, place: int) -> Batch | None:
-    """The batch that begins at this offset, or None if no whole one does."""
-    if len(buffer) - place < HEADER.size:
+    """Return the batch that begins at this offset, or None if it is incomplete or corrupt."""
+    bytes_left = len(buffer) - place
+    if bytes_left < HEADER.size:
         return None
     header = HEADER.unpack_from(buffer, place)
-    size = header[2]
-    if header[0] != MAGIC or size < HEADER.size or size > len(buffer) - place:
+    magic, checksum, size = header[:3]
+    if magic != MAGIC or not HEADER.size <= size <= bytes_left:
         return None
-    if crc32c(buffer[place + CHECKED_FROM : place + size]) != header[1]:
+    if crc32c(buffer[place + CHECKED_FROM : place + size]) != checksum:
         return None
     return Batch(place, header)
 
 
 def whole_batches(buffer: memoryview, place: int) -> Iterator[Batch]:
-    """The batches from this offset on, up to the first that is not whole."""
+    """Yield the batches from this offset on, up to the first that is incomplete or corrupt."""
     while (batch := batch_at(buffer, place)) is not None:
         yield batch
         place += batch.size
@@ -172,9 +202,11 @@ def promised_behind(content: bytes, place: int, after: int) -> int:
     while place >= 0:
         step = 1
         if len(content) - place >= HEADER.size:
-            number, durable = HEADER.unpack_from(content, place)[3:5]
-            if after < number and last_durable < durable < number and (batch := batch_at(buffer, place)) is not None:
-                last_durable = batch.durable
-                step = batch.size
+            # A message's body may contain MAGIC too.  The checksum decides, but only for a header that could matter.
+            header = header_at(content, place)
+            could_matter = header.number > after and last_durable < header.durable < header.number
+            if could_matter and batch_at(buffer, place) is not None:
+                last_durable = header.durable
+                step = header.size
         place = content.find(MAGIC, place + step)
     return last_durable

@@ -32,6 +32,8 @@ SHARE_FROM = 4096
 """A dead letter shares a body of at least this size.  A smaller body is written again, which is cheaper than keeping the
 old message's segment alive and tracking that in memory.
 """
+TRANSIENT = -1
+"""Takes the place of the priority in `Gathering.groups`, for the messages that are not persistent."""
 
 pack_row = ROW.pack
 
@@ -43,9 +45,10 @@ class Gathering:
     settled   queue -> numbers of messages in earlier batches that it does not hold any more
     emptied   queue -> it holds no message with a lower number any more
     returned  queue -> number, how often it was delivered, ...
-    groups    (queue, priority) -> number, bytes of the body, ...; the priority is -1 for transient messages
+    groups    (queue, priority or TRANSIENT) -> number, bytes of the body, ...
     owners    queue -> its owner, if this batch is the first of its segment to name it
-    messages  how many messages are written;  letters: number, queue and `body_of` of those that share a body
+    messages  how many messages are written
+    letters   number, queue and `body_of` of the dead letters that share a body
     """
 
     __slots__ = ("emptied", "groups", "kept", "letters", "messages", "owners", "returned", "settled")
@@ -68,8 +71,9 @@ class Gathering:
         self.settled.pop(queue, None)
         self.emptied.pop(queue, None)
         self.returned.pop(queue, None)
-        for key in [key for key in self.kept if key[1] == queue]:
-            del self.kept[key]
+        numbers = [number for number, holder in self.kept if holder == queue]
+        for number in numbers:
+            del self.kept[number, queue]
 
     def shorten(
         self, first: int, count_held: Callable[[int], int], deliveries: Mapping[int, Mapping[int, int]]
@@ -80,16 +84,22 @@ class Gathering:
         count_held  returns how many messages of earlier batches a queue holds
         deliveries  queue -> number -> how often a message was delivered that the queue still holds
         """
+        # If a queue has settled all that it held, one note replaces the list of numbers.
         emptied = [queue for queue, numbers in self.settled.items() if len(numbers) == count_held(queue)]
         for queue in emptied:
             del self.settled[queue]
             self.emptied[queue] = first
         is_shorter = bool(emptied)
-        for queue, values in self.returned.items():  # only the latest count of a message matters
-            known = deliveries.get(queue, {})
-            numbers = known.keys() & set(values[::2])
-            if 2 * len(numbers) < len(values):
-                values[:] = array("Q", [value for number in sorted(numbers) for value in (number, known[number])])
+
+        # Only the latest delivery count of a message matters, and only while the queue holds the message.
+        for queue, values in self.returned.items():
+            latest_counts = deliveries.get(queue, {})
+            noted = values[::2]
+            still_held = latest_counts.keys() & set(noted)
+            if len(still_held) < len(noted):
+                del values[:]
+                for number in sorted(still_held):
+                    values.extend((number, latest_counts[number]))
                 is_shorter = True
         return is_shorter
 
@@ -148,6 +158,7 @@ class Gathering:
             flags = PERSISTENT if message.persistent else 0
             if message.dead_letter:
                 flags |= DEAD_LETTER
+
             # Only a message's first row has data.  A large dead letter refers to the old body instead of copying it.
             body_of = written.get(message_number)
             if body_of is not None:
@@ -157,18 +168,19 @@ class Gathering:
                 if message.body_of and size >= SHARE_FROM and message.persistent:
                     if sharable is None:
                         sharable = let_go(self)
-                    if message.body_of in sharable or written.get(message.body_of) == 0:
+                    is_in_this_batch = written.get(message.body_of) == 0
+                    if message.body_of in sharable or is_in_this_batch:
                         body_of = message.body_of
                 written[message_number] = body_of
                 data += (address, header, BODY_OF.pack(body_of) if body_of else body)
             if body_of:
                 flags |= SHARED
                 self.letters.append((message_number, queue, body_of))
-            rows.append(
-                pack_row(message_number, queue, len(address) + len(header), size, expires_at_ms, priority, flags)
-            )
-            # The ledger counts the messages by queue and priority.  Transient messages have the priority -1 there.
-            group_priority = priority if flags & PERSISTENT else -1
+            head_size = len(address) + len(header)
+            rows.append(pack_row(message_number, queue, head_size, size, expires_at_ms, priority, flags))
+
+            # The ledger counts the messages by queue and priority.
+            group_priority = priority if flags & PERSISTENT else TRANSIENT
             group = (queue, group_priority)
             if group in groups:
                 groups[group].extend((message_number, size))
@@ -179,7 +191,7 @@ class Gathering:
         # A start reads only persistent messages, so only their queues need an owner.
         self.owners = {}
         for queue, priority in groups:
-            owner = new_owner(queue) if priority >= 0 else None
+            owner = None if priority == TRANSIENT else new_owner(queue)
             if owner is not None and queue not in self.owners:
                 self.owners[queue] = owner
                 notes.append(encode_note(OWNER, array("Q", (owner,)), queue))

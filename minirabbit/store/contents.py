@@ -4,9 +4,9 @@ While a segment grows, every batch is added here.  When it is finished, the arra
 table of contents, and a later start takes them from there: a segment of a hundred thousand messages is a dozen arrays, and no
 Python object for each message.  The last segment has no table yet; its batches are read one by one.
 
-    rows and notes of one batch  ->  add_rows, add_note  ->  Contents  ->  table()  ->  the last batch of the segment
-                                                                ^                                   |
-                                                                +---------- from_table -------------+
+    rows and notes of one batch  ->  add_batch  ->  Contents  ->  table()  ->  the last batch of the segment
+                                                       ^                                   |
+                                                       +---------- read_table -------------+
 """
 
 from __future__ import annotations
@@ -144,25 +144,26 @@ class Contents:
                 self.add_note(kind, queue, priority, values)
 
     def _add_rows(self, batch: Batch, buffer: memoryview) -> None:
+        """Record which queues got the messages of a batch.  `offset` follows the data of each message."""
         offset = batch.data_place
         kept = self.kept
-        for number, queue, head, body, _, priority, flags in batch.read_rows(buffer):
+        for number, queue, head_size, body_size, _, priority, flags in batch.read_rows(buffer):
             if queue and flags & PERSISTENT:
-                known = kept.get((queue, priority))
-                if known is None:
-                    known = kept[queue, priority] = array("Q")
-                known.append(number)
-                known.append(body)
+                values = kept.get((queue, priority))
+                if values is None:
+                    values = kept[queue, priority] = array("Q")
+                values.append(number)
+                values.append(body_size)
             if not flags & AGAIN:
                 self.messages += 1
                 if number >= self.end:
                     self.end = number + 1
-                offset += head
+                offset += head_size
                 if flags & SHARED:
                     self.bodies.extend((number, *BODY_OF.unpack_from(buffer, offset)))
                     offset += BODY_OF.size
                 else:
-                    offset += body
+                    offset += body_size
 
     # -- the table of contents --------------------------------------------------------------------------------------
 
@@ -182,11 +183,10 @@ class Contents:
         notes += [encode_note(SETTLED, values, queue) for queue, values in self.settled.items()]
         notes += [encode_note(EMPTIED, array("Q", (below,)), queue) for queue, below in self.emptied.items()]
         notes += [encode_note(RETURNED, values, queue) for queue, values in self.returned.items()]
-        notes += [
-            encode_note(kind, values)
-            for kind, values in ((BODIES, self.bodies), (INDEX, self.index), (REPLACED, self.replaced))
-            if values
-        ]
+        for kind, values in ((BODIES, self.bodies), (INDEX, self.index), (REPLACED, self.replaced)):
+            if values:
+                notes.append(encode_note(kind, values))
+
         batch = encode_batch(number, durable, self.end, [], notes, ())
         return bytes(batch) + TRAILER.pack(len(batch))
 
@@ -196,20 +196,22 @@ def read_table(content: bytes) -> tuple[Batch, Contents, int] | None:
 
     Returns None if there is no complete table.
     """
-    offset = len(content) - TRAILER.size
+    trailer_at = len(content) - TRAILER.size
+    if trailer_at < len(FILE_HEADER):
+        return None
+    (table_size,) = TRAILER.unpack_from(content, trailer_at)
+    offset = trailer_at - table_size
     if offset < len(FILE_HEADER):
         return None
-    offset -= TRAILER.unpack_from(content, offset)[0]
-    if offset < len(FILE_HEADER):
-        return None
-    buffer = memoryview(content)[: -TRAILER.size]
+    buffer = memoryview(content)[:trailer_at]
     batch = batch_at(buffer, offset)
     if batch is None or offset + batch.size != len(buffer) or batch.rows:
         return None
+
     contents = Contents(batch.first)
     checksum = None
     for kind, queue, priority, values in batch.read_notes(buffer):
         if kind == SPAN:
-            checksum = values[3]
+            _, _, _, checksum = values
         contents.add_note(kind, queue, priority, values)
     return None if checksum is None else (batch, contents, checksum)

@@ -116,6 +116,7 @@ class DataFolder:
                 f"{definitions_path} and {messages_path} do not carry the same identity: "
                 "one of them is an older copy, or comes from another server"
             )
+
         try:
             definitions = Definitions(
                 self._disk, definitions_path, on_broken=self._on_broken, durable_up_to=stamps.positions.definitions
@@ -137,9 +138,12 @@ class DataFolder:
         return self._stamps.definitions.identity or self._stamps.messages.identity or definitions.identity
 
     def _has_file(self, folder: str, suffix: str, size_min: int = 0) -> bool:
+        """Return whether the folder has a file with this suffix and at least `size_min` bytes, other than the GUARD."""
         disk = self._disk
-        names = set(disk.listdir(folder)) - {GUARD} if disk.exists(folder) else ()
-        return any(name.endswith(suffix) and disk.size(f"{folder}/{name}") >= size_min for name in names)
+        if not disk.exists(folder):
+            return False
+        names = [name for name in disk.listdir(folder) if name.endswith(suffix) and name != GUARD]
+        return any(disk.size(f"{folder}/{name}") >= size_min for name in names)
 
     def _salvage_if_corrupt(self) -> bool:
         """Check both stores as a start does, and salvage them if it would refuse.  Return whether it would."""

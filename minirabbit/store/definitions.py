@@ -59,7 +59,9 @@ def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
 
 def owner_of(key: Key) -> int:
     """Return a hash of a queue's virtual host and name, with which the message log says whose messages it holds."""
-    return int.from_bytes(blake2b(encode_table({"k": list(key)}), digest_size=8).digest(), "little")
+    encoded = encode_table({"k": list(key)})
+    digest = blake2b(encoded, digest_size=8).digest()
+    return int.from_bytes(digest, "little")
 
 
 class Definitions:
@@ -92,6 +94,7 @@ class Definitions:
         self._disk = disk
         self._folder = folder
         self._segment_bytes_min = segment_bytes
+
         disk.mkdir(folder)
         make_private(disk, folder)  # before a file is created in it
         self._journal = Journal(
@@ -108,21 +111,24 @@ class Definitions:
             logger.warning("Other users may read the hashes of passwords: cannot change the permissions of %s", folder)
 
     def _replay(self, position: int, record: bytes) -> None:
+        """Apply one record of the journal, at the start."""
         table = decode_table(record, DEPTH_MAX)
         name = tuple(cast("list[str]", table["k"]))
         if "v" in table:
             self._records[name] = position, record
         else:
             self._records.pop(name, None)
-        if name[0] == "queue":
-            self._note_owner(name[1:], cast(Value, table.get("v", {})))
+        kind, *key = name
+        if kind == "queue":
+            self._note_owner(tuple(key), cast(Value, table.get("v", {})))
 
     def _note_owner(self, key: Key, value: Value) -> None:
         """Keep `owners` up to date with the declaration of a queue.  `value` is empty if the queue is deleted."""
         old = self._numbers.pop(key, None)
         if old is not None and self.owners.get(old) == owner_of(key):
             del self.owners[old]
-        if isinstance(number := value.get("number"), int):
+        number = value.get("number")
+        if isinstance(number, int):
             self._numbers[key] = number
             self.owners[number] = owner_of(key)
 
@@ -132,8 +138,10 @@ class Definitions:
         """Add or replace a declaration.  It is written by the next `flush` of the message log."""
         name = (kind, *key)
         record = encode_table(cast(Table, {"k": list(name), "v": value}))
-        if not self.waiting and name in self._records and self._records[name][1] == record:
-            return  # so unchanged definitions can be loaded again on a full disk
+        if not self.waiting and name in self._records:
+            _, stored = self._records[name]
+            if stored == record:
+                return  # so unchanged definitions can be loaded again on a full disk
         self.waiting.append((name, True, record))
         if kind == "queue":
             self._note_owner(key, value)
@@ -158,8 +166,11 @@ class Definitions:
     @property
     def identity(self) -> int:
         """The identity of the data folder in which the journal was written, or 0 if it does not say."""
-        found = self._records.get((IDENTITY,))
-        return int(str(cast(Value, decode_table(found[1])["v"])["hex"]), 16) if found else 0
+        if (IDENTITY,) not in self._records:
+            return 0
+        _, record = self._records[IDENTITY,]
+        value = cast(Value, decode_table(record)["v"])
+        return int(str(value["hex"]), 16)
 
     def put_identity(self, identity: int) -> None:
         """Record the identity of the data folder, as `put` records a declaration."""
@@ -196,6 +207,8 @@ class Definitions:
             return
         self._append(self.waiting)
         self.waiting = []
+
+        # Compact the journal: write what is still valid in its oldest segment again, and delete that segment.
         journal = self._journal
         if len(journal.segments) > 1:
             make_private(self._disk, self._folder)
@@ -208,6 +221,7 @@ class Definitions:
             journal.segment_bytes = max(self._segment_bytes_min, 2 * (journal.written - journal.start))
 
     def _append(self, records: list[Record]) -> None:
+        """Write records to the journal, and remember the position of each declaration."""
         position = self._journal.append([record for _, _, record in records])
         for name, declared, record in records:
             if declared:

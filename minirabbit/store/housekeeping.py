@@ -70,6 +70,7 @@ class Housekeeping:
 
     def look(self, is_low: bool = False) -> None:
         """Start copying nearly dead segments, or all partly dead ones if the disk is low.  Called periodically."""
+        # A segment whose count has changed since the last look is being drained, and needs no copy.
         finished = self._log.segments[:-1] if is_low else []
         partly_dead = [each for each in finished if each.alive_before == each.alive < each.messages]
         self._to_shrink = sorted(partly_dead, key=octets_alive, reverse=True)
@@ -141,14 +142,18 @@ class Housekeeping:
         groups: list[list[Segment]] = [[]]
         size_bytes = 0
         for segment in self._log.segments[:-1]:
-            is_steady = 0 <= segment.alive_before <= 2 * segment.alive
+            # A segment is steady if it has lost at most half of its live messages since the last look.
+            was_seen = segment.alive_before >= 0
+            is_steady = was_seen and segment.alive_before <= 2 * segment.alive
             segment.alive_before = segment.alive
-            alive = octets_alive(segment)
-            size_bytes += alive
+
+            # A group ends where its copy would grow too large, and at each segment that is not to be copied.
+            alive_bytes = octets_alive(segment)
+            size_bytes += alive_bytes
             if not is_steady or size_bytes > bytes_max:
                 groups.append([])
-                size_bytes = alive
-            if is_steady and alive <= bytes_max // 2:
+                size_bytes = alive_bytes
+            if is_steady and alive_bytes <= bytes_max // 2:
                 groups[-1].append(segment)
             else:
                 groups.append([])
@@ -186,23 +191,25 @@ class Housekeeping:
         # Point the bookkeeping at the new segment.
         kept = copy.install()
         log.reader.forget()
-        for segment in group[:-1]:
+        replaced = group[:-1]
+        for segment in replaced:
             log.segments.remove(segment)
             self._expected.discard(segment.serial)
-        noted = [segment for segment in log.segments if not segment.about.isdisjoint(group)]
-        for segment in noted:
+        with_notes = [segment for segment in log.segments if not segment.about.isdisjoint(group)]
+        for segment in with_notes:
             segment.about.difference_update(group)
             segment.about.add(kept)
 
         # The other files may be deleted only when the rename is durable.
         if not await self._sync_folder():
             return
-        for segment in noted:
+        for segment in with_notes:
             if segment.last_batch <= since:  # the copy already reflects this segment's notes
                 segment.about.discard(kept)
-        for segment in group[:-1]:
+        for segment in replaced:
             disk.unlink(segment.path)
-        self._ledger.wanted = not group[:-1] or await self._sync_folder()
+        is_durable = await self._sync_folder() if replaced else True
+        self._ledger.wanted = is_durable  # segments with notes about the group may be unneeded now
 
 
 def octets_alive(segment: Segment) -> int:
@@ -215,7 +222,9 @@ def is_worth_a_copy(group: list[Segment]) -> bool:
     """Whether a copy frees three quarters of the space, or merges four or more files of which none is over half the data."""
     if not group:
         return False
-    alive = [octets_alive(segment) for segment in group]
-    if sum(segment.size for segment in group) >= 4 * sum(alive):
+    alive_bytes = [octets_alive(segment) for segment in group]
+    size_before = sum(segment.size for segment in group)
+    size_after = sum(alive_bytes)
+    if size_before >= 4 * size_after:
         return True
-    return len(group) >= 4 and 2 * max(alive) <= sum(alive)
+    return len(group) >= 4 and 2 * max(alive_bytes) <= size_after

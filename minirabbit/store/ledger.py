@@ -13,7 +13,7 @@ from array import array
 from collections.abc import Iterator
 
 from minirabbit.store.batch import EMPTIED, RETURNED
-from minirabbit.store.batch_builder import Gathering
+from minirabbit.store.batch_builder import TRANSIENT, Gathering
 from minirabbit.store.contents import Contents
 from minirabbit.store.segment import Segment, Segments
 
@@ -65,7 +65,8 @@ class Ledger:
         for numbers in gathered.settled.values():
             for segment, part in self.segments.shares(numbers):
                 held[segment] -= len(part)
-        return any(count <= 0 and segment.size > size_min and not segment.about for segment, count in held.items())
+        unheld = [segment for segment, count in held.items() if count <= 0]
+        return any(segment.size > size_min and not segment.about for segment in unheld)
 
     def bodies_let_go(self, gathered: Gathering) -> set[int]:
         """The messages that are settled in this turn, and those whose bodies they share."""
@@ -92,14 +93,17 @@ class Ledger:
         contents.end = end
         if place >= contents.indexed:
             contents.add_place(first, place)
+
         for queue, below in gathered.emptied.items():  # before the queue gets the messages of this batch
             contents.add_note(EMPTIED, queue, 0, array("Q", (below,)))
             for segment in self._release_queue(queue, batch):
                 segment.empty(queue, below)
                 if segment is not current:
                     current.about.add(segment)
+
         if gathered.kept:
             self._add_messages(gathered)
+
         for queue, numbers in gathered.settled.items():
             contents.add_settled(queue, numbers)
             for segment, part in self.segments.shares(numbers):
@@ -110,9 +114,12 @@ class Ledger:
                 self._touch(segment, batch)
                 if segment is not current:
                     current.about.add(segment)
+
         for queue, values in gathered.returned.items():
             contents.add_note(RETURNED, queue, 0, values)
-            current.about.update(segment for segment, _ in self.segments.shares(values[::2]) if segment is not current)
+            for segment, _ in self.segments.shares(values[::2]):
+                if segment is not current:
+                    current.about.add(segment)
 
     def _add_messages(self, gathered: Gathering) -> None:
         """Count a batch's messages as live in the last segment, which must stay until they are settled."""
@@ -122,8 +129,8 @@ class Ledger:
         contents.messages += gathered.messages
         contents.owners.update(gathered.owners)
         for (queue, priority), values in gathered.groups.items():
-            current.hold(queue, len(values) // 2)
-            if priority >= 0:
+            current.hold(queue, len(values) // 2)  # each message has two values: its number and its size
+            if priority != TRANSIENT:
                 contents.add_kept(queue, priority, values)
         for number, queue, body_of in gathered.letters:
             current.add_letter(number, queue, body_of)
@@ -139,7 +146,7 @@ class Ledger:
         """Yield the segments with messages of the queue, and release their shared bodies.  The caller updates `held`."""
         for segment in self.segments:
             if queue in segment.held:
-                for number in segment.letters_of(queue) if segment.letters else ():
+                for number in segment.letters_of(queue):
                     self._release_body(segment, number, queue, batch)
                 yield segment
                 self._touch(segment, batch)

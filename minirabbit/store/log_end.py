@@ -31,6 +31,11 @@ from minirabbit.store.definitions import Definitions
 from minirabbit.store.segment import segment_path
 from minirabbit.store.segment_markers import Expected
 
+_Mark = tuple[Appender, int, int, int, int]
+"""What a batch waits for: a segment's file, the offset in it, and the position in the definitions that must be durable.
+The batch's own number follows, and then that of the last batch that was written.
+"""
+
 
 class LogEnd:
     """Appends to the last segment, and begins new ones.
@@ -64,8 +69,9 @@ class LogEnd:
         self.serial = serial
         self.checksum = checksum
         self.durable_batch = durable_batch
-        self.promise = self._last_written = durable_batch if promise is None else promise
-        self._marks: deque[tuple[Appender, int, int, int, int]] = deque()  # what has to be durable for which batch
+        self.promise = durable_batch if promise is None else promise
+        self._last_written = self.promise
+        self._marks: deque[_Mark] = deque()  # of the batches that are not durable yet, the oldest first
         self._last_marked = durable_batch
         self._left: list[Appender] = []  # files that were left and are not durable yet
         self._next: File | None = None
@@ -114,18 +120,20 @@ class LogEnd:
         """Advance `durable_batch` as far as all files are durable, and report it."""
         reached = 0
         marks = self._marks
-        defined = self._definitions.durable
+        definitions_durable = self._definitions.durable
         while marks:
-            appender, offset, definitions, batch, written = marks[0]
-            if appender.durable < offset or defined < definitions:
+            appender, offset, definitions_needed, batch, last_written = marks[0]
+            if appender.durable < offset or definitions_durable < definitions_needed:
                 break
             marks.popleft()
             reached = batch
-            self.promise = written
+            self.promise = last_written
+
         finished = [each for each in self._left if each.durable == each.written]  # the files of earlier segments
         for appender in finished:
             self._left.remove(appender)
             appender.close()
+
         if reached:
             self.durable_batch = reached
             self._on_durable(reached)

@@ -43,7 +43,8 @@ class LogReader:
             self._file.close()
             self._file = None
         self._segment: Segment | None = None
-        self._buffer, self._buffer_offset = b"", 0  # bytes of the file, and where in it they begin
+        self._buffer = b""  # the bytes of the file that were read last
+        self._buffer_offset = 0  # where they begin in the file
         self._first = 0  # the lowest number that the open batch may have
         self._next_offset = 0  # where the batch begins that follows it
         self._locations: dict[int, Place] = {}  # number -> where it is, of the messages in the open batch
@@ -56,17 +57,21 @@ class LogReader:
             if (number, queue) not in self._expiries:
                 raise LookupError(f"queue {queue} does not hold message {number} of the log")
         expires_at_ms = self._expiries[number, queue]
-        offset, head, size, flags = self._locations[number]
+
+        offset, head_size, body_size, flags = self._locations[number]
         if flags & SHARED:
-            data = self._read_bytes(offset, head + BODY_OF.size)
-            (body_of,) = BODY_OF.unpack_from(data, head)
+            data = self._read_bytes(offset, head_size + BODY_OF.size)
+            (body_of,) = BODY_OF.unpack_from(data, head_size)
             body = self._read_body(body_of)
         else:
-            data = self._read_bytes(offset, head + size)
+            data = self._read_bytes(offset, head_size + body_size)
             body_of = 0
-            body = data[head:]
-        header_offset = 2 + data[0] + data[1 + data[0]]
-        message = Message(data[:header_offset], data[header_offset:head], body, bool(flags & PERSISTENT))
+            body = data[head_size:]
+
+        # The address is two short strings, the exchange and the routing key.  Each has its length in its first byte.
+        key_at = 1 + data[0]
+        header_at = key_at + 1 + data[key_at]
+        message = Message(data[:header_at], data[header_at:head_size], body, bool(flags & PERSISTENT))
         message.number = number
         message.body_of = body_of
         message.dead_letter = bool(flags & DEAD_LETTER)
@@ -82,8 +87,8 @@ class LogReader:
         """The body of a message, whoever holds it."""
         if number not in self._locations:
             self._find(number)
-        offset, head, size, _ = self._locations[number]
-        return self._read_bytes(offset + head, size)
+        offset, head_size, body_size, _ = self._locations[number]
+        return self._read_bytes(offset + head_size, body_size)
 
     # -- batches ------------------------------------------------------------------------------------------------------
 
@@ -93,7 +98,8 @@ class LogReader:
         offset = segment.place_before(number)
         if segment is not self._segment:
             self.forget()
-            self._segment, self._file = segment, self._disk.open(segment.path)
+            self._file = self._disk.open(segment.path)
+            self._segment = segment
         elif number >= self._first:
             offset = max(offset, self._next_offset)  # not in the open batch, so after it
         while offset < segment.size:
@@ -102,7 +108,8 @@ class LogReader:
                 break
             self._open(offset + HEADER.size, rows, notes_size)
             self._first = first
-            offset = self._next_offset = offset + size
+            offset += size
+            self._next_offset = offset
             if number in self._locations:
                 return
         raise LookupError(f"the message log does not have message {number} any more")
@@ -112,16 +119,15 @@ class LogReader:
         self._locations = locations = {}
         self._expiries = expiries = {}
         data_offset = offset + rows * ROW.size + notes_size
-        for number, queue, head, body, expires_at_ms, _, flags in ROW.iter_unpack(
-            self._read_bytes(offset, rows * ROW.size)
-        ):
+        encoded_rows = self._read_bytes(offset, rows * ROW.size)
+        for number, queue, head_size, body_size, expires_at_ms, _, flags in ROW.iter_unpack(encoded_rows):
             expiries[number, queue] = expires_at_ms
             if not flags & AGAIN:
-                locations[number] = data_offset, head, body, flags
-                data_offset += head + (BODY_OF.size if flags & SHARED else body)
+                locations[number] = data_offset, head_size, body_size, flags
+                data_offset += head_size + (BODY_OF.size if flags & SHARED else body_size)
 
     def _read_bytes(self, offset: int, size: int) -> bytes:
-        """Bytes of the open segment."""
+        """Return bytes of the open segment.  A read from the file also fills the buffer with what follows."""
         start = offset - self._buffer_offset
         if start < 0 or start + size > len(self._buffer):
             assert self._file is not None

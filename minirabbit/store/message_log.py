@@ -124,10 +124,12 @@ class MessageLog:
 
         # The current batch, and the numbers given out so far.
         self._gathered = Gathering()  # for the next batch
-        self._first = self._next_number = 1  # of the first message of this batch, of the next message
+        self._first = 1  # the number of this batch's first message; all lower numbers are written
+        self._next_number = 1
         self._last_queue = 0
         self.last_written = 0  # the number of the last batch that was written
-        self._somebody_waits = self._queue_dropped = False
+        self._somebody_waits = False  # for the fsync of this batch
+        self._queue_dropped = False
         self._leaves_segment = False  # the last segment is mostly dead, and the log moves on although it is not full
 
         # Disk failures and background work.
@@ -167,7 +169,7 @@ class MessageLog:
         """Record that the queue no longer holds the message."""
         if self.deliveries and queue in self.deliveries:
             self.deliveries[queue].pop(number, None)
-        if number >= self._first:
+        if number >= self._first:  # the message is not written yet, and now need not be
             self._gathered.kept.pop((number, queue), None)
             return
         settled = self._gathered.settled
@@ -179,7 +181,7 @@ class MessageLog:
     def settle_many(self, numbers: array[int], queue: int) -> None:
         """Settle many messages at once.  If they are all that the queue holds, one short note replaces their numbers."""
         gathered = self._gathered
-        recent = {number for number, holder in gathered.kept if holder == queue}
+        recent = {number for number, holder in gathered.kept if holder == queue}  # not written yet
         if len(numbers) >= MANY:
             older = self._ledger.count_held(queue) - len(gathered.settled.get(queue, ()))
             if older and len(numbers) == older + len(recent):
@@ -187,6 +189,8 @@ class MessageLog:
                 gathered.forget_queue(queue)
                 gathered.emptied[queue] = self._first
                 return
+
+        # Do what `settle` does: forget the unwritten messages, and note the others.
         if returned := self.deliveries.get(queue):
             for number in set(returned).intersection(numbers):
                 del returned[number]
@@ -288,6 +292,7 @@ class MessageLog:
             else:
                 self._schedule_retry()
             return
+
         self._queue_dropped = False
         end.mark(self.batch)
         self.batch += 1
@@ -335,6 +340,7 @@ class MessageLog:
 
     def _write_batch(self) -> None:
         """Append what was gathered, and count what it changes.  Raises OSError: nothing has changed."""
+        # Begin a new segment if this one is full, or if leaving it frees space.
         end = self._end
         offset = end.size
         is_useless = self._leaves_segment or (self.refusing is not None and not self.segments[-1].alive)
@@ -346,6 +352,7 @@ class MessageLog:
                 if not self._gathered:
                     raise
             offset = end.size
+
         gathered = self._gathered
         notes = []
         if not self._ledger.contents.index:  # this is the segment's first batch
@@ -354,13 +361,14 @@ class MessageLog:
             notes.append(encode_note(IDENTITY, array("Q", (self.identity,))))
         data = gathered.encode(self.batch, end.promise, self._first, notes, self._ledger.bodies_let_go, self._new_owner)
         end.append(self.batch, data)
+
         self._ledger.contents.identity = self.identity
         self._count_batch(offset, gathered)
         if offset <= self.reserve.size:  # the old segment can go only now that the new one has a batch
             self._leaves_segment = False
         self._gathered = Gathering()
         self._first = self._next_number
-        if 2 * end.size >= self.segment_bytes:
+        if 2 * end.size >= self.segment_bytes:  # half full
             end.prepare_next()
 
     def _new_owner(self, queue: int) -> int | None:
@@ -376,7 +384,8 @@ class MessageLog:
 
     def _roll_segment(self) -> None:
         """Finish the last segment, and begin a new one.  Raises OSError; the last segment then stays in use."""
-        finished, size = self.segments[-1], self._end.size  # the start may have cut the file after it was measured
+        finished = self.segments[-1]
+        size = self._end.size  # not `finished.size`: the start may have cut the file after it was measured
         self._ledger.forget_useless()
         table = self._ledger.contents.table(self.last_written, self._end.promise, self._end.checksum)
         self._end.turn_over(table)
@@ -482,9 +491,8 @@ class MessageLog:
         """Write a batch that holds only notes about the log itself: DOUBTFUL, and these.  Raises OSError."""
         offset = self._end.size
         doubtful = encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))
-        self._end.append(
-            self.batch, encode_batch(self.batch, self._end.promise, self._first, [], [doubtful, *notes], ())
-        )
+        data = encode_batch(self.batch, self._end.promise, self._first, rows=[], notes=[doubtful, *notes], data=())
+        self._end.append(self.batch, data)
         self._count_batch(offset, Gathering())
         self.batch += 1
 
@@ -492,7 +500,9 @@ class MessageLog:
         """Look for space to give back.  A disk alarm stops publishers, so the last segment may never become full."""
         last = self.segments[-1]
         is_low = self.has_disk_alarm or self.refusing is not None
-        has_waste = 4 * octets_alive(last) <= last.size or (is_low and last.alive < last.messages)
+        is_nearly_dead = 4 * octets_alive(last) <= last.size
+        is_partly_dead = last.alive < last.messages
+        has_waste = is_nearly_dead or (is_low and is_partly_dead)
         if last.size > self.reserve.size and has_waste:
             self._leaves_segment = True
             self._end.prepare_next()

@@ -31,6 +31,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import closing
 from itertools import compress
 from posixpath import join
+from typing import NamedTuple
 
 from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
@@ -47,6 +48,13 @@ TELL_FROM = 256 * 1024 * 1024
 """Recovery reports its progress for a log of at least this size."""
 FSYNC_FAILED = "fsync-failed"
 """The name of an empty file that the log leaves in its folder when an fsync fails."""
+
+
+class _Emptied(NamedTuple):
+    """A note that a queue holds no message with a number below `below`, and the segment that has this note."""
+
+    below: int
+    source: Segment
 
 
 class Recovery:
@@ -96,9 +104,9 @@ class Recovery:
 
         # queue -> settled numbers in ascending order, and the segment that has the note about them
         self._settled: dict[int, list[tuple[array[int], Segment]]] = {}
-        self._emptied: dict[int, tuple[int, Segment]] = {}  # queue -> it holds nothing below; the segment with the note
-        self._returned: list[tuple[int, array[int], Segment]] = []
-        self._pins: list[int] = []
+        self._emptied: dict[int, _Emptied] = {}  # by queue
+        self._returned: list[tuple[int, array[int], Segment]] = []  # RETURNED notes: queue, values, segment
+        self._pins: list[int] = []  # the messages whose bodies dead letters share
         self._useless: list[str] = []  # files that hold nothing, or nothing that counts
         self._undurable: list[tuple[str, int]] = []  # files to rewrite, and how much of them
 
@@ -119,7 +127,8 @@ class Recovery:
 
     # -- from the last file to the first ------------------------------------------------------------------------------
 
-    def _read_segments(self) -> None:
+    def _list_segments(self) -> list[int]:
+        """Return the serial numbers of the segments in the folder.  Raises DamagedLog if one is missing."""
         disk = self._disk
         folder = self._folder
         disk.mkdir(folder)
@@ -131,9 +140,18 @@ class Recovery:
                 disk.unlink(join(folder, name))  # a copy that a crash cut short
         if lost := self._expected.serials().difference(serials):
             raise missing([segment_path(folder, serial) for serial in sorted(lost)])
-        total = sum(disk.size(segment_path(folder, serial)) for serial in serials)
-        done = told = last_durable = 0
-        replaced: set[int] = set()
+        return serials
+
+    def _read_segments(self) -> None:
+        """Load all segments, the newest first.  Raises DamagedLog."""
+        disk = self._disk
+        folder = self._folder
+        serials = self._list_segments()
+        total_bytes = sum(disk.size(segment_path(folder, serial)) for serial in serials)
+        read_bytes = 0
+        reported_tenths = 0
+        last_durable = 0
+        replaced: set[int] = set()  # segments whose live messages compaction has copied into a later one
         while serials:
             serial = serials.pop()
             path = segment_path(folder, serial)
@@ -143,6 +161,7 @@ class Recovery:
             examined = Examined(path, disk.read(path))
             self._check_identity(examined)
             last_durable = max(last_durable, examined.promised)
+
             # An unfinished segment with unreadable bytes or later batches after it is torn or corrupt.
             if not examined.finished and (examined.end < examined.size or self.segments):
                 self._check_durable_batches(examined, last_durable, serials)
@@ -152,10 +171,14 @@ class Recovery:
                 self._load_segment(serial, examined, last_durable)
             else:
                 self._useless.append(path)
-            done += examined.size
-            if total >= TELL_FROM and done * 10 // total > told:
-                told = done * 10 // total
-                self._progress(f"Read {told * 10}% of the message log: {done >> 20} of {total >> 20} MB")
+
+            read_bytes += examined.size
+            if total_bytes >= TELL_FROM:
+                tenths = read_bytes * 10 // total_bytes
+                if tenths > reported_tenths:
+                    reported_tenths = tenths
+                    megabytes = f"{read_bytes >> 20} of {total_bytes >> 20} MB"
+                    self._progress(f"Read {tenths * 10}% of the message log: {megabytes}")
 
     def _check_identity(self, examined: Examined) -> None:
         """Raise DamagedLog if this segment was written in another data folder than the rest."""
@@ -166,7 +189,7 @@ class Recovery:
     def _check_durable_batches(self, examined: Examined, last_durable: int, earlier: list[int]) -> None:
         """Raise DamagedLog if a batch that was durable is missing where this segment breaks off."""
         last = examined.last_batch
-        for serial in reversed(earlier):
+        for serial in reversed(earlier):  # if this segment has no whole batch, an earlier one has the last
             if last:
                 break
             path = segment_path(self._folder, serial)
@@ -198,23 +221,31 @@ class Recovery:
             if self._owners.get(queue, owner) != owner:
                 what = f"{examined.path} holds messages of a queue whose number {queue} the definitions give to another"
                 raise DamagedLog(examined.path, 0, f"{what}: the two come from different moments", REMEDY)
+
         segment = Segment(serial, examined.path, contents.first)
-        segment.end, segment.index, segment.messages = contents.end, contents.index, contents.messages
-        segment.size, segment.last_batch = examined.end, examined.last_batch
-        if not self.segments:
+        segment.end = contents.end
+        segment.index = contents.index
+        segment.messages = contents.messages
+        segment.size = examined.end
+        segment.last_batch = examined.last_batch
+        if not self.segments:  # this is the newest segment
             self.last = examined
             segment.remembers = not examined.finished
+            # After a crash, any message may have been delivered.
             self.doubtful_below = contents.doubtful_below if contents.clean else contents.end
         self.segments.append(segment)
 
         # A table has the number of the batch before it, so only a later durable batch covers it.
-        if last_durable < examined.last_batch + examined.finished or examined.end < examined.size:
+        covering_batch = examined.last_batch + 1 if examined.finished else examined.last_batch
+        if last_durable < covering_batch or examined.end < examined.size:
             self._undurable.append((examined.path, examined.end))
+
+        # Keep the notes, because they may also be about the older segments that are read next.
         for queue, numbers in contents.settled.items():
             self._settled.setdefault(queue, []).append((array("Q", sorted(numbers)), segment))
         for queue, below in contents.emptied.items():
-            if queue not in self._emptied or below > self._emptied[queue][0]:
-                self._emptied[queue] = below, segment
+            if queue not in self._emptied or below > self._emptied[queue].below:
+                self._emptied[queue] = _Emptied(below, segment)
         for queue, values in contents.returned.items():
             self._returned.append((queue, values, segment))
         self._load_messages(segment, contents)
@@ -222,7 +253,7 @@ class Recovery:
     def _load_messages(self, segment: Segment, contents: Contents) -> None:
         """Add the live messages of this segment to their queues, ahead of the messages of later segments."""
         gone = {queue: self._settled_in(segment, queue) for queue in self._settled}
-        shared = dict(zip(contents.bodies[::2], contents.bodies[1::2], strict=True))
+        shared = dict(zip(contents.bodies[::2], contents.bodies[1::2], strict=True))  # dead letter -> its `body_of`
         for (queue, priority), values in contents.kept.items():
             self.last_queue = max(self.last_queue, queue)
             recovered = self.recovered.get(queue)
@@ -230,8 +261,12 @@ class Recovery:
                 continue  # the queue was deleted
             numbers = values[::2]
             sizes = values[1::2]
+
+            # Leave out the messages that were purged or settled later.
             settled = gone.get(queue)
-            if queue in self._emptied and (below := self._emptied[queue][0]) > segment.first:
+            emptied = self._emptied.get(queue)
+            if emptied is not None and emptied.below > segment.first:
+                below = emptied.below
                 self._empty(segment, queue)
                 sizes = array("Q", [size for number, size in zip(numbers, sizes, strict=True) if number >= below])
                 numbers = array("Q", [number for number in numbers if number >= below])
@@ -240,15 +275,19 @@ class Recovery:
                 segment.settled.setdefault(queue, array("Q")).extend(filter(settled.__contains__, numbers))
                 numbers = array("Q", compress(numbers, alive))
                 sizes = array("Q", compress(sizes, alive))
-            if numbers:
-                segment.hold(queue, len(numbers))
-                size_bytes = sum(sizes)
-                recovered.bytes += size_bytes
-                recovered.bytes_by_priority[priority] = recovered.bytes_by_priority.get(priority, 0) + size_bytes
-                self._chunks.setdefault((queue, priority), []).append(numbers)
-                for number in set(shared).intersection(numbers) if shared else ():
+            if not numbers:
+                continue
+
+            segment.hold(queue, len(numbers))
+            size_bytes = sum(sizes)
+            recovered.bytes += size_bytes
+            recovered.bytes_by_priority[priority] = recovered.bytes_by_priority.get(priority, 0) + size_bytes
+            self._chunks.setdefault((queue, priority), []).append(numbers)
+            if shared:
+                for number in set(shared).intersection(numbers):
                     segment.add_letter(number, queue, shared[number])
                     self._pins.append(shared[number])
+
         if not segment.remembers:
             segment.forget_settled()
 
@@ -270,7 +309,7 @@ class Recovery:
                 del numbers[start:]
                 if source is not segment:
                     source.about.add(segment)
-        self._settled[queue] = [note for note in notes if note[0]]
+        self._settled[queue] = [(numbers, source) for numbers, source in notes if numbers]
         return found
 
     # -- all segments -------------------------------------------------------------------------------------------------
@@ -285,21 +324,28 @@ class Recovery:
                 raise DamagedLog(self._folder, 0, what, REMEDY) from None
 
     def _join_chunks(self) -> None:
+        """Join the message numbers from all segments into one array for each queue and priority, the oldest first."""
         for (queue, priority), chunks in self._chunks.items():
-            numbers = self.recovered[queue].numbers[priority] = chunks.pop()
+            numbers = chunks.pop()
             while chunks:
                 numbers.extend(chunks.pop())
+            self.recovered[queue].numbers[priority] = numbers
 
     def _count_returned(self) -> None:
         """Restore the delivery counts of live messages, and record which segments hold the notes about them."""
         for queue, values, _ in self._returned:  # the latest notes come first, and count
-            known = self.deliveries.setdefault(queue, {})
-            for number, deliveries in dict(zip(values[::2], values[1::2], strict=True)).items():
-                known.setdefault(number, deliveries)
-        for queue, known in list(self.deliveries.items()):
+            counts = self.deliveries.setdefault(queue, {})
+            latest_in_segment = dict(zip(values[::2], values[1::2], strict=True))
+            for number, deliveries in latest_in_segment.items():
+                counts.setdefault(number, deliveries)
+
+        for queue, counts in list(self.deliveries.items()):
             recovered = self.recovered.get(queue, Recovered())
-            alive = set[int]().union(*(set(known).intersection(numbers) for numbers in recovered.numbers.values()))
-            self.deliveries[queue] = {number: known[number] for number in alive}
+            alive: set[int] = set()
+            for numbers in recovered.numbers.values():
+                alive.update(set(counts).intersection(numbers))
+            self.deliveries[queue] = {number: counts[number] for number in alive}
+
         for queue, values, source in self._returned:
             about = {self.segments.of(number) for number in values[::2] if number in self.deliveries[queue]}
             source.about.update(about - {source})
@@ -319,6 +365,7 @@ class Recovery:
         for path in self._useless:
             self._disk.unlink(path)
         self._disk.fsync_dir(self._folder)
+
         last = self.last
         marker = join(self._folder, FSYNC_FAILED)
         if last is not None and last.contents.clean and last.promised >= last.before_last and not last.finished:

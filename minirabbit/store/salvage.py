@@ -28,7 +28,7 @@ from durable import journal
 from durable.disk import Disk
 from durable.real_disk import make_private
 from durable.replace_file import replace_file
-from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, whole_batches
+from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, header_at, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.definitions import IDENTITY, Definitions, owner_of
 from minirabbit.store.guard import GUARD
@@ -63,9 +63,11 @@ def _files(disk: Disk, folder: str, suffix: str) -> list[str]:
 
 def _back_up(disk: Disk, path: str, folders: list[str]) -> str:
     """Copy the files of these folders into a new subfolder of `path`, and return its path.  Raises OSError."""
-    copy = next(f"{path}/damaged-{number}" for number in count(1) if not disk.exists(f"{path}/damaged-{number}"))
+    candidates = (f"{path}/damaged-{number}" for number in count(1))
+    copy = next(candidate for candidate in candidates if not disk.exists(candidate))
     disk.mkdir(copy)
     make_private(disk, copy)
+
     copied = []
     try:
         for folder in filter(disk.exists, folders):
@@ -92,17 +94,25 @@ def _salvage_definitions(disk: Disk, folder: str) -> dict[int, int]:
     """Put all whole records into one segment.  Return the owner of each queue number that is declared there."""
     disk.mkdir(folder)
     make_private(disk, folder)
-    *earlier, last = paths = _files(disk, folder, journal.SUFFIX) or [join(folder, f"{0:020}{journal.SUFFIX}")]
-    records = [record for path in filter(disk.exists, paths) for record in _valid_records(disk.read(path))]
+    paths = _files(disk, folder, journal.SUFFIX)
+    if not paths:
+        paths = [join(folder, f"{0:020}{journal.SUFFIX}")]  # the first segment of a new journal
+    records: list[bytes] = []
+    for path in filter(disk.exists, paths):
+        records += _valid_records(disk.read(path))
+    *earlier, last = paths
     replace_file(disk, last, b"".join([journal.MAGIC, *records]))
     for path in earlier:
         disk.unlink(path)
     disk.fsync_dir(folder)
+
     with closing(Definitions(disk, folder)) as definitions:
         # If the record of a queue's deletion is lost, the queue is back, and a later queue may have its number.
         for kind, key, value in list(definitions.everything()):
-            if kind == "queue" and definitions.owners[int(str(value["number"]))] != owner_of(key):
-                definitions.drop(kind, key)
+            if kind == "queue":
+                number = int(str(value["number"]))
+                if definitions.owners[number] != owner_of(key):
+                    definitions.drop(kind, key)
         definitions.drop(IDENTITY, ())
         definitions.flush()
         definitions.sync_now()
@@ -113,9 +123,11 @@ def _valid_records(content: bytes) -> Iterator[bytes]:
     """Yield the records of a journal's segment that match their checksums, each with its header."""
     offset = len(journal.MAGIC)
     while offset + journal.HEADER.size <= len(content):
-        end = offset + journal.HEADER.size + journal.HEADER.unpack_from(content, offset)[0]
+        payload_size, *_ = journal.HEADER.unpack_from(content, offset)
+        end = offset + journal.HEADER.size + payload_size
         record = content[offset:end]
-        if journal.encode_record(record[journal.HEADER.size :]) == record:
+        payload = record[journal.HEADER.size :]
+        if journal.encode_record(payload) == record:
             yield record
         offset = end
 
@@ -144,12 +156,16 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
         contents = _finish(disk, path, identity)
         shared.update(contents.bodies[1::2])
         for queue, owner in contents.owners.items():
-            (confirmed if owners.get(queue) == owner else refuted).add(queue)
+            if owners.get(queue) == owner:
+                confirmed.add(queue)
+            else:
+                refuted.add(queue)
 
     # A body is always written before the dead letters that share it, so one pass in order finds the lost ones.
     for path in _files(disk, folder, SUFFIX):
         content = disk.read(path)
-        shared.difference_update(_messages_with_body(content) if shared else ())
+        if shared:
+            shared.difference_update(_messages_with_body(content))
         _remove_messages(disk, path, content, confirmed - refuted, lost_bodies=shared)
     if not _files(disk, folder, SUFFIX):
         replace_file(disk, join(folder, f"{1:010}{SUFFIX}"), FILE_HEADER)  # an empty log, which is not a missing one
@@ -167,6 +183,7 @@ def _finish(disk: Disk, path: str, identity: int) -> Contents:
         return Contents(0)
     if examined.finished:
         return examined.contents
+
     whole = FILE_HEADER + b"".join(_valid_batches(content))
     examined = Examined(path, whole)
     contents = examined.contents
@@ -174,11 +191,12 @@ def _finish(disk: Disk, path: str, identity: int) -> Contents:
         disk.unlink(path)
         return contents
     if table := read_table(content):  # it may repeat the notes of a corrupt batch
-        for queue, numbers in table[1].settled.items():
+        _, listed, _ = table
+        for queue, numbers in listed.settled.items():
             contents.add_settled(queue, numbers)
-        contents.emptied |= table[1].emptied
-        contents.owners |= table[1].owners
-        contents.replaced = table[1].replaced
+        contents.emptied |= listed.emptied
+        contents.owners |= listed.owners
+        contents.replaced = listed.replaced
     replace_file(disk, path, whole + contents.table(examined.last_batch, examined.last_batch, crc32c(whole)))
     return contents
 
@@ -188,10 +206,12 @@ def _valid_batches(content: bytes) -> Iterator[bytes]:
     offset = len(FILE_HEADER)
     buffer = memoryview(content)
     while offset + HEADER.size <= len(content):
-        end = offset + max(HEADER.size, HEADER.unpack_from(content, offset)[2])
+        end = offset + max(HEADER.size, header_at(content, offset).size)
         batch = batch_at(buffer, offset)
-        if batch is not None and not (batch.notes_size and content[batch.notes_place] == SPAN):
-            yield content[offset:end]
+        if batch is not None:
+            is_table = batch.notes_size and content[batch.notes_place] == SPAN  # the first note of a table
+            if not is_table:
+                yield content[offset:end]
         offset = end
 
 
@@ -199,7 +219,9 @@ def _messages_with_body(content: bytes) -> Iterator[int]:
     """Yield the numbers of the messages whose bodies are in this segment."""
     buffer = memoryview(content)
     for batch in whole_batches(buffer, len(FILE_HEADER)):
-        yield from (row[0] for row in batch.read_rows(buffer) if not row[-1] & SHARED)
+        for number, *_, flags in batch.read_rows(buffer):
+            if not flags & SHARED:
+                yield number
 
 
 def _remove_messages(disk: Disk, path: str, content: bytes, certain: set[int], lost_bodies: set[int]) -> None:
@@ -209,12 +231,14 @@ def _remove_messages(disk: Disk, path: str, content: bytes, certain: set[int], l
     batch, contents, checksum = table
     bodies = zip(contents.bodies[::2], contents.bodies[1::2], strict=True)
     unreadable = {letter for letter, body in bodies if body in lost_bodies}
+
     contents.identity = 0  # the folder gets a new one
-    contents.kept = {key: values for key, values in contents.kept.items() if key[0] in certain}
+    contents.kept = {(queue, priority): kept for (queue, priority), kept in contents.kept.items() if queue in certain}
     contents.owners = {queue: owner for queue, owner in contents.owners.items() if queue in certain}
     for (queue, _), values in contents.kept.items():
         if numbers := sorted(unreadable.intersection(values[::2])):
             contents.add_settled(queue, array("Q", numbers))
+
     changed = content[: batch.place] + contents.table(batch.number, batch.durable, checksum)
     if changed != content:
         replace_file(disk, path, changed)

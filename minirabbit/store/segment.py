@@ -45,7 +45,8 @@ class Segment:
     released        the same, once for each time that such a dead letter was settled
     about           other segments whose messages are mentioned in this segment's notes
     index           `first` of a batch, and its offset in the file, one after the other
-    last_batch      the last batch in it;  touched_by: the last batch that changed what is alive in it
+    last_batch      the last batch in it
+    touched_by      the last batch that changed what is alive in it
     fixed           bytes that copying it again would not free
     remembers       `settled` keeps queues that hold nothing at the moment: the segment still grows, and they may get more, or
                     it is being copied
@@ -131,7 +132,8 @@ class Segment:
         self.released.append(body)
         self.alive -= 1
         if len(self.released) == len(self.pinned):  # nothing is pinned any more
-            self.pinned, self.released = array("Q"), array("Q")
+            self.pinned = array("Q")
+            self.released = array("Q")
 
     # -- dead letters that share a body -------------------------------------------------------------------------------
 
@@ -156,7 +158,8 @@ class Segment:
     def body_shared_by(self, number: int) -> int:
         """The message whose body this one shares, or 0."""
         index = bisect_left(self.letters, number)
-        return self.bodies[index] if index < len(self.letters) and self.letters[index] == number else 0
+        is_letter = index < len(self.letters) and self.letters[index] == number
+        return self.bodies[index] if is_letter else 0
 
     def letters_of(self, queue: int) -> list[int]:
         """The dead letters with a shared body that the queue holds."""
@@ -166,15 +169,17 @@ class Segment:
 
     def place_before(self, number: int) -> int:
         """Return the file offset of the indexed batch at which the search for this message begins."""
+        # The index is a flat list of pairs: a batch's first number, and its offset.  This is a binary search in the pairs.
         low = 0
         high = len(self.index) // 2
         while low < high:
             middle = (low + high) // 2
-            if self.index[2 * middle] <= number:
+            first_number = self.index[2 * middle]
+            if first_number <= number:
                 low = middle + 1
             else:
                 high = middle
-        return self.index[2 * low - 1]
+        return self.index[2 * low - 1]  # `low` is the first pair beyond the message, so take the offset before it
 
 
 class Segments(list[Segment]):
@@ -195,6 +200,8 @@ class Segments(list[Segment]):
         """Yield each segment with its share of these message numbers.  Numbers of deleted segments are left out."""
         if not numbers:
             return
+
+        # Usually one segment has all of them, and most often the last one.
         low = min(numbers)
         high = max(numbers)
         last = self[-1]
@@ -205,6 +212,8 @@ class Segments(list[Segment]):
         if index >= 0 and self[index].first <= low and high < self[index].end:
             yield self[index], numbers
             return
+
+        # Otherwise cut the sorted numbers at the borders of the segments, from the newest to the oldest.
         ordered = array("Q", sorted(numbers))
         while ordered and index >= 0:
             segment = self[index]

@@ -1,4 +1,4 @@
-"""Copying what is alive in some neighbouring segments into one new file.
+"""Compaction of the message log: copies what is alive in some neighbouring segments into one new file.
 
     segment 4   m1 .. m9 ..       \\
     segment 5   "m1 settled" m14   >   segment 5   m9 m14        replaces both
@@ -29,6 +29,7 @@ from minirabbit.store.batch import (
     TRAILER,
     Batch,
     encode_batch,
+    header_at,
 )
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.segment import Segment, Segments
@@ -55,15 +56,20 @@ class SegmentCopy:
         self._segments = segments
         self._deliveries = deliveries
         self._checksum = 0
+        self._owners: dict[int, int] = {}  # of all queues that the group names
+
+        # The batch that is being collected.
         self._rows: list[bytes] = []
         self._data: list[bytes] = []
-        self._data_bytes = 0  # of the data
-        self._owners: dict[int, int] = {}  # of all queues that the group names
+        self._data_bytes = 0
         self._first = group[0].first
+
+        # What is alive in each segment at this moment.  The lists of settled messages only grow, so their lengths suffice.
         self._settled_before = [{queue: len(settled) for queue, settled in each.settled.items()} for each in group]
         self._emptied = [dict(each.emptied) for each in group]
         self._held = [frozenset(each.held) for each in group]
         self._pinned = [Counter(each.pinned) - Counter(each.released) for each in group]
+
         self.file: File = disk.open(self.path, "w")
         for each in group:
             each.remembers = True
@@ -88,6 +94,7 @@ class SegmentCopy:
                 for start in range(0, count, NUMBERS_AT_ONCE):
                     found.update(numbers[start : min(count, start + NUMBERS_AT_ONCE)])
                     yield
+
             # Copy the notes that still matter, then the live messages.
             source = self._disk.open(segment.path)
             try:
@@ -96,7 +103,7 @@ class SegmentCopy:
                 position = len(FILE_HEADER)
                 copied = 0
                 while position < table_offset:
-                    size = HEADER.unpack(source.pread(HEADER.size, position))[2]
+                    size = header_at(source.pread(HEADER.size, position)).size
                     self._copy_messages(source.pread(size, position), member, gone)
                     position += size
                     copied += size
@@ -118,15 +125,20 @@ class SegmentCopy:
 
     def _copy_notes(self, segment: Segment, file: File) -> int:
         """Take the notes about messages in other segments that are still there.  Returns where the segment's table begins."""
-        table_size: int = TRAILER.unpack(file.pread(TRAILER.size, segment.size - TRAILER.size))[0]
+        trailer = file.pread(TRAILER.size, segment.size - TRAILER.size)
+        table_size: int = TRAILER.unpack(trailer)[0]
         offset = segment.size - TRAILER.size - table_size
         found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, offset))
         if found is None:
             raise OSError(f"{segment.path} has no table of contents any more")
-        old = found[1]
+        _, old, _ = found
+
         contents = self.contents
-        contents.doubtful_below, contents.identity = old.doubtful_below, old.identity or contents.identity
+        contents.doubtful_below = old.doubtful_below
+        contents.identity = old.identity or contents.identity
         self._owners.update(old.owners)
+
+        # A note about the group's own messages is not needed: the copy leaves out those that are settled.
         for queue, numbers in old.settled.items():
             for other, part in self._segments.shares(numbers):
                 if other not in self.group:
@@ -135,16 +147,17 @@ class SegmentCopy:
             for queue, below in old.emptied.items():
                 contents.emptied[queue] = max(below, contents.emptied.get(queue, 0))
         for queue, values in old.returned.items():
-            known = self._deliveries.get(queue, {})
+            latest_counts = self._deliveries.get(queue, {})
             for number, deliveries in zip(values[::2], values[1::2], strict=True):
-                if known.get(number) == deliveries and number < self.group[0].first:
+                if latest_counts.get(number) == deliveries and number < self.group[0].first:
                     contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
         return offset
 
     def _copy_messages(self, source: bytes, member: int, gone: dict[int, set[int]]) -> None:
         """Take from one batch the messages that are alive.
 
-        member  the index of its segment in the group;  gone: queue -> what it has settled of that segment
+        member  the index of the batch's segment in the group
+        gone    queue -> the messages of that segment that it has settled
         """
         held = self._held[member]
         emptied = self._emptied[member]
@@ -155,16 +168,19 @@ class SegmentCopy:
         offset = batch.data_place
         offsets: dict[int, int] = {}  # message number -> where its data begins in `source`
         copied = set()
-        for number, queue, head, body, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
+        for number, queue, head_size, body_size, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
+            data_size = head_size + (BODY_OF.size if flags & SHARED else body_size)
             if not flags & AGAIN:
                 offsets[number] = offset
-                offset += head + (BODY_OF.size if flags & SHARED else body)
+                offset += data_size
+
             # Skip a settled row, unless a dead letter still shares its body.
             alive = queue in held and number >= emptied.get(queue, 0) and number not in gone.get(queue, ())
             if not alive:
                 if flags & AGAIN or number not in pinned:
                     continue
                 queue = 0  # only its body is needed
+
             # The first row that is kept carries the data, even if it was not the first row before.
             if number in copied:
                 flags |= AGAIN
@@ -172,22 +188,24 @@ class SegmentCopy:
                 flags &= ~AGAIN
                 copied.add(number)
                 start = offsets[number]
-                data = source[start : start + head + (BODY_OF.size if flags & SHARED else body)]
+                data = source[start : start + data_size]
                 self._data.append(data)
                 self._data_bytes += len(data)
                 self.contents.messages += 1
                 if flags & SHARED:
-                    self.contents.bodies.extend((number, *BODY_OF.unpack_from(source, start + head)))
-            self._rows.append(ROW.pack(number, queue, head, body, expires_at_ms, priority, flags))
+                    self.contents.bodies.extend((number, *BODY_OF.unpack_from(source, start + head_size)))
+            self._rows.append(ROW.pack(number, queue, head_size, body_size, expires_at_ms, priority, flags))
+
             # Only persistent messages enter the table of contents.
             if queue and flags & PERSISTENT:
-                self.contents.add_kept(queue, priority, array("Q", (number, body)))
+                self.contents.add_kept(queue, priority, array("Q", (number, body_size)))
                 if deliveries := self._deliveries.get(queue, {}).get(number):
                     self.contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
         if self._data_bytes >= OCTETS_AT_ONCE:
             self._end_batch()
 
     def _end_batch(self) -> None:
+        """Write the rows that were collected as one batch."""
         if self._rows:
             if self.size >= self.contents.indexed:
                 self.contents.add_place(self._first, self.size)
@@ -209,6 +227,9 @@ class SegmentCopy:
         """Merge the group's counts into its last segment, whose file the copy has replaced.  Return that segment."""
         self.file.close()
         last = self.group[-1]
+
+        # Add up the segments.  What was settled before the copy began is not in the new file, and can be forgotten.
+        about: set[Segment] = set()
         held: Counter[int] = Counter()
         settled: dict[int, array[int]] = {}
         emptied: dict[int, int] = {}
@@ -217,27 +238,33 @@ class SegmentCopy:
         letter_queues = array("I")
         bodies = array("Q")
         for segment, before in zip(self.group, self._settled_before, strict=True):
+            about.update(segment.about)
             held.update(segment.held)
             for queue, numbers in segment.settled.items():
-                settled.setdefault(queue, array("Q")).extend(numbers[before.get(queue, 0) :])
+                settled_since = numbers[before.get(queue, 0) :]
+                settled.setdefault(queue, array("Q")).extend(settled_since)
             for queue, below in segment.emptied.items():
                 emptied[queue] = max(below, emptied.get(queue, 0))
             pinned.update(Counter(segment.pinned) - Counter(segment.released))
             letters += segment.letters
             letter_queues += segment.letter_queues
             bodies += segment.bodies
+
         last.first = self.group[0].first
         last.alive = sum(segment.alive for segment in self.group)
         last.touched_by = max(segment.touched_by for segment in self.group)
-        last.about = set[Segment]().union(*(segment.about for segment in self.group)).difference(self.group)
+        last.about = about.difference(self.group)
         last.held = dict(held)
         last.settled = {queue: numbers for queue, numbers in settled.items() if queue in held and numbers}
         last.emptied = {queue: below for queue, below in emptied.items() if queue in held}
-        last.pinned, last.released = array("Q", pinned.elements()), array("Q")
+        last.pinned = array("Q", pinned.elements())
+        last.released = array("Q")
         last.letters = letters
         last.letter_queues = letter_queues
         last.bodies = bodies
-        last.index, last.messages = self.contents.index, self.contents.messages
-        last.size, last.fixed = self.size, self.table_size
+        last.index = self.contents.index
+        last.messages = self.contents.messages
+        last.size = self.size
+        last.fixed = self.table_size
         last.remembers = False
         return last

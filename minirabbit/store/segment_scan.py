@@ -19,12 +19,14 @@ ANY_VERSION = re.compile(rb"minirabbit log \d+\n")
 class Examined:
     """One segment as it was found.
 
-    contents    what its whole batches say
-    last_batch  the number of the last of them; 0 if there is none.  `before_last`: of the one before it
-    promised    the last batch that was durable, according to this file
-    end         where the whole batches end
-    size        bytes in the file;  finished: a table of contents ends it
-    checksum    the crc32c of the file up to `end`
+    contents     what its whole batches say
+    last_batch   the number of the last of them; 0 if there is none
+    before_last  the number of the one before it
+    promised     the last batch that was durable, according to this file
+    end          where the whole batches end
+    size         bytes in the file
+    finished     a table of contents ends the file
+    checksum     the crc32c of the file up to `end`
     """
 
     def __init__(self, path: str, content: bytes) -> None:
@@ -33,36 +35,50 @@ class Examined:
         self.finished = False
         self.last_batch = self.promised = self.before_last = 0
         self.last_place = 0  # where the last batch begins
+        if not self._read_table(content):
+            self._read_batches(path, content)
+
+    def _read_table(self, content: bytes) -> bool:
+        """Take the segment's table of contents.  Return False if there is none, or if the file does not match it."""
         table = read_table(content)
-        if table is not None and crc32c(memoryview(content)[: table[0].place]) == table[2]:
-            batch, self.contents, _ = table
-            self.finished = True
-            self.last_batch = batch.number
-            self.promised = batch.durable
-            self.end = len(content)
-            return
-        self._read_batches(path, content)
+        if table is None:
+            return False
+        batch, contents, checksum = table
+        if crc32c(memoryview(content)[: batch.place]) != checksum:
+            return False
+        self.contents = contents
+        self.finished = True
+        self.last_batch = batch.number
+        self.promised = batch.durable
+        self.end = len(content)
+        return True
 
     def _read_batches(self, path: str, content: bytes) -> None:
         """The segment has no valid table: take its batches one by one, up to the first that is not whole."""
         buffer = memoryview(content)
-        if ANY_VERSION.match(content) and not content.startswith(FILE_HEADER):
+        has_header = content.startswith(FILE_HEADER)
+        if not has_header and ANY_VERSION.match(content):
             raise LaterVersion(
                 path, 0, f"{path} was written by a later version of minirabbit, which has to be used from then on"
             )
-        self.end = len(FILE_HEADER) if content.startswith(FILE_HEADER) else 0
+
+        self.end = len(FILE_HEADER) if has_header else 0
+        batches = whole_batches(buffer, self.end) if has_header else ()
         contents: Contents | None = None
-        for batch in whole_batches(buffer, self.end) if self.end else ():
+        for batch in batches:
             if batch.notes_size and buffer[batch.notes_place] == SPAN:
                 break  # a table without its last bytes
             if contents is None:
                 contents = Contents(batch.first)
             contents.add_batch(batch, buffer)
-            self.before_last, self.last_batch, self.promised = self.last_batch, batch.number, batch.durable
+            self.before_last = self.last_batch
+            self.last_batch = batch.number
+            self.promised = batch.durable
             self.last_place = batch.place
             self.end = batch.place + batch.size
         self.contents = contents or Contents(0)
-        if self.end < self.size:
+
+        if self.end < self.size:  # a batch behind the broken place may prove that the broken one was durable
             self.promised = max(self.promised, promised_behind(content, self.end, self.last_batch))
         self.checksum = crc32c(buffer[: self.end])
 

@@ -48,14 +48,19 @@ class Stamped:
         self.folder = folder
         names = disk.listdir(folder) if disk.exists(folder) else []
         self.identities = [name for name in names if IDENTITY.fullmatch(name)]
-        self.durable = {
-            name: Positions(int(found[1]), int(found[2])) for name in names if (found := DURABLE.fullmatch(name))
-        }
+        self.durable: dict[str, Positions] = {}
+        for name in names:
+            if found := DURABLE.fullmatch(name):
+                definitions, batch = found.groups()
+                self.durable[name] = Positions(int(definitions), int(batch))
 
     @property
     def identity(self) -> int:
         """The identity as a number, or 0 unless the folder has exactly one."""
-        return int(self.identities[0].removeprefix("identity-")[:16], 16) if len(self.identities) == 1 else 0
+        if len(self.identities) != 1:
+            return 0
+        hex_digits = self.identities[0].removeprefix("identity-")
+        return int(hex_digits[:16], 16)  # a segment stores it in 64 bits
 
     @property
     def positions(self) -> Positions:
@@ -72,7 +77,9 @@ class Stamps:
     def __init__(self, disk: Disk, definitions: str, messages: str) -> None:
         """Read the stamps in these two folders, which need not exist.  Raises OSError."""
         self._disk = disk
-        self.definitions, self.messages = self._both = Stamped(disk, definitions), Stamped(disk, messages)
+        self.definitions = Stamped(disk, definitions)
+        self.messages = Stamped(disk, messages)
+        self._both = (self.definitions, self.messages)
         self.positions = highest(self.definitions.positions, self.messages.positions)
         self._is_paired = False  # both folders carry the identity durably
 
@@ -81,7 +88,8 @@ class Stamps:
         """Whether both folders carry the same identity, or are still on their way to getting one."""
         if len({*self.definitions.identities, *self.messages.identities}) > 1:
             return False
-        return not any(self.positions) or self.definitions.identities == self.messages.identities
+        has_durable_stamp = any(self.positions)
+        return not has_durable_stamp or self.definitions.identities == self.messages.identities
 
     def pair(self, random: Random, in_files: int = 0) -> None:
         """Give both folders the same identity durably, unless they have it.  Raises OSError.
@@ -89,7 +97,12 @@ class Stamps:
         in_files  the identity that the journal or the segments carry, if any; a copy of the folder may lack the empty files
         """
         known = self.definitions.identities or self.messages.identities
-        identity = known[0] if known else f"identity-{in_files or random.getrandbits(64):016x}"
+        if known:
+            identity = known[0]
+        else:
+            number = in_files or random.getrandbits(64)
+            identity = f"identity-{number:016x}"
+
         for stamped in self._both:
             if not stamped.identities or not any(self.positions):  # a killed process may not have synced its identity
                 self._disk.open(join(stamped.folder, identity), "a").close()
@@ -129,4 +142,7 @@ class Stamps:
 
 def highest(*positions: Positions) -> Positions:
     """Return the highest position of each store."""
-    return Positions(*map(max, zip(Positions(), *positions, strict=True)))
+    return Positions(
+        definitions=max((each.definitions for each in positions), default=0),
+        batch=max((each.batch for each in positions), default=0),
+    )
