@@ -18,7 +18,7 @@ from collections.abc import Iterable
 from enum import Enum
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from minirabbit.connections.direct_replies import expect_no_replies
 from minirabbit.connections.fair_share import ACK_WORK, REJECT_WORK, REQUEUE_WORK
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from minirabbit.virtual_host import VirtualHost
     from minirabbit.wire.declaring import Method
 
-read_ack = struct.Struct(">4xQB").unpack
+read_ack = struct.Struct(">4xQB").unpack  # skips the method's id, and reads the delivery tag and `multiple`
 
 NOTE_EVERY_MS = 60_000
 """How often the age of open deliveries is checked."""
@@ -58,6 +58,13 @@ class Outcome(Enum):
 WORK = {Outcome.ACK: ACK_WORK, Outcome.REJECT: REJECT_WORK, Outcome.REQUEUE: REQUEUE_WORK}
 
 
+class _TagAtTime(NamedTuple):
+    """A note that all deliveries up to `latest_tag` had been sent at this time."""
+
+    time_ms: int
+    latest_tag: int
+
+
 class Channel:
     """An open channel.
 
@@ -72,10 +79,9 @@ class Channel:
     """
 
     __slots__ = (
-        *("budget", "confirms", "last_delivery_tag", "last_queue", "number", "prefetch", "reply_name"),
-        *("reply_subscription", "session", "subscriptions", "transaction", "unacked", "vhost"),
-        *("_delivered_until", "_settled_until", "forwarder"),
-    )
+        "_delivered_until", "_settled_until", "budget", "confirms", "forwarder", "last_delivery_tag", "last_queue", "number",
+        "prefetch", "reply_name", "reply_subscription", "session", "subscriptions", "transaction", "unacked", "vhost",
+    )  # fmt: skip
 
     def __init__(self, session: ChannelHost, vhost: VirtualHost, number: int) -> None:
         self.session = session
@@ -93,7 +99,7 @@ class Channel:
         self.reply_name = ""  # the name and the consumer for direct replies: see direct_replies.py
         self.reply_subscription: Subscription | None = None
         self._settled_until = 0  # an earlier delivery tag may be open only after a rollback
-        self._delivered_until: deque[tuple[int, int]] = deque()  # (time, the latest delivery tag then)
+        self._delivered_until: deque[_TagAtTime] = deque()  # for `check_age`
 
     @property
     def global_prefetch(self) -> int:
@@ -129,10 +135,13 @@ class Channel:
             self.session.share.spend(ACK_WORK)
             self.settle(self.take_unacked(tag, bool(multiple)), Outcome.ACK)
             return
+
         entry = self.unacked.pop(tag, None)
         if entry is None:
             raise PreconditionFailed(f"unknown delivery tag {tag}")
         entry.queue.acknowledge(entry)
+
+        # The ack has made room for another delivery.
         consumer = entry.consumer
         if consumer is not None and consumer.stalled:
             self.session.to_wake[consumer] = None
@@ -160,11 +169,13 @@ class Channel:
 
         # Walk over the tags or over the open deliveries, whichever are fewer.  Either way each is passed about once.
         if tag - self._settled_until < len(unacked) + FEW_TAGS:
-            tags = list(filter(unacked.__contains__, range(self._settled_until + 1, tag + 1)))
+            unsettled_range = range(self._settled_until + 1, tag + 1)
+            tags = [each for each in unsettled_range if each in unacked]
         else:
-            tags = list(filter(tag.__ge__, unacked))
+            tags = [each for each in unacked if each <= tag]
         self._settled_until = tag
-        return dict(zip(tags, map(unacked.pop, tags), strict=True))
+        entries = map(unacked.pop, tags)
+        return dict(zip(tags, entries, strict=True))
 
     def take_back(self, entries: dict[int, Entry]) -> None:
         """Mark deliveries as unacknowledged again, because a transaction was rolled back."""
@@ -211,11 +222,16 @@ class Channel:
         """
         budget = self.budget
         if budget is None:
-            self.budget = budget = Budget()
-            consumers = {entry.consumer: None for entry in self.unacked.values() if entry.consumer is not None}
-            for consumer in (*self.subscriptions.values(), *consumers):
-                consumer.budget = budget
-            budget.unacked = sum(entry.consumer is not None for entry in self.unacked.values())
+            budget = Budget()
+            self.budget = budget
+            for subscription in self.subscriptions.values():
+                subscription.budget = budget
+
+            # The open deliveries count too, even those of a consumer that was cancelled.
+            for entry in self.unacked.values():
+                if entry.consumer is not None:
+                    entry.consumer.budget = budget
+                    budget.unacked += 1
         budget.limit = limit
         broker = self.session.broker
         broker.timers.at(broker.now_ms + AFTER_QOS_MS, self, Channel.wake_now)
@@ -236,20 +252,21 @@ class Channel:
         if not self.unacked:
             notes.clear()
             return
-        if notes and now_ms < notes[-1][0] + NOTE_EVERY_MS:
+        if notes and now_ms < notes[-1].time_ms + NOTE_EVERY_MS:
             return
-        oldest = next(iter(self.unacked))
-        while notes and notes[0][1] < oldest:
+        oldest_tag = next(iter(self.unacked))
+        while notes and notes[0].latest_tag < oldest_tag:
             notes.popleft()
-        notes.append((now_ms, self.last_delivery_tag))
+        notes.append(_TagAtTime(now_ms, self.last_delivery_tag))
 
         # Only the oldest delivery of each queue matters.  It comes last in reverse order, so the dictionary keeps its tag.
         queues = map(attrgetter("queue"), reversed(self.unacked.values()))
-        for queue, tag in dict(zip(queues, reversed(self.unacked), strict=True)).items():
+        oldest_tags = dict(zip(queues, reversed(self.unacked), strict=True))
+        for queue, tag in oldest_tags.items():
             timeout_ms = queue.rules.consumer_timeout
             if timeout_ms is None:
                 timeout_ms = self.session.broker.settings.consumer_timeout
-            delivered_by_ms = next(noted_ms for noted_ms, latest_tag in notes if latest_tag >= tag)
+            delivered_by_ms = next(note.time_ms for note in notes if note.latest_tag >= tag)
             if delivered_by_ms + timeout_ms < now_ms:
                 raise PreconditionFailed(
                     f"delivery acknowledgement on channel {self.number} timed out. Timeout value used: {timeout_ms} ms. "

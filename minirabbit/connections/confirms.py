@@ -20,6 +20,7 @@ Source: https://www.rabbitmq.com/docs/confirms.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from typing import NamedTuple
 
@@ -69,7 +70,8 @@ class Confirms:
 
     def accept(self) -> None:
         """Record that the next publish can be acked at once."""
-        self.last_tag = tag = self.last_tag + 1
+        tag = self.last_tag + 1
+        self.last_tag = tag
         self._safe.append(tag)
 
     def refuse(self) -> None:
@@ -127,8 +129,9 @@ class Confirms:
         self._safe = []
         self._refused = []
         self.answered += len(safe) + len(refused)
+
         refused.sort()
-        confirms = [Answer(False, tag, False) for tag in refused]
+        confirms = [Answer(accepted=False, tag=tag, multiple=False) for tag in refused]
         if not safe:
             return confirms
         safe.sort()  # nearly sorted already, so this takes linear time
@@ -136,11 +139,13 @@ class Confirms:
         # One ack with `multiple` covers the safe publishes before the first one that waits or was refused.
         smallest_open = self._smallest_open()
         limit = min(smallest_open, refused[0]) if refused else smallest_open
-        if safe[-1] < limit:
-            covered = len(safe)
-        else:
-            covered = next(index for index, tag in enumerate(safe) if tag >= limit)
+        covered = bisect_left(safe, limit)  # how many of them are below the limit
         if covered:
-            confirms.append(Answer(True, safe[covered - 1], covered > 1))
-        confirms += [Answer(True, tag, False) for tag in safe[covered:]]
+            highest_covered = safe[covered - 1]
+            multiple = covered > 1
+            confirms.append(Answer(True, highest_covered, multiple))
+
+        # Each of the others needs an ack of its own.
+        for tag in safe[covered:]:
+            confirms.append(Answer(True, tag, multiple=False))
         return confirms

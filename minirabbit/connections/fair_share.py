@@ -22,8 +22,11 @@ T = TypeVar("T")
 
 SHARE = 2000
 """The work of one session in one turn.  The unit is the acknowledgement of one delivery, so this takes some milliseconds."""
-ACK_WORK, ROUTE_WORK, REQUEUE_WORK, METHOD_WORK, REJECT_WORK = 1, 2, 4, 16, 16
-"""The work of an ack, of putting a message into one queue, of a requeue, of any other method, and of dead-lettering."""
+ACK_WORK = 1
+ROUTE_WORK = 2  # of putting a message into one queue
+REQUEUE_WORK = 4
+REJECT_WORK = 16  # the message may be dead-lettered
+METHOD_WORK = 16  # of any other method
 
 
 class Postponed(Exception):

@@ -42,7 +42,11 @@ from minirabbit.wire.types import decode_entries
 if TYPE_CHECKING:
     from minirabbit.connections.session import Session
 
-NEW, STARTING, TUNING, OPENING, RUNNING = "new", "starting", "tuning", "opening", "running"
+NEW = "new"
+STARTING = "starting"
+TUNING = "tuning"
+OPENING = "opening"
+RUNNING = "running"
 """The states, named as RabbitMQ shows them.  In the first one the protocol header is not complete."""
 
 HEADERS = {PROTOCOL_HEADER, b"AMQP\x01\x01\x00\x09", b"AMQP\x01\x01\x09\x01"}
@@ -78,7 +82,8 @@ def read_plain(response: bytes) -> tuple[str, str]:
     parts = response.split(b"\0")
     if len(parts) != 3:
         raise SyntaxFault("a response of PLAIN has three parts")
-    return text(parts[1]), text(parts[2])
+    _, name, password = parts
+    return text(name), text(password)
 
 
 def read_amqplain(response: bytes) -> tuple[str, str]:
@@ -128,13 +133,13 @@ def agree_on_limits(session: Session, given: ConnectionTuneOk) -> None:
     """
     for name, least in (("channel_max", 0), ("frame_max", session.broker.version.frame_max_least)):
         ours = getattr(session, name)
-        wanted = getattr(given, name)
-        if wanted and wanted < least:
-            raise NotAllowed(f"negotiated {name} = {wanted} is lower than the minimum allowed value ({least})")
-        if ours and not 0 < wanted <= ours:
-            no_limit = "" if wanted else " (no limit)"
+        theirs = getattr(given, name)
+        if theirs and theirs < least:
+            raise NotAllowed(f"negotiated {name} = {theirs} is lower than the minimum allowed value ({least})")
+        if ours and not 0 < theirs <= ours:
+            no_limit = "" if theirs else " (no limit)"
             raise NotAllowed(
-                f"negotiated {name} = {wanted}{no_limit} is higher than the maximum allowed value ({ours})"
+                f"negotiated {name} = {theirs}{no_limit} is higher than the maximum allowed value ({ours})"
             )
     session.use_limits(given.channel_max, given.frame_max, given.heartbeat)
 
@@ -149,17 +154,25 @@ def open_virtual_host(session: Session, given: ConnectionOpen) -> ConnectionOpen
         raise NotAllowed(f"vhost {name} not found")
     if name not in user.permissions:
         raise NotAllowed(f"access to vhost '{name}' refused for user '{user.name}'")
+
+    # The node, the virtual host and the user may each have a limit.  Only connections that are open count for it.
     sessions = session.broker.sessions
     limit = session.broker.settings.connection_max
-    if len(sessions) > limit and sum(other.vhost is not None for other in sessions) >= limit:
-        raise NotAllowed(f"connection refused: node connection limit ({limit}) is reached")
-    limit = vhost.limits.get("max-connections", -1)  # a negative number is no limit
-    if 0 <= limit <= sum(other.vhost is vhost for other in sessions):
-        raise NotAllowed(
-            f"access to vhost '{name}' refused for user '{user.name}': connection limit ({limit}) is reached"
-        )
+    if len(sessions) > limit:
+        on_node = sum(1 for other in sessions if other.vhost is not None)
+        if on_node >= limit:
+            raise NotAllowed(f"connection refused: node connection limit ({limit}) is reached")
+    limit = vhost.limits.get("max-connections", -1)
+    if limit >= 0:  # a negative number is no limit
+        in_vhost = sum(1 for other in sessions if other.vhost is vhost)
+        if in_vhost >= limit:
+            raise NotAllowed(
+                f"access to vhost '{name}' refused for user '{user.name}': connection limit ({limit}) is reached"
+            )
     if user.limits:
-        user.check_connections(sum(other.user is user for other in sessions if other.vhost is not None))
+        of_user = sum(1 for other in sessions if other.user is user and other.vhost is not None)
+        user.check_connections(of_user)
+
     session.enter(vhost)
     return ConnectionOpenOk()
 
@@ -223,7 +236,9 @@ class Handshake:
 
     def tells(self, session: Session, error: AmqpError) -> bool:
         """Whether this error is reported to the client.  If not, the server stays silent."""
-        if self.state == RUNNING or (self.state in (TUNING, OPENING) and isinstance(error, NotAllowed)):
+        if self.state == RUNNING:
+            return True
+        if self.state in (TUNING, OPENING) and isinstance(error, NotAllowed):
             return True
         return isinstance(error, LoginRefused) and session.understands("authentication_failure_close")
 

@@ -167,7 +167,11 @@ class Session:
     @property
     def state(self) -> str:
         """In which phase the connection is, in RabbitMQ's words."""
-        return "closing" if self.closing else "blocked" if self.blocked else self.handshake.state
+        if self.closing:
+            return "closing"
+        if self.blocked:
+            return "blocked"
+        return self.handshake.state
 
     def understands(self, capability: str) -> bool:
         """Whether the client announced this extension of the protocol."""
@@ -177,7 +181,8 @@ class Session:
         """Connection.TuneOk: these limits hold from now on."""
         self.channel_max = channel_max
         self.heartbeat = heartbeat
-        self.reader.frame_max = self.frame_max = frame_max or FRAME_MAX_MOST
+        self.frame_max = frame_max or FRAME_MAX_MOST
+        self.reader.frame_max = self.frame_max
 
     def enter(self, vhost: VirtualHost) -> None:
         """Connection.Open: the client works in this virtual host from now on."""
@@ -195,9 +200,10 @@ class Session:
         """Take what the socket gave, and carry out each whole method in it."""
         if self.ended:
             return
+
         if self.handshake.state == NEW:
             is_right, data = self.handshake.read_protocol_header(data)
-            if is_right is None:
+            if is_right is None:  # the protocol header is not complete yet
                 return
             if not is_right:
                 self.send(PROTOCOL_HEADER)  # tell the client which protocol we speak
@@ -208,6 +214,7 @@ class Session:
                 return
             mechanisms = " ".join(self.broker.settings.auth_mechanisms.values())
             self.send(start(self.broker.cluster_name, mechanisms, self.broker.version.reported))
+
         items = self.reader.receive(data)
         if self.held or self.awaited is not None:
             self.held += items
@@ -229,6 +236,7 @@ class Session:
         """Carry out methods in the order in which they came.  After an error, go on with the remaining ones."""
         remaining = iter(items)
         item = NO_ITEM
+        # After an exception the loop runs once more.  If the rest was held back, it only wakes consumers and confirms.
         while True:
             try:
                 for item in remaining:
@@ -260,7 +268,7 @@ class Session:
         channel = self.channels.get(number)
         if channel is None:
             self._handle_without_channel(number, payload)
-        elif header is not None:
+        elif header is not None:  # of a client's methods, only Basic.Publish has a content
             self.broker.counts.received += 1
             if self.to_wake:
                 self._wake_consumers()
@@ -276,6 +284,7 @@ class Session:
     def _handle_without_channel(self, number: int, payload: bytes) -> None:
         """Handle a method without an open channel: a connection method, Channel.Open, or a late one for a closed channel."""
         kind = payload[:4]
+        is_number_free = self.closed_channels.get(number, True)  # not while only we have closed its channel
         if number == 0 and kind == ConnectionClose.ID:
             self._release()
             self._await_end()  # the client closes the socket
@@ -292,7 +301,7 @@ class Session:
             method = self.handshake.take(self, payload)
             if method is not None:
                 self.send(method.frame(0))
-        elif kind == ChannelOpen.ID and self.vhost is not None and self.closed_channels.get(number, True):
+        elif kind == ChannelOpen.ID and self.vhost is not None and is_number_free:
             open_channel(self, self.vhost, number)
         elif number in self.closed_channels:
             if kind == ChannelOpen.ID:  # the client has not replied to our Channel.Close, so the number is still in use
@@ -352,7 +361,8 @@ class Session:
 
     def _hold_publishes(self, items: list[Item]) -> None:
         """While memory or disk is low, carry out what comes before the first publish, and hold back the rest."""
-        first_publish = next((index for index, item in enumerate(items) if item[2] is not None), len(items))
+        publishes = (index for index, (_, _, header, _) in enumerate(items) if header is not None)
+        first_publish = next(publishes, len(items))
         self._execute(items[:first_publish])
         if self.held or self.awaited is not None:  # an earlier method was postponed, or waits
             self.held += items[first_publish:]
@@ -422,7 +432,8 @@ class Session:
 
     def refuse(self, number: int, payload: bytes, error: AmqpError) -> None:
         """A method failed: end its channel, or the connection."""
-        if isinstance(error, LoginRefused) or (isinstance(error, NotAllowed) and payload[:4] == ChannelOpen.ID):
+        is_refused_channel = isinstance(error, NotAllowed) and payload[:4] == ChannelOpen.ID
+        if isinstance(error, LoginRefused) or is_refused_channel:
             payload = b""  # RabbitMQ names no method here
         class_id = int.from_bytes(payload[:2], "big")
         method_id = int.from_bytes(payload[2:4], "big")

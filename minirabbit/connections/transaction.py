@@ -67,12 +67,16 @@ class Transaction:
         accepted = True
         in_log = False
         for message, properties, queues, mandatory in publications:
-            left = [queue for queue in queues if not queue.deleted]
-            if left or not queues:  # a message whose queues were deleted meanwhile was routed, and is gone with them
-                accepted = enqueue(channel, message, properties, left, mandatory) and accepted
-                in_log = in_log or waits_for_fsync(message)
+            existing = [queue for queue in queues if not queue.deleted]
+            if queues and not existing:
+                continue  # a message whose queues were deleted meanwhile was routed, and is gone with them
+            if not enqueue(channel, message, properties, existing, mandatory):
+                accepted = False
+            if waits_for_fsync(message):
+                in_log = True
         for settlement in settlements:
             channel.settle_now(settlement.entries.values(), settlement.outcome)
+
         if not accepted:
             raise PreconditionFailed("partial tx completion")
         if in_log:

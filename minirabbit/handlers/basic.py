@@ -138,9 +138,9 @@ def nack(channel: Channel, asked: BasicNack) -> None:
 
 @handles(BasicReject)
 def reject(channel: Channel, asked: BasicReject) -> None:
-    """The specification's own way to refuse a single message."""
+    """Refuse one message: it goes back to its queue, or becomes a dead letter.  Basic.Nack can do that for many."""
     outcome = Outcome.REQUEUE if asked.requeue else Outcome.REJECT
-    channel.settle(channel.take_unacked(asked.delivery_tag, False), outcome)
+    channel.settle(channel.take_unacked(asked.delivery_tag, multiple=False), outcome)
 
 
 @handles(BasicRecover)
@@ -155,4 +155,5 @@ def recover_without_answer(channel: Channel, asked: BasicRecover | BasicRecoverA
     """The older form of `recover`.  Neither of the two waits for the commit of a transaction."""
     if not asked.requeue:
         raise NotImplemented_("requeue=false")
-    channel.settle_in_pieces(channel.take_unacked(0, True), Outcome.REQUEUE)
+    everything = channel.take_unacked(0, multiple=True)
+    channel.settle_in_pieces(everything, Outcome.REQUEUE)

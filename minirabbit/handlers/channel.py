@@ -26,9 +26,9 @@ def open_channel(session: ChannelNumbers, vhost: VirtualHost, number: int) -> No
     """Open a channel under a number that is free.  Raises NotAllowed if the user or the connection has too many."""
     session.closed_channels.pop(number, None)
     count = len(session.channels) + len(session.closed_channels)
-    most = session.channel_max
-    if most and count >= most:
-        raise NotAllowed(f"number of channels opened ({count}) has reached the negotiated channel_max ({most})")
+    limit = session.channel_max
+    if limit and count >= limit:
+        raise NotAllowed(f"number of channels opened ({count}) has reached the negotiated channel_max ({limit})")
     user = session.user
     sessions = session.broker.sessions
     if user is not None and user.limits:

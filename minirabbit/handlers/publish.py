@@ -1,4 +1,4 @@
-"""Basic.Publish: find the queues of a message, hand it to them, and confirm it.
+"""Basic.Publish: route a message to its queues, hand it to them, and send the publisher confirm.
 
 A publisher sends the same method again and again: the same exchange, the same routing key, the same two bits.  So the
 method is resolved once, and the result is cached with the raw payload as its key:
@@ -39,8 +39,11 @@ if TYPE_CHECKING:
     from minirabbit.routing.exchanges import Exchange
     from minirabbit.wire.properties import Properties
 
-MANDATORY, IMMEDIATE = 1, 2
+MANDATORY = 1
+IMMEDIATE = 2
 """The bits of Basic.Publish."""
+EXCHANGE_AT = 6
+"""Where the exchange begins in the payload of Basic.Publish.  `find_destination` draws all its fields."""
 DESTINATIONS_MAX = 10_000
 """How many destinations are cached for one user in one virtual host.  Each takes about half a kilobyte."""
 
@@ -64,7 +67,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     elif channel.forwarder is not None:
         channel.forwarder.publish(channel, message, properties, queues, destination.mandatory)
     else:
-        if len(queues) != 1:
+        if len(queues) != 1:  # a wide fanout is much work, which must not hold up other clients (fair_share.py)
             channel.session.share.spend(ROUTE_WORK * len(queues))
         accepted = enqueue(channel, message, properties, queues, destination.mandatory)
         if channel.confirms is not None:
@@ -95,23 +98,29 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     """
     destinations = channel.session.destinations
     vhost = channel.vhost
+
+    # Find the exchange.  If it is new, or if anything is unusual, decode and check the whole method.
     size = len(payload)
     bits = payload[-1]
-    name_end = 7 + payload[6] if size > 6 else size
-    exchange = destinations.exchanges.get(payload[6:name_end])
-    has_right_size = name_end < size and size == name_end + payload[name_end] + 2
+    key_at = EXCHANGE_AT + 1 + payload[EXCHANGE_AT] if size > EXCHANGE_AT else size
+    encoded_name = payload[EXCHANGE_AT:key_at]
+    exchange = destinations.exchanges.get(encoded_name)
+    has_right_size = key_at < size and size == key_at + payload[key_at] + 2  # the length and the bits are a byte each
     is_regular = has_right_size and payload.startswith(BasicPublish.ID)
     if exchange is None or not is_regular or bits & IMMEDIATE:
         exchange = find_exchange(channel, payload)
-        destinations.exchanges[payload[6:name_end]] = exchange
-    key = payload[name_end + 1 : -1].decode("utf-8", "surrogateescape")
+        destinations.exchanges[encoded_name] = exchange
+
+    # Route by the key alone, as for a message without properties.
+    key = payload[key_at + 1 : -1].decode("utf-8", "surrogateescape")
     user = channel.session.user
     if user is not None and user.topic_permissions:
         check_keys(user, "write", vhost, exchange.name, key)
     route = vhost.routing.route(exchange, key, properties_of(EMPTY))
-    address = payload[6:-1]  # the exchange and the routing key, as a delivery repeats them
+    address = payload[EXCHANGE_AT:-1]  # the exchange and the routing key, as a delivery repeats them
     queues = route.queues if route.by_key else None  # a route that depends on headers cannot be cached
     destination = Destination(address, exchange, key, bool(bits & MANDATORY), queues)
+
     if len(destinations) >= DESTINATIONS_MAX:
         destinations.clear()
     if not key.startswith(PREFIX):  # direct reply names are short-lived, so they are not cached
@@ -120,17 +129,18 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
 
 
 def find_exchange(channel: Channel, payload: bytes) -> Exchange:
-    """The exchange that a Basic.Publish names, if all is right with the method and the user may publish there."""
+    """Return the exchange that a Basic.Publish names.  Raises AmqpError if the method is wrong, or is not allowed."""
     if not payload.startswith(BasicPublish.ID):
         raise CommandInvalid("unimplemented method")
-    asked = BasicPublish.decode(payload)
-    if asked.immediate:
+    request = BasicPublish.decode(payload)
+    if request.immediate:
         raise NotImplemented_("immediate=true")
+
     vhost = channel.vhost
     user = channel.session.user
     assert user is not None
-    check(user, vhost.name, asked)
-    exchange = vhost.exchange(asked.exchange)
+    check(user, vhost.name, request)
+    exchange = vhost.exchange(request.exchange)
     if exchange.internal:
         raise AccessRefused(f"cannot publish to internal exchange '{exchange.name}' in vhost '{vhost.name}'")
     return exchange
@@ -139,34 +149,35 @@ def find_exchange(channel: Channel, payload: bytes) -> Exchange:
 def examine(
     channel: Channel, destination: Destination, message: Message, properties: Properties
 ) -> tuple[Sequence[Queue], Properties]:
-    """Check the properties that concern the broker.  Returns the queues, and the properties as they are now.
+    """Act on the properties that concern the broker.  Return the queues, and the properties as they are now.
 
-    Raises PreconditionFailed if one of them is wrong.
+    Raises PreconditionFailed if a property is wrong.
     """
-    if properties.reply_to == PSEUDO_QUEUE:
+    if properties.reply_to == PSEUDO_QUEUE:  # direct reply-to: the reply must find this channel (direct_replies.py)
         message.header = with_reply_name(channel, message.header)
         properties = properties_of(message.header)
-    if not channel.session.broker.version.continues_x_death:
+    if not channel.session.broker.version.continues_x_death:  # RabbitMQ 4 does not count on from a client's x-death
         message.header = marked_as_published(message)
         properties = properties_of(message.header)
+
     user = channel.session.user
     check_properties(properties, user)
-    queues = destination.queues
-    if (
-        queues is None or b"CC" in message.header
-    ):  # headers are expensive to decode, and most messages of Celery have twenty
-        further_keys = extra_keys(properties.headers)
-        if further_keys and user is not None and user.topic_permissions:
-            check_keys(user, "write", channel.vhost, destination.exchange.name, *further_keys)
-        routing = channel.vhost.routing
-        queues = routing.route(destination.exchange, destination.key, properties, further_keys).queues
-        if "BCC" in properties.headers:  # consumers must not see the blind copies
-            others = with_entries(properties.encoded_headers, {"BCC": None})
-            message.header = changed(message.header, headers=others)
-            properties = properties_of(message.header)
-    else:
+
+    # The headers CC and BCC hold further routing keys.  Headers are expensive to decode, and most messages of Celery have
+    # twenty.  So the cached route is used if the bytes contain neither name.
+    if destination.queues is not None and b"CC" not in message.header:
         check_table(properties.encoded_headers)  # refuse a corrupt table before it enters a queue
-    return queues, properties
+        return destination.queues, properties
+
+    further_keys = extra_keys(properties.headers)
+    if further_keys and user is not None and user.topic_permissions:
+        check_keys(user, "write", channel.vhost, destination.exchange.name, *further_keys)
+    route = channel.vhost.routing.route(destination.exchange, destination.key, properties, further_keys)
+    if "BCC" in properties.headers:  # consumers must not see the blind copies
+        other_headers = with_entries(properties.encoded_headers, {"BCC": None})
+        message.header = changed(message.header, headers=other_headers)
+        properties = properties_of(message.header)
+    return route.queues, properties
 
 
 def check_properties(properties: Properties, user: User | None) -> None:
@@ -177,7 +188,9 @@ def check_properties(properties: Properties, user: User | None) -> None:
     if properties.expiration is not None:
         parse_expiration(properties.expiration)
     claimed = properties.user_id
-    if claimed is not None and user is not None and claimed != user.name and "impersonator" not in user.tags:
+    if claimed is None or user is None:
+        return
+    if claimed != user.name and "impersonator" not in user.tags:
         raise PreconditionFailed(f"user_id property set to '{claimed}' but authenticated user was '{user.name}'")
 
 

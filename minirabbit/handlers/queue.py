@@ -32,7 +32,7 @@ def declare(channel: Channel, asked: QueueDeclare) -> QueueDeclareOk:
     if asked.queue.startswith(PSEUDO_QUEUE):
         if not is_known(vhost, asked.queue):
             raise NotFound(f"no queue '{asked.queue}' in vhost '{vhost.name}'")
-        return QueueDeclareOk(asked.queue, 0, 1)
+        return QueueDeclareOk(asked.queue, message_count=0, consumer_count=1)
     queue = vhost.declare_queue(
         channel.session,
         asked.queue,

@@ -62,23 +62,29 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     """
     handler = HANDLERS.get(payload[:4])
     if too_large:
-        most = channel.session.broker.settings.max_message_size
-        raise PreconditionFailed(f"message size {announced_size(too_large)} is larger than configured max size {most}")
+        limit = channel.session.broker.settings.max_message_size
+        raise PreconditionFailed(f"message size {announced_size(too_large)} is larger than configured max size {limit}")
     if handler is None:
         raise CommandInvalid("unimplemented method")
     if channel.transaction is not None:
         channel.transaction.check_idle()
     method: Any = handler.method.decode(payload)
+
+    # An empty name means the queue that was declared last.  An empty routing key then means its name too.
     if handler.last_queue and not method.queue:
         method.queue = channel.name_of_last_queue()
         if getattr(method, "routing_key", None) == "":
             method.routing_key = method.queue
+
+    # Check the user's rights.  For a queue that the server will name, they are checked on such a name.
     session = channel.session
     assert session.user is not None
     needs_name = getattr(method, "queue", None) == ""
     new_name = session.broker.make_name("amq.gen") if needs_name else ""
     check(session.user, channel.vhost.name, method, new_name)
     check_binding(session.user, channel.vhost, method)
+
+    # Run the handler, and reply.  In a cluster, the forwarder does both for the methods that must wait for other nodes.
     if channel.forwarder is not None and channel.forwarder.carry_out(channel, method):
         return
     before = len(session.out)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def check_written(channel: Channel, method: Any) -> None:
-    """Write what the method `method` has changed.  Raises InternalError if the disk refuses that."""
+    """Write to the disk what this method has changed.  Raises InternalError if the disk refuses that."""
     broker = channel.session.broker
     definitions = broker.definitions
     if definitions is None:
@@ -59,20 +59,22 @@ def not_written(error: OSError) -> InternalError:
 
 def _record_of(channel: Channel, method: Any) -> tuple[str, ...]:
     """Return how the key of the record begins that a method is about.  The result is empty if it is about none."""
+
+    def key(kind: str, *names: str) -> tuple[str, ...]:
+        return kind, channel.vhost.name, *map(without_line_ends, names)
+
     match method:
         case QueueDeclare(passive=False):
-            kind, *names = "queue", channel.last_queue  # the server may have chosen the name
+            return key("queue", channel.last_queue)  # the server may have chosen the name
         case QueueDelete():
-            kind, *names = "queue", method.queue
+            return key("queue", method.queue)
         case ExchangeDeclare(passive=False) | ExchangeDelete():
-            kind, *names = "exchange", method.exchange
+            return key("exchange", method.exchange)
         case QueueBind() | QueueUnbind():
-            kind, *names = "binding", method.exchange, "queue", method.queue
+            return key("binding", method.exchange, "queue", method.queue)
         case ExchangeBind() | ExchangeUnbind():
-            kind, *names = "binding", method.source, "exchange", method.destination
-        case _:
-            return ()
-    return kind, channel.vhost.name, *map(without_line_ends, names)
+            return key("binding", method.source, "exchange", method.destination)
+    return ()
 
 
 def _write(broker: Broker) -> OSError | None:

@@ -79,17 +79,25 @@ def text_octets(text: str) -> bytes:
 def _decoder_source(cls: type[Method]) -> str:
     """Writes `decode(payload)`."""
     lines = ["def decode(payload):", "    try:", "        value = new(cls)"]
-    base, offset = "", 4  # the next byte to read: a variable, or nothing, and a number
-    run: list[str] = []  # neighbours of fixed size that no line reads yet: what they are assigned to,
-    letters = ""  # and their letters
+    base = ""  # the next byte to read is `offset` bytes after this variable, or after the start if there is none
+    offset = 4
+    run: list[str] = []  # the targets of neighbouring fields of fixed size that no line reads yet
+    letters = ""  # their format for `struct`
 
     def position() -> str:
-        return f"{base} + {offset}" if base and offset else base or str(offset)
+        """Return the expression for the next byte to read."""
+        if base and offset:
+            return f"{base} + {offset}"
+        return base or str(offset)
 
     def read_run() -> None:
+        """Write the line that reads all fields of `run`."""
         nonlocal run, letters, offset
         if run:
-            lines.append(f"        {', '.join(run)}{',' * (len(run) == 1)} = unpack_{letters}(payload, {position()})")
+            targets = ", ".join(run)
+            if len(run) == 1:
+                targets += ","  # `unpack` returns a tuple
+            lines.append(f"        {targets} = unpack_{letters}(payload, {position()})")
             offset += struct.calcsize(">" + letters)
             run = []
             letters = ""
@@ -129,14 +137,15 @@ def _encoder_source(cls: type[Method]) -> str:
     """Writes `encode(value)`: first the strings, whose lengths are needed, then one join."""
     strings = []
     parts = []
-    run = ["ID"]  # neighbours of fixed size that no part holds yet: their values,
-    letters = "4s"  # and their letters
+    run = ["ID"]  # the values of neighbouring fields of fixed size that no part holds yet
+    letters = "4s"  # their format for `struct`
     bits: list[str] = []
 
     def end_bits() -> None:
         nonlocal letters, bits
         if bits:
-            run.append(" | ".join(f"{bit} << {shift}" if shift else bit for shift, bit in enumerate(bits)))
+            shifted = [f"{bit} << {shift}" if shift else bit for shift, bit in enumerate(bits)]
+            run.append(" | ".join(shifted))
             letters += "B"
             bits = []
 
@@ -177,7 +186,8 @@ def _encoder_source(cls: type[Method]) -> str:
 def _compiled(name: str, cls: type[Method], source: str, names: dict[str, Any]) -> Any:
     """Compile the source and return its function.  Names such as pack_HB and unpack_HB are bound to `struct` functions."""
     code = compile(source, f"<{name} {cls.NAME}>", "exec")
-    for used in code.co_consts[0].co_names:
+    function_code = code.co_consts[0]
+    for used in function_code.co_names:
         direction, _, letters = used.partition("_")
         if direction in ("pack", "unpack"):
             packing = struct.Struct(">" + letters)
@@ -189,4 +199,6 @@ def _compiled(name: str, cls: type[Method], source: str, names: dict[str, Any]) 
 
 def _refuse(cls: type[Method], payload: bytes) -> None:
     """Raise FrameError for arguments that do not fit the method; the text shows them as RabbitMQ does."""
-    raise FrameError(f"cannot decode <<{','.join(map(str, payload[4:104]))}>>")
+    arguments = payload[4:]
+    shown = ",".join(map(str, arguments[:100]))
+    raise FrameError(f"cannot decode <<{shown}>>")

@@ -19,6 +19,10 @@ from minirabbit.wire.methods import BasicAck, BasicDeliver, BasicGetOk, BasicNac
 from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
 
 HEARTBEAT = b"\x08\x00\x00\x00\x00\x00\x00\xce"
+ACK_SIZE = 13
+"""The payload of Basic.Ack and of Basic.Nack: the method's id, the delivery tag, and a byte with these bits."""
+MULTIPLE = 1
+REQUEUE = 2
 
 frame_start = struct.Struct(">BHI").pack
 next_frame = struct.Struct(">BBHI").pack  # after the end of the frame before it
@@ -51,6 +55,7 @@ class Deliveries:
         """Basic.Deliver with its content; the last three are `Message.address`, `Message.header` and `Message.body`."""
         if address != self._address:
             self._address = address
+            # The method's id takes 4 bytes.  The delivery tag and `redelivered` take 9.
             size = 4 + len(self.tag) + 9 + len(address)
             self._before_tag = method_start(METHOD, self.channel, size, BasicDeliver.ID) + self.tag
         if header != self._header:
@@ -97,27 +102,34 @@ def with_content(channel: int, payload: bytes, header: bytes, body: bytes, frame
 def _bytes_before_body(channel: int, header: bytes, body_size: int, frame_max: int) -> bytes:
     """All bytes from the end of the method's payload to the first one of the body; an empty body has no frame."""
     raw = next_frame(END, HEADER, channel, len(header)) + header
-    return raw + next_frame(END, BODY, channel, min(body_size, frame_max - OVERHEAD)) if body_size else raw
+    if not body_size:
+        return raw
+    first_piece_size = min(body_size, frame_max - OVERHEAD)
+    return raw + next_frame(END, BODY, channel, first_piece_size)
 
 
 def _split_body(channel: int, body: bytes, frame_max: int) -> bytes:
     """Return the body with frame boundaries inserted, if it does not fit into one frame."""
-    most = frame_max - OVERHEAD
-    pieces = [body[:most]]
-    for start in range(most, len(body), most):
-        piece = body[start : start + most]
+    piece_size = frame_max - OVERHEAD
+    pieces = [body[:piece_size]]
+    for start in range(piece_size, len(body), piece_size):
+        piece = body[start : start + piece_size]
         pieces += (next_frame(END, BODY, channel, len(piece)), piece)
     return b"".join(pieces)
 
 
 def ack(channel: int, delivery_tag: int, multiple: bool = False) -> bytes:
     """Basic.Ack, with which the broker confirms publishes."""
-    return ack_or_nack(METHOD, channel, 13, BasicAck.ID, delivery_tag, multiple, END)
+    bits = MULTIPLE if multiple else 0
+    return ack_or_nack(METHOD, channel, ACK_SIZE, BasicAck.ID, delivery_tag, bits, END)
 
 
 def nack(channel: int, delivery_tag: int, multiple: bool = False, requeue: bool = True) -> bytes:
     """Basic.Nack, with which the broker refuses publishes; it sets `requeue` then, as RabbitMQ does."""
-    return ack_or_nack(METHOD, channel, 13, BasicNack.ID, delivery_tag, multiple | requeue << 1, END)
+    bits = MULTIPLE if multiple else 0
+    if requeue:
+        bits |= REQUEUE
+    return ack_or_nack(METHOD, channel, ACK_SIZE, BasicNack.ID, delivery_tag, bits, END)
 
 
 keep_former_names(globals())

@@ -13,6 +13,7 @@ Next: compiling.py turns declarations into functions, methods.py is the table it
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable
 from typing import Any, ClassVar, Self, TypeAlias, TypeVar, dataclass_transform
 
@@ -47,8 +48,11 @@ class Method:
     DEFAULTS: ClassVar[dict[str, Any]]
 
     def __init__(self, *values: Any, **named: Any) -> None:
-        given = {**dict(zip(self.FIELDS, values, strict=False)), **named}
-        if len(values) + len(named) != len(given) or given.keys() - self.FIELDS.keys():
+        """Take the arguments by position or by name.  Those that are left out get their defaults."""
+        given = dict(zip(self.FIELDS, values, strict=False)) | named
+        has_too_many = len(values) + len(named) != len(given)  # also if one is given twice
+        unknown = given.keys() - self.FIELDS.keys()
+        if has_too_many or unknown:
             raise TypeError(f"{type(self).__name__} has the arguments {', '.join(self.FIELDS)}, and not {given}")
         for name, default in self.DEFAULTS.items():
             self.__dict__[name] = {} if default is EMPTY else default
@@ -56,22 +60,24 @@ class Method:
 
     @classmethod
     def decode(cls, payload: bytes) -> Self:
-        """The method in the payload of a frame.  Raises FrameError if the arguments do not fill it exactly,
-        and SyntaxFault for a corrupt field table."""
+        """Return the method in the payload of a frame.  The first call compiles a decoder, which replaces this function.
+
+        Raises FrameError if the arguments do not fill the payload exactly, and SyntaxFault for a corrupt field table.
+        """
         decode = compile_decoder(cls)
         cls.decode = staticmethod(decode)  # type: ignore[method-assign, assignment]
         result: Self = decode(payload)
         return result
 
     def encode(self) -> bytes:
-        """The payload of the method's frame."""
+        """Return the payload of the method's frame.  The first call compiles an encoder, which replaces this function."""
         encode = compile_encoder(type(self))
         type(self).encode = encode  # type: ignore[method-assign, assignment]
         result: bytes = encode(self)
         return result
 
     def frame(self, channel: int) -> bytes:
-        """The whole frame."""
+        """Return the whole frame: its kind, channel and size, the payload, and the end marker."""
         payload = self.encode()
         return b"\x01%b%b%b\xce" % (channel.to_bytes(2, "big"), len(payload).to_bytes(4, "big"), payload)
 
@@ -81,7 +87,8 @@ class Method:
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        return f"{type(self).__name__}({', '.join(f'{name}={getattr(self, name)!r}' for name in self.FIELDS)})"
+        arguments = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.FIELDS)
+        return f"{type(self).__name__}({arguments})"
 
 
 METHODS: dict[bytes, type[Method]] = {}
@@ -95,9 +102,9 @@ def method(class_id: int, method_id: int, *, content: bool = False) -> Callable[
     """Declares a method of the protocol by its two numbers; `content` says that a content header and a body follow."""
 
     def declared(cls: type[M]) -> type[M]:
-        words = "".join(" " + letter.lower() if letter.isupper() else letter for letter in cls.__name__).split()
+        class_word, *method_words = re.findall("[A-Z][^A-Z]*", cls.__name__)
         cls.ID = class_id.to_bytes(2, "big") + method_id.to_bytes(2, "big")
-        cls.NAME = f"{words[0]}.{'-'.join(words[1:])}"
+        cls.NAME = f"{class_word}.{'-'.join(method_words)}".lower()  # QueueDeclareOk is queue.declare-ok
         cls.CONTENT = content
         cls.FIELDS = inspect.get_annotations(cls)
         cls.DEFAULTS = {name: getattr(cls, name) for name in cls.FIELDS}

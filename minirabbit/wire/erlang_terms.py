@@ -30,7 +30,8 @@ def term(value: object) -> str:
         case list():
             return f"[{','.join(map(term, value))}]"
         case Mapping():
-            return f"#{{{','.join(f'{term(key)} => {term(inner)}' for key, inner in value.items())}}}"
+            entries = [f"{term(key)} => {term(inner)}" for key, inner in value.items()]
+            return "#{" + ",".join(entries) + "}"
     return str(value)
 
 
@@ -38,5 +39,9 @@ def type_name(value: object) -> str:
     """The name that RabbitMQ's texts give to the type of a field.  Clients write small integers with 32 bits."""
     if isinstance(value, int) and type(value) is int:
         return "signedint" if -(2**31) <= value < 2**31 else "long"
+    if value is None:
+        return "void"
+    if isinstance(value, dict):
+        return "table"
     names = {str: "longstr", bytes: "binary", bool: "bool", float: "double", Decimal: "decimal", list: "array"}
-    return names.get(type(value), "void" if value is None else "table" if isinstance(value, dict) else "timestamp")
+    return names.get(type(value), "timestamp")

@@ -50,7 +50,9 @@ class FastReader(Reader):
         """Read one or more items at `position`, or else one frame.  Return the position after them, or None."""
         after = None
         if not self._contents:  # otherwise a channel is in the middle of a content, or is dropped
-            if data[position + PAYLOAD_AT : position + PAYLOAD_AT + 4] not in WITH_CONTENT:
+            payload_at = position + PAYLOAD_AT
+            method_id = data[payload_at : payload_at + 4]
+            if method_id not in WITH_CONTENT:
                 after = self._read_method_run(data, position, items)
             elif self._before_body and data.startswith(self._before_body, position):
                 after = self._read_repeated(data, position, items)
@@ -65,15 +67,18 @@ class FastReader(Reader):
         frame_max = self.frame_max
         body_max = min(frame_max, self.body_max)
         while length - position > OVERHEAD:
+            # Find where the three frames would lie.  Each `..._end` is the position of a frame's end marker.
             kind, channel, method_size = frame_start(data, position)
             method_end = position + PAYLOAD_AT + method_size
             if kind != METHOD or method_size > frame_max or method_end + OVERHEAD + HEADER_MIN >= length:
                 break
             payload = data[position + PAYLOAD_AT : method_end]
-            kind, header_channel, header_size, class_id, _, size = header_start(data, method_end + 1)
+            kind, header_channel, header_size, class_id, _, body_size = header_start(data, method_end + 1)
             header_end = method_end + OVERHEAD + header_size
-            start = header_end + OVERHEAD if size else header_end  # an empty body has no frame
-            end = start + size
+            body_at = header_end + OVERHEAD if body_size else header_end  # an empty body has no frame
+            body_end = body_at + body_size
+
+            # Check all that the plain reader checks.
             if not (
                 payload[:4] in WITH_CONTENT
                 and data[method_end] == END
@@ -81,17 +86,19 @@ class FastReader(Reader):
                 and header_channel == channel
                 and class_id == BASIC
                 and HEADER_MIN <= header_size <= frame_max
-                and size <= body_max
-                and end < length
-                and (not size or body_start(data, header_end) == (END, BODY, channel, size))
-                and data[end] == END
+                and body_size <= body_max
+                and body_end < length
+                and (not body_size or body_start(data, header_end) == (END, BODY, channel, body_size))
+                and data[body_end] == END
             ):
                 break
+
             header = data[method_end + OVERHEAD : header_end]
-            items.append((channel, payload, header, data[start:end]))
-            self._before_body = data[position:start]
-            self._last = (channel, payload, header, size)
-            after = position = end + 1
+            items.append((channel, payload, header, data[body_at:body_end]))
+            self._before_body = data[position:body_at]
+            self._last = (channel, payload, header, body_size)
+            position = body_end + 1
+            after = position
             if data.startswith(self._before_body, position):
                 break
         return after
@@ -99,16 +106,19 @@ class FastReader(Reader):
     def _read_repeated(self, data: bytes, position: int, items: list[Item]) -> int | None:
         """Read the messages at `position` that differ from the last whole message only in their bodies."""
         before_body = self._before_body
-        (channel, payload, header, size) = self._last
-        step = len(before_body) + size + 1
+        channel, payload, header, body_size = self._last
+        step = len(before_body) + body_size + 1
         if step > self.frame_max:  # the limit may have been lowered since that message
             return None
-        count = len(items)
-        for start, body, end in struct.iter_unpack(f"{len(before_body)}s{size}sB", _whole_steps(data, position, step)):
+
+        items_before = len(items)
+        layout = f"{len(before_body)}s{body_size}sB"  # all before the body, the body, and the end marker
+        for start, body, end in struct.iter_unpack(layout, _whole_steps(data, position, step)):
             if start != before_body or end != END:
                 break
             items.append((channel, payload, header, body))
-        return position + (len(items) - count) * step if len(items) > count else None
+        count = len(items) - items_before
+        return position + count * step if count else None
 
     def _read_method_run(self, data: bytes, position: int, items: list[Item]) -> int | None:
         """Read the methods without a content at `position` that differ only in their arguments."""
@@ -119,16 +129,20 @@ class FastReader(Reader):
         head = data[position:payload_at]
         method = data[payload_at : payload_at + 4]
         step = size + OVERHEAD
-        count = len(items)
+        items_before = len(items)
         if not data.startswith(head, position + step):  # a single method is read by the plain reader
             return None
-        for start, payload, end in struct.iter_unpack(f"{PAYLOAD_AT}s{size}sB", _whole_steps(data, position, step)):
+
+        layout = f"{PAYLOAD_AT}s{size}sB"  # the start of the frame, its payload, and the end marker
+        for start, payload, end in struct.iter_unpack(layout, _whole_steps(data, position, step)):
             if start != head or end != END or payload[:4] != method:
                 break
             items.append((channel, payload, None, b""))
-        return position + (len(items) - count) * step if len(items) > count else None
+        count = len(items) - items_before
+        return position + count * step if count else None
 
 
 def _whole_steps(data: bytes, position: int, step: int) -> memoryview:
     """Return the data from `position` on, cut to a multiple of `step` bytes."""
-    return memoryview(data)[position : len(data) - (len(data) - position) % step]
+    excess = (len(data) - position) % step
+    return memoryview(data)[position : len(data) - excess]

@@ -48,8 +48,10 @@ PLAIN = 0xFFFF ^ sum(FLAGS[name] for name in ("headers", "expiration", "priority
 PERSISTENT = 2
 """The delivery mode of messages that survive a restart."""
 
-FLAGS_AT, FIRST_AT = 12, 14
-"""Where the flags lie in a header, and the first property."""
+BODY_SIZE_AT = 4
+FLAGS_AT = 12
+FIRST_AT = 14
+"""Where the body size, the flags and the first property lie in a header."""
 
 NOT_FILLED = "the properties of a message do not fill the {} octets of its content header"
 
@@ -65,12 +67,8 @@ class Properties:
     A property that is not there is None, `priority` then 0, and `headers` an empty table.
     """
 
-    __slots__ = (
-        "__dict__",
-        "__weakref__",
-        "persistent",
-        "plain",
-    )  # every publish reads the last two; a slot is quicker
+    # Every publish reads `persistent` and `plain`, and a slot is quicker.  The properties themselves are in `__dict__`.
+    __slots__ = ("__dict__", "__weakref__", "persistent", "plain")
 
     content_type: str | None = None
     content_encoding: str | None = None
@@ -102,7 +100,9 @@ class Properties:
     def present(self) -> dict[str, Any]:
         """The properties that the message has, by name, `headers` decoded.  Raises SyntaxFault."""
         found = {name: self.__dict__[name] for name in PROPERTIES if name in self.__dict__ and name != "headers"}
-        return {**found, "headers": self.headers} if "encoded_headers" in self.__dict__ else found
+        if "encoded_headers" in self.__dict__:
+            found["headers"] = self.headers
+        return found
 
 
 def properties_of(header: bytes) -> Properties:
@@ -113,11 +113,13 @@ def properties_of(header: bytes) -> Properties:
     known = _cache.get(header)
     if known is not None:
         return known
+
+    # Decode each property into the attribute of its name.  A text has a length of one byte, and a table one of four.
     properties = Properties()
     found = properties.__dict__
     flags = position = 0
     try:
-        flags = header[FLAGS_AT] << 8 | header[FLAGS_AT + 1]
+        flags = (header[FLAGS_AT] << 8) | header[FLAGS_AT + 1]
         position = FIRST_AT
         for name, kind in _present[flags]:
             start = position
@@ -134,9 +136,10 @@ def properties_of(header: bytes) -> Properties:
                 position += 8
                 found[name] = int.from_bytes(header[start:position], "big")
     except IndexError:
-        position = -1
+        position = -1  # the header is cut short
     if position != len(header):
         raise SyntaxFault(NOT_FILLED.format(len(header)))
+
     properties.plain = not flags & ~PLAIN
     properties.persistent = properties.delivery_mode == PERSISTENT
     if len(header) <= CACHED_SIZE_MAX:
@@ -180,9 +183,11 @@ def changed(header: bytes, body_size: int | None = None, **changes: object) -> b
             raw.pop(name, None)
         else:
             raw[name] = _encoded(name, value)
+
     flags = sum(FLAGS[name] for name in raw)
-    size = header[4:FLAGS_AT] if body_size is None else body_size.to_bytes(8, "big")
-    return b"".join([header[:4], size, flags.to_bytes(2, "big"), *(raw[name] for name in PROPERTIES if name in raw)])
+    size = header[BODY_SIZE_AT:FLAGS_AT] if body_size is None else body_size.to_bytes(8, "big")
+    in_order = [raw[name] for name in PROPERTIES if name in raw]
+    return b"".join([header[:BODY_SIZE_AT], size, flags.to_bytes(2, "big"), *in_order])
 
 
 def _split(header: bytes) -> dict[str, bytes]:
@@ -190,7 +195,8 @@ def _split(header: bytes) -> dict[str, bytes]:
     found = {}
     position = FIRST_AT
     end = len(header)
-    for name, kind in _present[int.from_bytes(header[FLAGS_AT:FIRST_AT])]:
+    flags = int.from_bytes(header[FLAGS_AT:FIRST_AT])
+    for name, kind in _present[flags]:
         start = position
         if kind is TEXT:
             position += 1 + int.from_bytes(header[start : start + 1])

@@ -76,7 +76,7 @@ class Reader:
     error_method  the first four bytes of the method whose content was wrong, for Connection.Close; zeros if there is none
     """
 
-    __slots__ = ("_contents", "_contents_bytes", "_rest", "_wanted", "body_max", "error", "error_method", "frame_max")
+    __slots__ = ("_contents", "_contents_bytes", "_needed", "_rest", "body_max", "error", "error_method", "frame_max")
 
     def __init__(self, frame_max: int = 131072, body_max: int = 128 * 1024 * 1024) -> None:
         self.frame_max = frame_max
@@ -86,7 +86,7 @@ class Reader:
         self._contents: dict[int, _Content] = {}  # half received, by channel
         self._contents_bytes = 0
         self._rest = bytearray()  # the first bytes of an incomplete frame
-        self._wanted = 0  # the size that `_rest` must reach before it is read again
+        self._needed = 0  # the size that `_rest` must reach before it is read again
 
     # -- from bytes to frames -----------------------------------------------------------------------------------------
 
@@ -96,7 +96,7 @@ class Reader:
         if self.error is not None:
             return items
         if self._rest:
-            if len(self._rest) + len(data) < self._wanted:
+            if len(self._rest) + len(data) < self._needed:
                 self._rest += data
                 return items
             data = b"".join((self._rest, data))
@@ -112,8 +112,11 @@ class Reader:
     def _read_all(self, data: bytes, items: list[Item]) -> None:
         """Read all whole frames, and keep the beginning of the next one."""
         position = 0
-        self._wanted = OVERHEAD
-        while len(data) - position >= OVERHEAD and (after := self._read_next(data, position, items)):
+        self._needed = OVERHEAD
+        while len(data) - position >= OVERHEAD:
+            after = self._read_next(data, position, items)
+            if after is None:
+                break
             position = after
         if position < len(data):
             self._rest += memoryview(data)[position:]
@@ -125,7 +128,7 @@ class Reader:
             raise FrameError(_refusal(kind, size, self.frame_max))
         end: int = position + PAYLOAD_AT + size
         if end >= len(data):
-            self._wanted = size + OVERHEAD
+            self._needed = size + OVERHEAD
             return None
         if data[end] != END:
             raise FrameError(f"a frame of {size} octets ends with octet {data[end]} and not with {END}")
@@ -235,7 +238,8 @@ class Reader:
 
     def _discard_frame(self, kind: int, channel: int, payload: bytes, items: list[Item]) -> None:
         """Discard a frame of a dropped channel, unless it is one of the methods that end `drop`."""
-        if kind == METHOD and (payload[:4] in ENDS_CHANNEL or payload[:4] == ChannelOpen.ID):
+        method_id = payload[:4]
+        if kind == METHOD and (method_id in ENDS_CHANNEL or method_id == ChannelOpen.ID):
             del self._contents[channel]
             items.append((channel, payload, None, b""))
 

@@ -34,7 +34,13 @@ DEPTH_MAX = 64
 CUT_SHORT = "an entry of a field table is cut short"
 LENGTHS_DIFFER = "a field table and its length differ"
 
-TEXT, OCTETS, ARRAY, TABLE, VOID, DECIMAL, TIMESTAMP = b"SxAFVDT"
+TEXT = ord("S")
+OCTETS = ord("x")
+ARRAY = ord("A")
+TABLE = ord("F")
+VOID = ord("V")
+DECIMAL = ord("D")
+TIMESTAMP = ord("T")
 SIZED = frozenset((TEXT, OCTETS, ARRAY, TABLE))
 """Tags of values that begin with their length."""
 NESTED = frozenset((ARRAY, TABLE))
@@ -53,7 +59,8 @@ def decode_table(data: bytes, depth_max: int = DEPTH_MAX) -> Table:
     """The entries of a table that begins with its length.  Raises SyntaxFault, also for more than `depth_max` levels."""
     if len(data) < 4 or len(data) != 4 + u32.unpack_from(data)[0]:
         raise SyntaxFault(LENGTHS_DIFFER)
-    return _entries(data, 4, len(data), DEPTH_MAX - depth_max)
+    depth = DEPTH_MAX - depth_max  # decoding stops at DEPTH_MAX, so another limit begins to count elsewhere
+    return _entries(data, 4, len(data), depth)
 
 
 def check_table(data: bytes) -> None:
@@ -82,9 +89,9 @@ def with_entries(table: bytes, changes: Table) -> bytes:
 
     An entry that was there keeps its place, and new ones come last.  Every byte of the others stays as the client wrote it.
     """
-    left = dict(changes)
+    unwritten = dict(changes)
     parts = []
-    position = 4
+    position = 4  # after the table's length
     end = len(table)
     while position < end:
         start = position
@@ -95,21 +102,27 @@ def with_entries(table: bytes, changes: Table) -> bytes:
         _, position = _value(table, position, end, 0)
         if key not in changes:
             parts.append(table[start:position])
-        elif (value := left.pop(key, None)) is not None:  # a second entry of the same key goes, too
+        elif (value := unwritten.pop(key, None)) is not None:  # a second entry of the same key goes, too
             parts.append(_entry(key, value))
-    parts += [_entry(key, value) for key, value in left.items() if value is not None]
+    parts += [_entry(key, value) for key, value in unwritten.items() if value is not None]
     entries = b"".join(parts)
     return u32.pack(len(entries)) + entries
 
 
 # ------------------------------------------------------------------------------------------------------------ decoding
 
-NUMBERS = {
-    ord(tag): struct.Struct(">" + letter).unpack_from for tag, letter in zip("tbBsuIilLfd", "?bBhHiIqqfd", strict=True)
-}
+_NUMBER_FORMATS = {
+    "t": ">?",              # a truth value
+    "b": ">b", "B": ">B",   # 8 bits, with and without a sign
+    "s": ">h", "u": ">H",   # 16 bits
+    "I": ">i", "i": ">I",   # 32 bits
+    "l": ">q", "L": ">q",   # 64 bits, both with a sign
+    "f": ">f", "d": ">d",   # floats
+}  # fmt: skip
+NUMBERS = {ord(tag): struct.Struct(layout).unpack_from for tag, layout in _NUMBER_FORMATS.items()}
 """Tags of truth values, integers and floats: how to read one."""
 SIZES = {
-    **dict(zip(b"tbBsuIilLfd", (1, 1, 1, 2, 2, 4, 4, 8, 8, 4, 8), strict=True)),
+    **{ord(tag): struct.calcsize(layout) for tag, layout in _NUMBER_FORMATS.items()},
     **dict.fromkeys((TEXT, OCTETS, ARRAY, TABLE), 4),
     TIMESTAMP: 8,
     DECIMAL: 5,
@@ -140,6 +153,7 @@ def _value(data: bytes, position: int, end: int, depth: int) -> tuple[FieldValue
     position = start + SIZES.get(tag, 0)
     if position > end:
         raise SyntaxFault(CUT_SHORT)
+
     if tag in SIZED:
         start = position
         position += u32.unpack_from(data, start - 4)[0]
@@ -154,6 +168,7 @@ def _value(data: bytes, position: int, end: int, depth: int) -> tuple[FieldValue
         if tag == TABLE:
             return _entries(data, start, position, depth + 1), position
         return _array(data, start, position, depth + 1), position
+
     if tag == VOID:
         return None, position
     if tag in NUMBERS:
@@ -240,7 +255,11 @@ def _decimal(value: Decimal) -> bytes:
     """The number of digits after the point, and all digits as one integer."""
     sign, digits, exponent = value.as_tuple()
     if isinstance(exponent, int) and -255 <= exponent <= 255:
-        whole = int("".join(map(str, digits))) * 10 ** max(exponent, 0) * (-1 if sign else 1)
+        whole = int("".join(map(str, digits)))
+        if exponent > 0:
+            whole *= 10**exponent
+        if sign:
+            whole = -whole
         if -(2**31) <= whole < 2**31:
             return decimal.pack(max(-exponent, 0), whole)
     raise ValueError(f"a decimal of a field table has 32 bits and at most 255 digits after the point, unlike {value}")
