@@ -44,6 +44,7 @@ class Argument(NamedTuple):
 
 
 # -- what a value may be ----------------------------------------------------------------------------------------------
+# Each function returns the fault of a value, or None.  So `integer(value) or ...` goes on only for an integer.
 
 
 def anything(value: Any) -> Fault:
@@ -176,12 +177,15 @@ def check_declaration(
     exchange = arguments.get("x-dead-letter-exchange", "")
     if not isinstance(exchange, str):
         raise PreconditionFailed(f"invalid type '{type_name(exchange)}' for arg 'x-dead-letter-exchange' in {queue}")
+
+    # The queue's type is checked first, because it decides which other arguments are allowed.
     _check(ARGUMENTS, queue, {name: value for name, value in arguments.items() if name == "x-queue-type"}, CLASSIC)
     kind = arguments.get("x-queue-type", CLASSIC)
     if version.locates_classic_leaders and LEADER_LOCATOR in arguments:  # it is checked as for a quorum queue
         arguments = dict(arguments)
         _check(ARGUMENTS, queue, {LEADER_LOCATOR: arguments.pop(LEADER_LOCATOR)}, QUORUM)
     _check(ARGUMENTS, queue, arguments, kind)
+
     if kind == QUORUM:
         for property_name, is_set in (
             ("auto-delete", auto_delete),
@@ -231,14 +235,12 @@ def _check(table: tuple[Argument, ...], queue: str, arguments: Mapping[str, Any]
     for argument in table:
         if argument.name in arguments and kind in argument.known_to:
             fault = argument.fault_of(arguments[argument.name])
-            if (
-                fault is None
-                and argument.name == "x-dead-letter-routing-key"
-                and "x-dead-letter-exchange" not in arguments
-            ):
+            lacks_exchange = argument.name == "x-dead-letter-routing-key" and "x-dead-letter-exchange" not in arguments
+            if fault is None and lacks_exchange:
                 fault = "routing_key_but_no_dlx_defined"
             if fault is not None:
                 raise PreconditionFailed(f"invalid arg '{argument.name}' for {queue}: {fault}")
+
     unsupported = {argument.name for argument in table if kind not in argument.known_to}
     for name in arguments:
         if name in unsupported:
@@ -255,14 +257,15 @@ def check_equivalence(name: str, virtual_host: str, existing: Mapping[str, Any],
         if kind not in argument.known_to:
             continue
         default = CLASSIC if argument.name == "x-queue-type" else ABSENT
-        current, new = (arguments.get(argument.name, default) for arguments in (existing, received))
+        current = existing.get(argument.name, default)
+        new = received.get(argument.name, default)
         if type(current) is not type(new) or current != new:
-            current, new = (arguments.get(argument.name, ABSENT) for arguments in (existing, received))
-            texts = (_format_value(value, beside) for value, beside in ((new, current), (current, new)))
+            # The text shows what was declared, without the default.
+            current = existing.get(argument.name, ABSENT)
+            new = received.get(argument.name, ABSENT)
             raise PreconditionFailed(
-                "inequivalent arg '{}' for queue '{}' in vhost '{}': received {} but current is {}".format(
-                    argument.name, name, virtual_host, *texts
-                )
+                f"inequivalent arg '{argument.name}' for queue '{name}' in vhost '{virtual_host}': "
+                f"received {_format_value(new, beside=current)} but current is {_format_value(current, beside=new)}"
             )
 
 

@@ -3,6 +3,9 @@
 Basic.Qos limits how many deliveries a client may hold without acknowledging them.  With global=0 each consumer has a
 prefetch of its own; with global=1 all consumers of the channel share one `Budget`.  Both may be set at once.
 
+A consumer *has room* while these limits allow one more delivery.  One that has none when its turn comes is *stalled*: its
+queue skips it until it is woken, usually by an acknowledgement.
+
 Consumers of different queues may wait for the same room: in that budget, or in their connection's output.  A queue takes all
 the room that it finds.  So the consumer that has waited longest is woken first, and then it waits behind the others.
 """
@@ -26,8 +29,10 @@ _stall_numbers = count()
 
 
 class Budget:
-    """The unacknowledged deliveries that the consumers of one channel share (Basic.Qos with global=1).  0 is no limit.
+    """The prefetch limit that the consumers of one channel share (Basic.Qos with global=1).
 
+    limit        how many deliveries they may hold together; 0 is no limit
+    unacked      how many they hold
     is_reserved  the free places are kept for the consumers that wait (`requeue_in_turn`)
     """
 
@@ -40,7 +45,7 @@ class Budget:
 
 
 class Consumer:
-    """A subscription to a queue.  A channel derives from it and says how a message is delivered.
+    """A subscription to a queue.  A subclass says how a message is delivered (connections/subscription.py).
 
     tag, arguments  as Basic.Consume gave them
     no_ack          deliveries count as acknowledged, so no prefetch limits them
@@ -95,15 +100,17 @@ class Consumer:
         self.stall_number = 0
 
     def has_room(self) -> bool:
-        """Whether one more message may be delivered now.
+        """Return whether one more message may be delivered now.
 
-        The full budget of a channel stops its consumers without acks too, although their deliveries do not count.
+        A channel's full budget also stops its `no_ack` consumers, although their deliveries do not count in it.
         """
         if self.paused:
             return False
         budget = self.budget
-        if budget is not None and budget.limit and (budget.unacked >= budget.limit or budget.is_reserved):
-            return False
+        if budget is not None and budget.limit:
+            is_full = budget.unacked >= budget.limit
+            if is_full or budget.is_reserved:
+                return False
         return self.no_ack or not self.prefetch or self.unacked < self.prefetch
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
@@ -114,14 +121,14 @@ class Consumer:
         raise NotImplementedError
 
     def cancelled(self) -> None:
-        """The queue was deleted; the client is told by Basic.Cancel if it announced that it understands one."""
+        """Tell the client that the queue was deleted, if it has announced that it understands Basic.Cancel."""
 
 
 class Subscribers:
     """The consumers of one queue, and whose turn it is.
 
-    Among those with room the highest priority is served, and among equals each in its turn.  A consumer without room is
-    taken out of its line when its turn comes, and marked `stalled`: it costs nothing until it comes back.
+    The consumers of each priority wait in a line.  The first one of the highest line gets a message, and moves to the end of
+    that line.  If it has no room, it leaves the line and is marked `stalled`, so it costs nothing until it comes back.
 
     consumers      all of them, in the order in which they came
     single_active  only one gets messages (x-single-active-consumer), and the next one takes over when it leaves
@@ -133,7 +140,7 @@ class Subscribers:
     __slots__ = ("_lines", "_priorities", "active", "by_priority", "consumers", "is_yielding", "single_active")
 
     def __init__(self, single_active: bool = False, by_priority: bool = True) -> None:
-        self.consumers: dict[Consumer, None] = {}
+        self.consumers: dict[Consumer, None] = {}  # a dict without values is a set that keeps its order
         self.single_active = single_active
         self.active: Consumer | None = None
         self.by_priority = by_priority
@@ -142,10 +149,13 @@ class Subscribers:
         self._priorities: list[int] = []  # the negated priority of each line: ascending, as `bisect` needs it
 
     def refuses(self, consumer: Consumer) -> bool:
-        """Whether the consumer must be refused, because it or an existing consumer is exclusive."""
+        """Return whether the consumer must be refused, because it or an existing consumer is exclusive."""
         if consumer.exclusive and (self.consumers or self.single_active):
             return True
-        return len(self.consumers) == 1 and next(iter(self.consumers)).exclusive
+        if len(self.consumers) != 1:  # an exclusive consumer is always alone
+            return False
+        (existing,) = self.consumers
+        return existing.exclusive
 
     def add(self, consumer: Consumer) -> None:
         """Add a consumer.  With a single active consumer, it gets messages only if no other one is active."""
@@ -160,11 +170,15 @@ class Subscribers:
         del self.consumers[consumer]
         self._line(consumer.priority).pop(consumer, None)
         if consumer is self.active:
-            # `max` returns the first one of those with the highest priority.
-            first = max(self.consumers, key=lambda other: other.priority if self.by_priority else 0, default=None)
-            self._activate(first)
+            oldest = next(iter(self.consumers), None)
+            self._activate(self._highest_priority() if self.by_priority else oldest)
+
+    def _highest_priority(self) -> Consumer | None:
+        """Return the oldest of the consumers with the highest priority, or None if there is no consumer."""
+        return max(self.consumers, key=lambda consumer: consumer.priority, default=None)
 
     def _activate(self, consumer: Consumer | None) -> None:
+        """Make this the single active consumer, which is the only one that waits in a line."""
         self.active = consumer
         self.is_yielding = False
         if consumer is not None:
@@ -174,8 +188,9 @@ class Subscribers:
         """Let the active consumer give way to one with a higher priority.  Until then it is stalled, so its acks wake it."""
         assert self.active is not None
         self._line(self.active.priority).pop(self.active, None)
-        self.active.stalled = self.is_yielding = True
-        self.join(self.active)
+        self.active.stalled = True
+        self.is_yielding = True
+        self.join(self.active)  # if it holds nothing, this replaces it at once
 
     def join(self, consumer: Consumer) -> None:
         """Put a consumer at the end of the line of its priority: it is new, or it has room again."""
@@ -184,10 +199,10 @@ class Subscribers:
             self._line(consumer.priority)[consumer] = None
         elif not consumer.unacked:  # the yielding consumer has settled all that it held
             consumer.stalled = False
-            self._activate(max(self.consumers, key=lambda other: other.priority))
+            self._activate(self._highest_priority())
 
     def _line(self, priority: int) -> OrderedDict[Consumer, None]:
-        """The line of that priority; a new one if there is none."""
+        """Return the line of this priority, and create it if there is none."""
         index = bisect_left(self._priorities, -priority)
         if index == len(self._lines) or self._priorities[index] != -priority:
             self._priorities.insert(index, -priority)
@@ -195,7 +210,7 @@ class Subscribers:
         return self._lines[index]
 
     def next(self) -> Consumer | None:
-        """The consumer whose turn it is, or None if nobody has room."""
+        """Return the consumer whose turn it is, or None if nobody has room."""
         for line in self._lines:
             while line:
                 consumer = next(iter(line))
@@ -210,11 +225,11 @@ class Subscribers:
 
 def wake(consumers: Iterable[Consumer]) -> None:
     """Resume deliveries to consumers that may have room again, in this order.  Those of the same queue take turns."""
-    together: dict[Queue, list[Consumer]] = {}
+    by_queue: dict[Queue, list[Consumer]] = {}
     for consumer in consumers:
         if consumer.queue is not None:
-            together.setdefault(consumer.queue, []).append(consumer)
-    for queue, group in together.items():
+            by_queue.setdefault(consumer.queue, []).append(consumer)
+    for queue, group in by_queue.items():
         queue.wake(*group)
 
 

@@ -11,9 +11,9 @@ often.  RabbitMQ calls this a death.  If the queue has a dead-letter exchange, t
 Applications read `count` to decide when they give up.  Some publish a message again with its headers, and expect the
 count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7.
 
-RabbitMQ 4 delivers such a history, but replaces it at the next death.  So it must be told from the broker's own, also after a
-restart and on another node.  The order of its fields does that, which means nothing to a client: `count` comes first only
-in an entry that the broker has written.
+RabbitMQ 4 delivers such a history, but replaces it at the next death.  So the broker must know which entries are its own,
+also after a restart and on another node.  It marks them by the order of their fields, which means nothing to a client:
+`count` comes first only in an entry that the broker has written.
 
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
@@ -36,6 +36,7 @@ FIELDS = {"count": int, "reason": str, "queue": str, "time": int, "exchange": st
 """The fields of an entry of `x-death`, and their types.  An entry that lacks one of them is ignored."""
 COUNT_MAX = 2**63 - 1
 """The largest count that a field table can hold.  A client may publish any count."""
+CACHED_HISTORIES_MAX = 64
 
 
 def dead_letter_of(
@@ -47,7 +48,7 @@ def dead_letter_of(
     routing_key: str | None = None,
     version: Version = DEFAULT_VERSION,
 ) -> Message:
-    """The message that goes to the dead-letter exchange: the same body, with the history of its deaths in the headers.
+    """Return the message that goes to the dead-letter exchange: the same body, with its history in the headers.
 
     queue, reason  where and why it was dead-lettered
     exchange       the dead-letter exchange
@@ -58,9 +59,9 @@ def dead_letter_of(
     # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
     if not version.continues_x_death:
-        deaths = [death for death in deaths if next(iter(death)) == "count"]
-    here = next((death for death in deaths if death["queue"] == queue and death["reason"] == reason), None)
-    if here is None:
+        deaths = [death for death in deaths if _is_written_by_broker(death)]
+    earlier = _find_death(deaths, queue, reason)
+    if earlier is None:
         death: dict[str, Any] = {
             "count": 1,
             "reason": reason,
@@ -72,32 +73,50 @@ def dead_letter_of(
         if properties.expiration is not None:
             death["original-expiration"] = properties.expiration
     else:
-        death = here | {"count": min(here["count"] + 1, COUNT_MAX)}
+        death = dict(earlier)  # a copy, because the cached history must not change
+        death["count"] = min(earlier["count"] + 1, COUNT_MAX)
+    other_deaths = [other for other in deaths if other is not earlier]
+    history = [death, *other_deaths]
 
     # Collect the changes to the headers; None removes a header.
-    history = [death, *(other for other in deaths if other is not here)]
-    entries: dict[str, Any] = {"x-death": history}
-    of_this_death = {"reason": reason, "queue": queue, "exchange": message.exchange}
-    for name, value in of_this_death.items():
-        entries["x-last-death-" + name] = value
+    changes: dict[str, Any] = {"x-death": history}
+    summary = {"reason": reason, "queue": queue, "exchange": message.exchange}
+    for name, value in summary.items():
+        changes["x-last-death-" + name] = value
         if not deaths:
-            entries["x-first-death-" + name] = value
-    entries["x-delivery-count"] = None  # it counted in a quorum queue that the message has left
+            changes["x-first-death-" + name] = value
+    changes["x-delivery-count"] = None  # it counted in a quorum queue that the message has left
     if routing_key is not None:
-        entries["CC"] = None  # the new key replaces all keys
+        changes["CC"] = None  # the new key replaces all keys
 
-    # Build the new message, which shares the old body.
-    letter = Message(
-        address_of(exchange, message.routing_key if routing_key is None else routing_key),
-        # Without its time to live: otherwise the letter would expire in the dead-letter queue too.
-        changed(message.header, expiration=None, headers=with_entries(properties.encoded_headers, entries)),
-        message.body,
-        message.persistent,
-    )
+    # Remove the time to live, or the letter would expire in the dead-letter queue too.
+    header = changed(message.header, expiration=None, headers=with_entries(properties.encoded_headers, changes))
+    _cache_history(header, history)
+    return _new_letter(message, header, exchange, routing_key)
+
+
+def _find_death(deaths: list[dict[str, Any]], queue: str, reason: str) -> dict[str, Any] | None:
+    """Return the entry of a history for this queue and reason, or None."""
+    for death in deaths:
+        if death["queue"] == queue and death["reason"] == reason:
+            return death
+    return None
+
+
+def _new_letter(message: Message, header: bytes, exchange: str, routing_key: str | None) -> Message:
+    """Return a dead letter with this header and the message's body.  Without a `routing_key` it has the message's key."""
+    if routing_key is None:
+        routing_key = message.routing_key
+    letter = Message(address_of(exchange, routing_key), header, message.body, message.persistent)
     letter.dead_letter = True
-    _cache_history(letter.header, history)
-    letter.body_of = message.body_of or message.number
+    letter.body_of = message.body_of or message.number  # so the log need not write the body again
     return letter
+
+
+def _is_written_by_broker(death: dict[str, Any]) -> bool:
+    """Return whether an entry of `x-death` is the broker's own.  `marked_as_published` reorders those of clients."""
+    first_field = next(iter(death))
+    return first_field == "count"
 
 
 def marked_as_published(message: Message) -> bytes:
@@ -105,39 +124,48 @@ def marked_as_published(message: Message) -> bytes:
     if not deaths_of(message):
         return message.header
     properties = properties_of(message.header)
-    deaths = [
-        dict(sorted(death.items(), key=lambda field: field[0] == "count")) if _is_valid(death) else death
-        for death in cast("list[Any]", properties.headers["x-death"])
-    ]
+    deaths: list[Any] = []
+    for death in cast("list[Any]", properties.headers["x-death"]):
+        if _is_valid(death):
+            other_fields = {name: value for name, value in death.items() if name != "count"}
+            deaths.append({**other_fields, "count": death["count"]})
+        else:
+            deaths.append(death)
     return changed(message.header, headers=with_entries(properties.encoded_headers, {"x-death": deaths}))
 
 
 def addressed(letter: Message, exchange: str, routing_key: str | None) -> Message:
-    """Return a copy of a held dead letter for the dead-letter exchange.  Without a `routing_key` it keeps its own keys."""
+    """Return a copy of a held dead letter (held_letters.py) for the dead-letter exchange.
+
+    Without a `routing_key` the letter keeps its own keys.
+    """
     header = letter.header
-    if routing_key is not None and _cc_keys(properties := properties_of(header)):
-        header = changed(header, headers=with_entries(properties.encoded_headers, {"CC": None}))
-    address = address_of(exchange, letter.routing_key if routing_key is None else routing_key)
-    copy = Message(address, header, letter.body, letter.persistent)
-    copy.dead_letter = True
-    copy.body_of = letter.body_of or letter.number
-    return copy
+    if routing_key is not None:
+        properties = properties_of(header)
+        if _cc_keys(properties):  # the new key replaces all keys
+            header = changed(header, headers=with_entries(properties.encoded_headers, {"CC": None}))
+    return _new_letter(letter, header, exchange, routing_key)
 
 
 def deaths_of(message: Message) -> list[dict[str, Any]]:
     """Return the valid entries of a message's header `x-death`, the latest first."""
     if b"\x07x-death" not in message.header:  # its key and the length before it; most messages need no decoding
         return []
-    known = _histories.get(message.header)
-    if known is None:
+    history = _histories.get(message.header)
+    if history is None:
         deaths: Any = properties_of(message.header).headers.get("x-death")
-        known = [death for death in deaths if _is_valid(death)] if isinstance(deaths, list) else []
-        _cache_history(message.header, known)
-    return known
+        if not isinstance(deaths, list):  # a client may publish any value
+            deaths = []
+        history = [death for death in deaths if _is_valid(death)]
+        _cache_history(message.header, history)
+    return history
 
 
 def _is_valid(death: object) -> bool:
-    return isinstance(death, dict) and all(isinstance(death.get(name), kind) for name, kind in FIELDS.items())
+    """Return whether an entry of `x-death` has all FIELDS, each with its type."""
+    if not isinstance(death, dict):
+        return False
+    return all(isinstance(death.get(name), kind) for name, kind in FIELDS.items())
 
 
 _histories: dict[bytes, list[dict[str, Any]]] = {}
@@ -147,13 +175,13 @@ chain of full queues these uses follow each other at once.
 
 
 def _cache_history(header: bytes, history: list[dict[str, Any]]) -> None:
-    if len(_histories) >= 64:
+    if len(_histories) >= CACHED_HISTORIES_MAX:
         _histories.clear()
     _histories[header] = history
 
 
 def is_circle(letter: Message, queue: str, reason: str) -> bool:
-    """Whether a dead letter must not enter `queue`: that queue dead-lettered it, and no client rejected it since.
+    """Return whether entering `queue` closes a cycle: that queue dead-lettered the message, and no client rejected it since.
 
     Without this rule two queues that expire into each other would pass a message back and forth forever.  A rejection is a
     decision of a client, so a retry loop that passes through one goes on.
@@ -169,8 +197,10 @@ def is_circle(letter: Message, queue: str, reason: str) -> bool:
 
 
 def _cc_keys(properties: Properties) -> list[str]:
-    """The further routing keys in the header CC."""
+    """Return the further routing keys in the header CC."""
     if b"\x02CC" not in properties.encoded_headers:  # its key and the length before it; most messages need no decoding
         return []
-    copies = properties.headers.get("CC")
-    return [key for key in copies if isinstance(key, str)] if isinstance(copies, list) else []
+    keys = properties.headers.get("CC")
+    if not isinstance(keys, list):
+        return []
+    return [key for key in keys if isinstance(key, str)]

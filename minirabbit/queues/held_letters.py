@@ -33,7 +33,8 @@ logger = logging.getLogger("minirabbit")
 
 HELD = 1
 """The priority that marks a held dead letter in the log."""
-RETRY_MIN_MS, RETRY_MAX_MS = 10, 1000
+RETRY_MIN_MS = 10
+RETRY_MAX_MS = 1000
 """The pause between two attempts.  It is short after a success, and doubles while no letter gets through."""
 FAILURES_MAX = 32
 """An attempt ends when this many letters have failed.  Up to that number, a letter that fails does not delay later ones."""
@@ -99,6 +100,7 @@ class HeldLetters(Queue):
                 self.ready_bytes += len(entry.message.body)
                 failed.append(entry)
                 may_go_on = len(failed) < FAILURES_MAX
+
         if not self.ready:
             self._warned = False
             timers.cancel(self, HeldLetters.forward_soon)
@@ -106,7 +108,8 @@ class HeldLetters(Queue):
         for entry in failed:
             self.waiting.put_back(entry)
         has_untried = may_go_on and self.ready > len(failed)
-        timers.at(self.host.now_ms + (0 if has_untried else self._pause_ms), self, HeldLetters.forward_soon)
+        delay_ms = 0 if has_untried else self._pause_ms
+        timers.at(self.host.now_ms + delay_ms, self, HeldLetters.forward_soon)
         self._pause_ms = min(2 * self._pause_ms, RETRY_MAX_MS)
 
     def _try_forward(self, entry: Entry) -> bool:
@@ -119,10 +122,12 @@ class HeldLetters(Queue):
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
         if not obstacle:
             return True
+
         keeps = self.source.rules.at_least_once  # a policy may have ended the guarantee
         if keeps:
             self._reached[entry.place] = reached
-        if obstacle != UNDER_WAY and (not self._warned or (not keeps and not self.ready)):
+        drops_last_letter = not keeps and not self.ready
+        if obstacle != UNDER_WAY and (not self._warned or drops_last_letter):
             self._warned = True
             fate = "wait" if keeps else "are dropped, because its strategy is no longer at-least-once"
             logger.warning("Dead letters of queue '%s' in vhost '%s' %s: %s", self.name, self.host.name, fate, obstacle)

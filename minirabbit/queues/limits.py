@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
 
-DROP_WORK, DEAD_LETTER_WORK = 4096, 32768
+DROP_WORK = 4096
+DEAD_LETTER_WORK = 32768
 """The work of dropping a message, and of dead-lettering one, beside the bytes of its body.  See TURN_WORK in timers.py."""
 FULL_DISK_MS = 250
 """How long a queue puts off dead-lettering if the disk refuses writes, or the cluster is busy."""
@@ -43,7 +44,7 @@ def drop_expired(queue: Queue, spare: int = 0) -> bool:
     """Drop expired messages from the head, and set a timer for the next one.  Return whether all of them are dropped."""
     now_ms = queue.host.now_ms
     if queue.expiry_at_ms <= now_ms:
-        queue.expiry_at_ms = 0
+        queue.expiry_at_ms = 0  # that timer is due, so none is set for the future
     while queue.ready:
         expires_at_ms = queue.waiting.first().expires_at_ms
         if not expires_at_ms:
@@ -93,11 +94,13 @@ def catch_up(queue: Queue) -> None:
     timers = queue.timers
     now_ms = queue.host.now_ms
     far_bytes = queue.far_bytes
-    if (queue.store.refusing or timers.letters_must_wait) and queue.rules.dead_letter_exchange is not None:
+    has_dead_letter_exchange = queue.rules.dead_letter_exchange is not None
+
+    if has_dead_letter_exchange and (queue.store.refusing or timers.letters_must_wait):
         timers.at(now_ms + FULL_DISK_MS, queue, catch_up)  # dead letters would pile up in memory
     elif timers.work_left <= WORK_FOR_CLIENTS:
-        timers.at(now_ms, queue, catch_up)
-    elif timers.letters_are_slow and queue.rules.dead_letter_exchange is not None:
+        timers.at(now_ms, queue, catch_up)  # the rest of this turn belongs to the clients
+    elif has_dead_letter_exchange and timers.letters_are_slow:
         if enforce(queue, spare=timers.work_left - TRICKLE_WORK):
             queue.deliver_ready()
         else:

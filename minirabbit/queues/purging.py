@@ -19,13 +19,17 @@ if TYPE_CHECKING:
 
 def log_purge(queue: Queue, numbers: array[int]) -> None:
     """Record in the log that the queue no longer holds the ready messages with these numbers."""
-    if queue.unacked_bytes + queue.unacked * ENTRY_OCTETS < len(numbers) * numbers.itemsize:
+    unacked_bytes = queue.unacked_bytes + queue.unacked * ENTRY_OCTETS
+    list_bytes = len(numbers) * numbers.itemsize
+    if unacked_bytes < list_bytes:
         numbers.extend(queue.logged_unacked)
         queue.store.settle_many(numbers, queue.number)
         _log_unacked_again(queue)
     elif numbers:
         queue.store.settle_many(numbers, queue.number)
-    queue.persistent_count = sum(queue.survives and entry.message.persistent for entry in queue.logged_unacked.values())
+
+    persistent = [entry for entry in queue.logged_unacked.values() if entry.message.persistent]
+    queue.persistent_count = len(persistent) if queue.survives else 0
 
 
 def _log_unacked_again(queue: Queue) -> None:

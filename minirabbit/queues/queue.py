@@ -45,6 +45,9 @@ if TYPE_CHECKING:
     from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
+NUMBER_BYTES = 8
+"""The memory of a ready message that only the log holds.  The queue keeps just its number."""
+
 
 class Queue(DeclaredQueue):
     """A classic queue.  Its name, its `rules` and its statistics are in declared.py."""
@@ -66,16 +69,21 @@ class Queue(DeclaredQueue):
         number: int = 0,
     ) -> None:
         super().__init__(name, durable, owner, auto_delete, arguments or {}, number)
-        self.host, self.store, self.timers = host, host.store, host.timers  # `store` is the message log
+        self.host = host
+        self.store = host.store  # the message log
+        self.timers = host.timers
 
         # The ready messages.  Bytes are always those of the bodies.
         self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
-        self.ready = self.ready_bytes = 0
+        self.ready = 0  # how many there are
+        self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that only the log holds
 
         # The consumers, and the deliveries that they have not acknowledged.
-        self.subscribers = Subscribers(bool(self.arguments.get("x-single-active-consumer")), self.kind == CLASSIC)
-        self.unacked = self.unacked_bytes = 0
+        single_active = bool(self.arguments.get("x-single-active-consumer"))
+        self.subscribers = Subscribers(single_active, by_priority=self.kind == CLASSIC)
+        self.unacked = 0
+        self.unacked_bytes = 0
         self.logged_unacked: dict[int, Entry] = {}  # those that the log holds, by their numbers
         self._last_position = 0  # the highest `Entry.place` so far
 
@@ -84,7 +92,7 @@ class Queue(DeclaredQueue):
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
         self.held_letters: HeldLetters | None = None  # only a quorum queue has some
         self.used_at = host.now_ms
-        self.expire()
+        self.expire()  # sets the timer of `x-expires`, if the queue has that
 
     # -- a message is published ---------------------------------------------------------------------------------------
 
@@ -95,11 +103,13 @@ class Queue(DeclaredQueue):
             if self.rules.overflow == REJECT_AND_DEAD_LETTER:
                 self._dead_letter(message, MAXLEN)
             return False
-        consumer = None if self.ready else self.subscribers.next()
+
+        consumer = None if self.ready else self.subscribers.next()  # a new message must not overtake older ones
         if consumer is not None and consumer.no_ack:  # no ack will come, so there is nothing to remember
             self.delivered_no_ack += 1
             consumer.deliver(message, False, None)
             return True
+
         entry = self._admit(message, properties)
         if entry is None:
             return False
@@ -117,12 +127,14 @@ class Queue(DeclaredQueue):
             return True
         messages = self.ready
         size_bytes = self.ready_bytes
+
+        # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
         if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
-            messages = messages + 1
-            size_bytes = size_bytes + len(message.body)
-        if (held := self.held_letters) is not None:
-            messages = messages + held.ready
-            size_bytes = size_bytes + held.ready_bytes
+            messages += 1
+            size_bytes += len(message.body)
+        if self.held_letters is not None:
+            messages += self.held_letters.ready
+            size_bytes += self.held_letters.ready_bytes
         return not self.rules.exceeded_by(messages, size_bytes)
 
     def _admit(self, message: Message, properties: Properties) -> Entry | None:
@@ -131,20 +143,22 @@ class Queue(DeclaredQueue):
         if self.rules.limits_messages or not properties.plain:  # otherwise it has no time to live and no priority
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
             entry.priority = self._choose_line(properties.priority) if properties.priority else 0
+
+        # A full disk refuses a new message, but not a dead letter: no publisher would send that again.
         if self.survives and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None
             self.log(entry)
-            if entry.number:
+            if entry.number:  # 0 in a broker that has no log
                 self.persistent_count += 1
         return entry
 
     def _choose_line(self, priority: int) -> int:
-        """Return the priority of the line for a new message that has this one."""
+        """Return the priority with which a new message waits.  Each priority has its own line of ready messages."""
         return min(priority, self.max_priority)
 
     def log(self, entry: Entry) -> None:
-        """Let the message log hold a message for this queue.  The log has a `number` for each of the two."""
+        """Write a message to the log for this queue.  The log knows both the message and the queue by a `number`."""
         self.store.keep(entry.message, self.number, entry.expires_at_ms, entry.priority)
         entry.number = entry.message.number
 
@@ -161,8 +175,10 @@ class Queue(DeclaredQueue):
     def deliver_ready(self) -> None:
         """Deliver as long as messages are ready and a consumer has room."""
         while self.ready:
-            if self.may_expire and not (limits.drop_expired(self) and self.ready):
-                return
+            if self.may_expire:
+                has_dropped_all = limits.drop_expired(self)  # if there are too many, a timer goes on in a later turn
+                if not has_dropped_all or not self.ready:
+                    return
             consumer = self.subscribers.next()
             if consumer is None:
                 return
@@ -205,7 +221,8 @@ class Queue(DeclaredQueue):
     def get(self, no_ack: bool) -> Entry | None:
         """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already."""
         self.touch()
-        if (self.may_expire and not limits.drop_expired(self)) or not self.ready:
+        head_is_expired = self.may_expire and not limits.drop_expired(self)  # too many to drop in this turn
+        if head_is_expired or not self.ready:
             self.get_empty += 1
             return None
         entry = self.take()
@@ -215,7 +232,7 @@ class Queue(DeclaredQueue):
         else:
             self.got += 1
             self._deliver_unacked(entry, None)
-        if self.may_expire:
+        if self.may_expire:  # the new head may have expired, or needs a timer
             limits.drop_expired(self)
         return entry
 
@@ -286,10 +303,11 @@ class Queue(DeclaredQueue):
             if not self.deleted:
                 self._put_back(entry, lost)
             entry.consumer = None
+
         for consumer in stalled:
-            if consumer.queue is self:
+            if consumer.queue is self:  # otherwise it was cancelled
                 self.subscribers.join(consumer)
-        limits.enforce(self)
+        limits.enforce(self)  # the returned messages may have expired, or may make the queue too long
         self.deliver_ready()
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
@@ -362,7 +380,8 @@ class Queue(DeclaredQueue):
         """Forget the ready messages, and return how many there were.  They do not become dead letters."""
         count = self.ready
         log_purge(self, self.waiting.clear())
-        self.ready = self.ready_bytes = 0
+        self.ready = 0
+        self.ready_bytes = 0
         self.may_expire = False
         return count
 
@@ -389,18 +408,21 @@ class Queue(DeclaredQueue):
         count = self.ready
         self.deleted = True
         self.waiting.clear()
-        self.ready = self.ready_bytes = 0
+        self.ready = 0
+        self.ready_bytes = 0
         self.store.drop_queue(self.number)
+
         for callback in (limits.on_expiry, limits.catch_up, Queue.expire):
             self.timers.cancel(self, callback)
         if self.held_letters is not None:
             self.held_letters.delete()
+
         consumers = self.consumers
         self.subscribers = Subscribers()
         for consumer in consumers:
             consumer.queue = None
             consumer.cancelled()
-        count_ended()
+        count_ended()  # tells the garbage collector that there is work
         return count
 
     # -- ready messages that only the log holds: after a restart, or if memory is short (ready_messages.py) ------------------
@@ -410,9 +432,10 @@ class Queue(DeclaredQueue):
         for priority, numbers in recovered.numbers.items():
             self.waiting.recover(numbers, min(priority, self.max_priority))
             self.ready += len(numbers)
-        self.ready_bytes = self.far_bytes = recovered.bytes
+        self.ready_bytes = recovered.bytes
+        self.far_bytes = recovered.bytes
         self.persistent_count = self.ready
-        self.may_expire = self.ready > 0
+        self.may_expire = self.ready > 0  # a message's time to live is unknown until it is read back
         limits.catch_up(self)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
@@ -420,7 +443,10 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self, expires_at_ms, priority)
         entry.number = message.number
         entry.deliveries = deliveries
-        entry.redelivered = deliveries > 0 or message.number < self.store.doubtful_below
+
+        # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
+        may_have_been_delivered = message.number < self.store.doubtful_below
+        entry.redelivered = deliveries > 0 or may_have_been_delivered
         return entry
 
     def page_out(self) -> Message | None:
@@ -439,12 +465,13 @@ class Queue(DeclaredQueue):
 
     @property
     def memory_bytes(self) -> int:
-        """The bytes that this queue holds in memory: what waits as an object, what was delivered, and the numbers."""
-        far = self.waiting.count_far()
-        objects = self.ready - far + self.unacked
-        return self.ready_bytes - self.far_bytes + self.unacked_bytes + objects * ENTRY_OCTETS + far * 8
+        """An estimate of the bytes that this queue's ready and unacknowledged messages take in memory."""
+        only_in_log = self.waiting.count_far()
+        in_memory = self.ready - only_in_log + self.unacked
+        body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes
+        return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES
 
-    # Former names
+    # -- deprecated aliases -------------------------------------------------------------------------------------------
 
     def drop_expired(self) -> None:
         """Drop the messages that have expired."""

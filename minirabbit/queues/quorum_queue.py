@@ -1,6 +1,7 @@
 """A quorum queue: a queue that counts the failed deliveries of each message, and enforces a delivery limit.
 
-This class knows nothing of replication: in a cluster, each node runs it on the same commands (cluster/).  Its rules are:
+A message that always fails, a *poison message*, would otherwise be requeued forever.  This class knows nothing of
+replication: in a cluster, each node runs it on the same commands (cluster/).  The limit works like this:
 
     x-delivery-limit=2   delivered, back (1), delivered, back (2), delivered, back (3): a dead letter, or gone
 
@@ -12,6 +13,8 @@ return.  Without one they go to the end, so that a message that always fails doe
 channel held comes first in any case.
 
 With `x-dead-letter-strategy: at-least-once` the queue holds its dead letters until their targets have them (held_letters.py).
+
+The calls of `_leniency` change nothing.  They log a warning where RabbitMQ would have been stricter (leniency.py).
 
 Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` of RabbitMQ 3.13's rabbit_fifo.erl.
 """
@@ -57,11 +60,11 @@ class QuorumQueue(Queue):
     """A durable queue with a limit for deliveries."""
 
     kind = QUORUM
-    overflows = (DROP_HEAD, REJECT)
-    policy_wins = ("expires", "overflow")
+    overflows = (DROP_HEAD, REJECT)  # what it can do when it is full
+    policy_wins = ("expires", "overflow")  # for these rules, a policy overrides the queue's own argument
 
     _warned = False
-    """Whether the log has said that dead letters are in danger."""
+    """Whether `use_policy` has warned that dead letters may be lost."""
 
     def publish(self, message: Message, properties: Properties) -> bool:
         """Hand the message to a consumer with room, or keep it.  Returns False if the queue is full and rejects it."""
@@ -83,7 +86,10 @@ class QuorumQueue(Queue):
         self._leniency.check_expiry()
         self._leniency.idle_since_ms = None
         super().add_consumer(consumer)
-        if self.host.version.active_consumer_yields and self.active and consumer.priority > self.active.priority:
+
+        # In RabbitMQ 4, the single active consumer gives way to one with a higher priority.
+        outranks_active = self.active is not None and consumer.priority > self.active.priority
+        if outranks_active and self.host.version.active_consumer_yields:
             self.subscribers.make_active_yield()
             self.deliver_ready()
 
@@ -98,12 +104,16 @@ class QuorumQueue(Queue):
         return super().consumer_count if self.active is None else 1
 
     def _choose_line(self, priority: int) -> int:
-        """Return HIGH or 0 for a new message.  It keeps that, even if the broker follows another version later."""
+        """Return the priority with which a new message waits.  RabbitMQ 4 has two: HIGH, and 0 for normal.
+
+        The message keeps that priority, even if the broker follows another version later.
+        """
         if priority <= NORMAL_MAX or not self.host.version.has_quorum_priorities:
             return 0
         if isinstance(self.waiting, Line):
-            have_left = self.published - 1 - self.ready
-            self.waiting = WeightedLines(self, self.waiting, turn=have_left)
+            # The first high message needs a second line.  The lines take turns, counted by the messages that have left.
+            published_before = self.published - 1
+            self.waiting = WeightedLines(self, self.waiting, turn=published_before - self.ready)
         return HIGH
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
@@ -112,12 +122,16 @@ class QuorumQueue(Queue):
         if gives_up(entry.deliveries + 1, limit):  # `deliveries` does not count this failure yet
             self.drop(entry, DELIVERY_LIMIT)
             return
+
         if limit is not None or lost:
+            # The message goes to the front, but behind those that came back before it.
             self._last_position += 1
             entry.place = self._last_position
             super()._put_back(entry, lost)
         else:
-            entry.place = entry.priority = 0
+            # No limit would stop a poison message, so it goes to the end, where it does not hold up the others.
+            entry.place = 0
+            entry.priority = 0
             self._note_return(entry)
             self._append(entry)
         entry.message = counted(entry.message, entry.deliveries)
@@ -147,18 +161,24 @@ class QuorumQueue(Queue):
 
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for this queue: its messages, and its held dead letters."""
-        others = dict(recovered.numbers)
-        if HELD in others:
-            held = Recovered({0: others.pop(HELD)}, recovered.bytes_by_priority[HELD])
+        by_priority = dict(recovered.numbers)  # the numbers that the messages have in the log
+        ready_bytes = recovered.bytes
+
+        # The log marks held dead letters by a priority of their own.
+        if HELD in by_priority:
+            held = Recovered({0: by_priority.pop(HELD)}, recovered.bytes_by_priority[HELD])
             self.held_letters = HeldLetters(self)
             self.held_letters.recover(held)
-            recovered = Recovered(others, recovered.bytes - held.bytes)
-        if high := others.pop(HIGH, None):
+            ready_bytes -= held.bytes
+
+        high = by_priority.pop(HIGH, None)
+        if high:
             self.waiting = WeightedLines(self, Line(self), turn=0)
-            self.waiting.recover_high(high, others.get(0, ()))
+            self.waiting.recover_high(high, normal=by_priority.get(0, ()))
             self.ready = len(high)
-            recovered = Recovered(others, recovered.bytes)
-        super().recover(recovered)
+
+        # Only the normal messages are left.
+        super().recover(Recovered(by_priority, ready_bytes))
 
     @property
     def delivery_limit(self) -> int | None:
@@ -186,19 +206,20 @@ class QuorumQueue(Queue):
         return super().get(no_ack)
 
     def touch(self) -> None:
-        """Record a use that RabbitMQ counts too."""
+        """Record that the queue was used, in a way that renews `x-expires` in RabbitMQ too."""
         self._leniency.idle_since_ms = None
         super().touch()
 
     def redeclare(self) -> None:
-        """Record a declaration, which renews `x-expires` only here."""
+        """Record that a client has declared the queue again.  That renews `x-expires` here, but not in RabbitMQ."""
         self._leniency.before_redeclaration()
         super().touch()
 
 
 def counted(message: Message, deliveries: int) -> Message:
     """Return a copy of the message with the header `x-delivery-count`."""
-    headers = with_entries(properties_of(message.header).encoded_headers, {"x-delivery-count": deliveries})
+    properties = properties_of(message.header)
+    headers = with_entries(properties.encoded_headers, {"x-delivery-count": deliveries})
     return copy_of(message, changed(message.header, headers=headers))
 
 

@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import chain
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.entry import Entry
@@ -39,7 +39,8 @@ NEAR_BYTES_MAX = 16 * 1024 * 1024
 ASK_EVERY = 64
 """Messages that a queue takes into memory before it asks whether memory is short."""
 
-READ_MIN, READ_MAX = 16, 512
+READ_MIN = 16
+READ_MAX = 512
 """Messages that are read back together: few at first, since a queue may only want to know when its first message expires, and
 twice as many each time.  They are neighbours in the log, so this is one or a few reads."""
 READ_BYTES_EACH = 8192
@@ -137,6 +138,8 @@ class Line:
         elif not is_long:
             self.near.append(entry)
             return
+
+        # Only a message that the log holds can leave memory.
         if entry.number:
             far.append(entry.number)
             queue.far_bytes += len(entry.message.body)
@@ -177,17 +180,23 @@ class Line:
         self.far.drop(len(entries))
         self.near += entries
 
+    def _is_next_returned_in_memory(self) -> bool:
+        """Return whether a returned message in memory comes before all of `returned_far`, which must not be empty."""
+        first_far_position, _ = self.returned_far[0]
+        return bool(self.returned) and self.returned[0].place < first_far_position
+
     def _fetch_returned(self) -> None:
         """Read returned messages back from the log, if one of them leaves next."""
-        paged = self.returned_far
-        if self.returned and self.returned[0].place < paged[0][0]:
+        if self._is_next_returned_in_memory():
             return
-        wanted = [heappop(paged) for _ in range(min(self._at_once, len(paged)))]
-        entries = self._read([number for _, number in wanted])
-        for entry, (position, _) in zip(entries, wanted, strict=False):
+        paged = self.returned_far
+        count = min(self._at_once, len(paged))
+        to_read = [heappop(paged) for _ in range(count)]
+        entries = self._read([number for _, number in to_read])
+        for entry, (position, _) in zip(entries, to_read, strict=False):
             entry.place = position
             heappush(self.returned, entry)
-        for unread in wanted[len(entries) :]:
+        for unread in to_read[len(entries) :]:
             heappush(paged, unread)
 
     def _read(self, numbers: Sequence[int]) -> list[Entry]:
@@ -211,6 +220,7 @@ class Line:
                 return None
             if entry.deliveries:
                 queue.host.store.note_delivery(entry.number, queue.number, entry.deliveries)
+
         entries.pop()
         if entries is self.near:
             self.far.prepend(entry.number)
@@ -226,7 +236,7 @@ class Line:
 
     def peek(self) -> Entry | None:
         """Return the message that leaves next, or None if there is none or if only the log holds it."""
-        if self.returned_far and not (self.returned and self.returned[0].place < self.returned_far[0][0]):
+        if self.returned_far and not self._is_next_returned_in_memory():
             return None
         return next(self.in_memory(), None)
 
@@ -236,8 +246,9 @@ class Line:
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
-        numbers = array("Q", filter(None, map(attrgetter("number"), self.in_memory())))
-        numbers.extend(map(itemgetter(1), self.returned_far))
+        in_memory = map(attrgetter("number"), self.in_memory())
+        numbers = array("Q", filter(None, in_memory))  # the number is 0 unless the log holds the message
+        numbers.extend(number for _, number in self.returned_far)
         self.far.move_into(numbers)
         self._queue.far_bytes = 0
         self.returned.clear()
@@ -264,7 +275,8 @@ class PriorityLines:
         self.filled |= 1 << priority
         line = self.lines.get(priority)
         if line is None:
-            line = self.lines[priority] = Line(self._queue, priority)
+            line = Line(self._queue, priority)
+            self.lines[priority] = line
         return line
 
     def add(self, entry: Entry) -> None:
@@ -281,7 +293,8 @@ class PriorityLines:
 
     def first(self) -> Entry:
         """Return the message that leaves next.  At least one must be waiting."""
-        return self.lines[self.filled.bit_length() - 1].first()
+        highest = self.filled.bit_length() - 1
+        return self.lines[highest].first()
 
     def take(self) -> Entry:
         """Remove the message that leaves next, and return it.  At least one must be waiting."""
@@ -289,7 +302,7 @@ class PriorityLines:
         line = self.lines[highest]
         entry = line.take()
         if not (line.near or line.returned or line.far.count or line.returned_far):
-            self.filled ^= 1 << highest
+            self.filled ^= 1 << highest  # the line is empty now, so its bit is cleared
         return entry
 
     def page_out(self) -> Message | None:
@@ -303,7 +316,10 @@ class PriorityLines:
 
     def peek(self) -> Entry | None:
         """Return the message that leaves next, or None if there is none or if only the log holds it."""
-        return self.lines[self.filled.bit_length() - 1].peek() if self.filled else None
+        if not self.filled:
+            return None
+        highest = self.filled.bit_length() - 1
+        return self.lines[highest].peek()
 
     def count_far(self) -> int:
         """How many messages wait as numbers."""

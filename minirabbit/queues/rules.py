@@ -54,7 +54,8 @@ class Rules:
         self, arguments: Mapping[str, Any], policy: Mapping[str, Any], policy_wins: Collection[str] = ()
     ) -> None:
         """Combine arguments and a policy.  For the settings in `policy_wins`, the policy replaces the argument."""
-        arguments = {**arguments, **{"x-" + name: policy[name] for name in policy_wins if name in policy}}
+        overrides = {"x-" + name: policy[name] for name in policy_wins if name in policy}
+        arguments = {**arguments, **overrides}
 
         def text(name: str) -> str | None:
             value = arguments.get("x-" + name, policy.get(name))
@@ -62,7 +63,8 @@ class Rules:
 
         def number(name: str) -> int | None:
             values = (arguments.get("x-" + name), policy.get(name))
-            return min((value for value in values if isinstance(value, int) and value >= 0), default=None)
+            limits = [value for value in values if isinstance(value, int) and value >= 0]
+            return min(limits, default=None)
 
         self.message_ttl = number("message-ttl")
         self.expires = number("expires")
@@ -93,8 +95,10 @@ class Rules:
 
     def expiry_of(self, properties: Properties, now_ms: int) -> int:
         """Return when a new message expires, or 0 for never.  The shorter time to live counts: its own or the queue's."""
-        lives = self.message_ttl
+        ttl_ms = self.message_ttl
         if properties.expiration is not None:
-            own = int(properties.expiration)
-            lives = own if lives is None else min(own, lives)
-        return 0 if lives is None else now_ms + lives or 1
+            own_ttl_ms = int(properties.expiration)
+            ttl_ms = own_ttl_ms if ttl_ms is None else min(own_ttl_ms, ttl_ms)
+        if ttl_ms is None:
+            return 0
+        return (now_ms + ttl_ms) or 1  # the time 0 would mean "never"

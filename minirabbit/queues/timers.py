@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 
 Owner = TypeVar("Owner")
 Key = tuple[Any, Callable[[Any], None]]
+"""A timer is known by its owner and its callback."""
 
 TURN_WORK = 8 * 1024 * 1024
 """The work of dropping messages that one turn may do, in bytes.  Each message counts with its body and a fixed cost."""
@@ -34,7 +35,7 @@ class Timers:
     """
 
     def __init__(self) -> None:
-        self._heap: list[tuple[int, int, Key]] = []
+        self._heap: list[tuple[int, int, Key]] = []  # the time, the sequence number and the key of each timer
         self._tickets: dict[Key, tuple[int, int]] = {}  # the valid time of each timer, and its sequence number
         self._last_ticket = 0
         self.work_left = sys.maxsize
@@ -48,9 +49,12 @@ class Timers:
     def next_at(self) -> int | None:
         """The next moment at which something is due, or None."""
         heap = self._heap
-        while heap and self._tickets.get(heap[0][2]) != heap[0][:2]:
-            heappop(heap)
-        return heap[0][0] if heap else None
+        while heap:
+            when_ms, serial, key = heap[0]
+            if self._tickets.get(key) == (when_ms, serial):
+                return when_ms
+            heappop(heap)  # this timer was cancelled or moved
+        return None
 
     def at(self, when_ms: int, owner: Owner, deed: Callable[[Owner], None]) -> None:
         """Call the function `deed` with `owner` at that time.  An earlier timer with this pair is replaced."""
@@ -58,8 +62,10 @@ class Timers:
         key = (owner, deed)
         self._tickets[key] = (when_ms, self._last_ticket)
         heappush(self._heap, (when_ms, self._last_ticket, key))
-        if len(self._heap) > 2 * len(self._tickets) + 64:
-            self._heap = [(*ticket, key) for key, ticket in self._tickets.items()]
+
+        is_mostly_stale = len(self._heap) > 2 * len(self._tickets) + 64
+        if is_mostly_stale:
+            self._heap = [(at_ms, serial, key) for key, (at_ms, serial) in self._tickets.items()]
             heapify(self._heap)
 
     def cancel(self, owner: Owner, deed: Callable[[Owner], None]) -> None:
@@ -68,7 +74,8 @@ class Timers:
 
     def pending(self) -> list[tuple[int, Any, Callable[[Any], None]]]:
         """Return the time, the owner and the callback of each timer, in the order in which they will run."""
-        return [(when_ms, *key) for key, (when_ms, _) in sorted(self._tickets.items(), key=lambda item: item[1])]
+        in_order = sorted((when_ms, serial, key) for key, (when_ms, serial) in self._tickets.items())
+        return [(when_ms, owner, callback) for when_ms, _, (owner, callback) in in_order]
 
     def times(self) -> list[tuple[int, Callable[[Any], None]]]:
         """Return the time and the callback of each timer, in any order."""
@@ -77,8 +84,12 @@ class Timers:
     def run_due(self, now_ms: int) -> None:
         """Run all timers that are due, in order of time.  A timer that they set runs in a later call, even if it is due."""
         due: list[tuple[int, int, Key]] = []
-        while (when := self.next_at) is not None and when <= now_ms:
+        while True:
+            when_ms = self.next_at
+            if when_ms is None or when_ms > now_ms:
+                break
             due.append(heappop(self._heap))
+
         for at_ms, serial, key in due:
             if self._tickets.get(key) == (at_ms, serial):  # an earlier callback may have cancelled or moved it
                 del self._tickets[key]

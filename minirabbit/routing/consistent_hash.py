@@ -141,31 +141,39 @@ class Row(Generic[D]):
 
     def _remove_gaps(self) -> None:
         """Move all runs together, in their order."""
-        runs = sorted(self._runs.items(), key=lambda item: item[1])
+        in_order = [owner for owner in self.owners if owner is not None]
         self.starts = []
         self.owners = []
         self.size = 0
         self.gaps = 0
         self._free = {}
-        for owner, (_, weight) in runs:
+        for owner in in_order:
+            _, weight = self._runs[owner]
             self.add(owner, weight)
 
     def find(self, key: str) -> D:
         """The owner of the bucket that the key falls into.  There is one: gaps are at most half of the row."""
         value = xxh64_intdigest(key.encode("utf-8", "surrogateescape"))
         while True:
-            owner = self.owners[bisect_right(self.starts, jump_hash(value, self.size)) - 1]
+            bucket = jump_hash(value, self.size)
+            run = bisect_right(self.starts, bucket) - 1
+            owner = self.owners[run]
             if owner is not None:
                 return owner
-            value = xxh64_intdigest(value.to_bytes(8, "little"))
+            value = xxh64_intdigest(value.to_bytes(8, "little"))  # the bucket lies in a gap, so hash again
 
 
 def jump_hash(value: int, buckets: int) -> int:
-    """Return the bucket of a 64-bit value.  When a bucket is added, a value either stays or moves to the new one."""
+    """Return the bucket of a 64-bit value.  When a bucket is added, a value either stays or moves to the new one.
+
+    Imagine that the buckets are added one by one.  The value seeds random numbers, and each of them says to which later
+    bucket the value jumps next.  The last jump that stays within `buckets` counts.
+    """
     bucket = -1
-    following = 0
-    while following < buckets:
-        bucket = following
-        value = (value * 2862933555777941757 + 1) & 0xFFFFFFFFFFFFFFFF
-        following = int((bucket + 1) * (2147483648 / ((value >> 33) + 1)))
+    next_jump = 0
+    while next_jump < buckets:
+        bucket = next_jump
+        value = (value * 2862933555777941757 + 1) & 0xFFFFFFFFFFFFFFFF  # a linear congruential generator of 64 bits
+        draw = (value >> 33) + 1  # from 1 to 2**31
+        next_jump = int((bucket + 1) * (2**31 / draw))
     return bucket

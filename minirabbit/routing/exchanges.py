@@ -87,7 +87,8 @@ def check_same(exchange: Exchange, wanted: Exchange, vhost: str) -> None:
     compare("type", f"'{exchange.kind}'", f"'{wanted.kind}'")
     for name in ("durable", "auto_delete", "internal"):
         compare(name, f"'{term(getattr(exchange, name))}'", f"'{term(getattr(wanted, name))}'")
-    ours, theirs = (each.arguments.get("alternate-exchange") for each in (exchange, wanted))
+    ours = exchange.arguments.get("alternate-exchange")
+    theirs = wanted.arguments.get("alternate-exchange")
     if ours is None or theirs is None:
         compare("alternate-exchange", with_type(ours), with_type(theirs))
     else:

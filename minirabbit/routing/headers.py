@@ -65,7 +65,8 @@ class HeadersMatcher(Generic[Q]):
         others: frozenset[Hashable] = frozenset()
         if needs_all:
             rarest = min(marks, key=lambda mark: len(self._waiting.get(mark, ())))
-            marks, others = [rarest], frozenset(marks) - {rarest}
+            others = frozenset(marks) - {rarest}
+            marks = [rarest]
         self._marks[binding] = marks
         for mark in marks:
             self._waiting.setdefault(mark, {})[binding] = others
@@ -89,7 +90,8 @@ class HeadersMatcher(Generic[Q]):
         if self._waiting and properties.headers:
             marks: dict[Hashable, None] = {}
             for name, value in properties.headers.items():
-                marks[name] = marks[name, comparable(value)] = None
+                marks[name] = None
+                marks[name, comparable(value)] = None
             for mark in marks:
                 for binding, others in self._waiting.get(mark, {}).items():
                     if others <= marks.keys():

@@ -1,4 +1,4 @@
-"""How an exchange picks destinations: what all kinds have in common, and the two simplest kinds.
+"""How an exchange routes a message: the interface of all exchange types, and the direct and the fanout exchange.
 
     Matcher            what `Routing` asks of each kind
     DirectMatcher      the routing key equals the binding's key       one dict lookup
@@ -6,6 +6,9 @@
     TopicMatcher       topic_tree.py
     HeadersMatcher     headers.py
     HashMatcher        consistent_hash.py
+
+A *destination* is what a binding leads to: a queue (the type `Q`), or another exchange.  A message usually has one routing
+key, but its headers CC and BCC can add more.
 
 A destination may have several bindings that match the same messages (they differ in their arguments).  It takes a
 message once, and must still take it when one of them is removed.  So the matchers count bindings for each destination.
@@ -53,7 +56,7 @@ class Matcher(Protocol[Q]):
         """Remove a binding that was added."""
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
-        """The destinations that take a message with these routing keys, each once."""
+        """Return the destinations that take a message with these routing keys, each once."""
 
 
 class Destinations(dict[D, int], Generic[D]):
@@ -97,7 +100,7 @@ class DirectMatcher(Generic[Q]):
             del self._by_key[binding.key]
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
-        """The destinations bound with one of the keys: one dict lookup for each key."""
+        """Return the destinations bound with one of the keys: one dict lookup for each key."""
         if len(keys) == 1:
             return self._by_key.get(keys[0], ())
         found: dict[Exchange | Q, int] = {}
@@ -126,5 +129,5 @@ class FanoutMatcher(Generic[Q]):
         self._destinations.remove(binding.destination)
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
-        """All destinations of the exchange."""
+        """Return all destinations of the exchange."""
         return self._destinations

@@ -167,6 +167,7 @@ class Routing(Generic[Q]):
         if exchange is not None:
             removed.exchanges.append(self.exchanges.pop(exchange.name))
             waiting += [*self._from[exchange], *self._to[exchange].values()]
+
         for binding in waiting:  # the list grows meanwhile
             source = binding.source
             if binding not in self._from[source]:
@@ -180,6 +181,7 @@ class Routing(Generic[Q]):
             if source.auto_delete and not self._from[source] and source.name in self.exchanges:
                 removed.exchanges.append(self.exchanges.pop(source.name))
                 waiting += self._to[source].values()
+
         for gone in removed.exchanges:
             del self._matchers[gone], self._from[gone], self._to[gone]
         self.version += 1
@@ -188,24 +190,26 @@ class Routing(Generic[Q]):
     # -- messages -----------------------------------------------------------------------------------------------------
 
     def route(self, exchange: Exchange, key: str, properties: Asked, extra_keys: Sequence[str] = ()) -> Route[Q]:
-        """The queues that a message reaches from `exchange`; `extra_keys` come from its headers CC and BCC."""
+        """Return the queues that a message reaches from `exchange`.  `extra_keys` come from its headers CC and BCC."""
         keys = (key, *extra_keys)
         by_key = not extra_keys
         queues: dict[Q, None] = {}
-        waiting = [exchange]
+
+        # A binding may lead to another exchange, so this is a breadth-first search.
+        to_visit = [exchange]
         seen = {exchange}
-        for here in waiting:  # the list grows meanwhile
-            matcher = self._matchers[here]
+        for current in to_visit:  # the list grows meanwhile
+            matcher = self._matchers[current]
             by_key = by_key and matcher.by_key
-            found = matcher.match(keys, properties)
-            if not found and here.alternate in self.exchanges:
-                found = (self.exchanges[here.alternate],)
-            for destination in found:
+            destinations = matcher.match(keys, properties)
+            if not destinations and current.alternate in self.exchanges:
+                destinations = (self.exchanges[current.alternate],)
+            for destination in destinations:
                 if not isinstance(destination, Exchange):
                     queues[destination] = None
                 elif destination not in seen:
                     seen.add(destination)
-                    waiting.append(destination)
+                    to_visit.append(destination)
         return Route(tuple(queues), by_key)
 
 

@@ -37,15 +37,21 @@ from minirabbit.routing.bindings import Binding, Q
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Asked, Destinations
 
+NO_WORDS = 0b1
+"""The set of counts {0}, as bits: no word of the key is matched yet."""
+
 
 def fits(pattern: list[str], words: list[str]) -> bool:
     """Return whether a pattern matches the words of a key.  This is the plain rule; `TopicMatcher` is its fast form."""
     counts = {0}  # how many words of the key the pattern can have matched so far
     for part in pattern:
-        if part == "#":
-            counts = {more for count in counts for more in range(count, len(words) + 1)}
-        else:
-            counts = {count + 1 for count in counts if count < len(words) and part in ("*", words[count])}
+        next_counts: set[int] = set()
+        for count in counts:
+            if part == "#":
+                next_counts.update(range(count, len(words) + 1))
+            elif count < len(words) and part in ("*", words[count]):
+                next_counts.add(count + 1)
+        counts = next_counts
     return len(words) in counts
 
 
@@ -105,8 +111,12 @@ class Node(Generic[Q]):
         return not (self.destinations or self.children or self.one_word or self.any_words)
 
     def step(self, word: str) -> Node[Q] | None:
-        """The child for the next word of a pattern."""
-        return self.one_word if word == "*" else self.any_words if word == "#" else self.children.get(word)
+        """Return the child for the next word of a pattern, or None."""
+        if word == "*":
+            return self.one_word
+        if word == "#":
+            return self.any_words
+        return self.children.get(word)
 
     def grow(self, word: str) -> Node[Q]:
         """Return the child for the next word of a pattern; create it if there is none."""
@@ -118,7 +128,8 @@ class Node(Generic[Q]):
             return self.any_words
         child = self.children.get(word)
         if child is None:
-            child = self.children[word] = Node()
+            child = Node()
+            self.children[word] = child
         return child
 
     def cut(self, word: str) -> None:
@@ -151,18 +162,24 @@ class TopicMatcher(Generic[Q]):
 
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding, in O(words of its pattern), with the nodes that no other pattern needs."""
-        words = words_of(binding.key)
-        path = [self._root]
-        for word in words:
-            child = path[-1].step(word)
+        node = self._root
+        path = []
+        for word in words_of(binding.key):
+            path.append((node, word))
+            child = node.step(word)
             assert child is not None, "the binding was added"
-            path.append(child)
-        path[-1].destinations.remove(binding.destination)
-        while words and path.pop().empty:
-            path[-1].cut(words.pop())
+            node = child
+        node.destinations.remove(binding.destination)
+
+        # Walk back towards the root, and cut off the nodes that are empty now.
+        for parent, word in reversed(path):
+            if not node.empty:
+                break
+            parent.cut(word)
+            node = parent
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
-        """The destinations whose patterns fit one of the keys.
+        """Return the destinations whose patterns fit one of the keys.
 
         Each key costs at most O(its words + nodes); usually its words lead to a few nodes only.
         """
@@ -174,34 +191,49 @@ class TopicMatcher(Generic[Q]):
         return found
 
     def _matching_nodes(self, words: list[str]) -> Collection[Node[Q]]:
-        """Return the nodes whose patterns match all these words.  Bit n of `counts` means "n words are matched"."""
-        before: dict[str, int] = {}  # word -> the counts at which the key goes on with it
-        whole = 1  # after the loop, the bit for the count of all words
-        for word in words:
-            before[word] = before.get(word, 0) | whole
-            whole <<= 1
+        """Return the nodes whose patterns match all these words.  This is `fits`, for all patterns at once.
 
-        ends = []
-        waiting = [(self._root, 1)]
-        while waiting:
-            node, counts = waiting.pop()
-            if counts & whole:
-                ends.append(node)
+        A set of counts is an integer whose bit n means "n words are matched", so {1, 3} is 0b1010.  Then `a & b` is the
+        intersection of two sets, and `a << 1` adds one to each count.
+        """
+        # For each word, collect the counts at which the key goes on with it.  In a.b.a, they are {0, 2} for a.
+        counts_before: dict[str, int] = {}
+        count_bit = NO_WORDS
+        for word in words:
+            counts_before[word] = counts_before.get(word, 0) | count_bit
+            count_bit <<= 1
+        all_words = count_bit  # the set {len(words)}
+
+        matching = []
+        to_visit = [(self._root, NO_WORDS)]
+        while to_visit:
+            node, counts = to_visit.pop()
+            if counts & all_words:
+                matching.append(node)
+
+            # A plain word must be in both the trie and the key, so it is enough to go through the smaller table.
             if children := node.children:
-                # Only words that are in both tables matter, so it is enough to go through the smaller one.
-                for word in children if len(children) < len(before) else before:
-                    if word in children and (fitting := counts & before.get(word, 0)):
-                        waiting.append((children[word], fitting << 1))
-            if node.one_word is not None and (fitting := counts & ~whole):
-                waiting.append((node.one_word, fitting << 1))
+                candidates = children if len(children) < len(counts_before) else counts_before
+                for word in candidates:
+                    if word in children:
+                        continuing = counts & counts_before.get(word, 0)
+                        if continuing:
+                            to_visit.append((children[word], continuing << 1))
+
+            # `*` matches the next word, if one is left.
+            if node.one_word is not None:
+                continuing = counts & ~all_words
+                if continuing:
+                    to_visit.append((node.one_word, continuing << 1))
+
+            # `#` matches any number of words, even none.  So every count from the lowest one on is possible.
             if node.any_words is not None:
-                # `#` matches any number of further words, so every count from the lowest one up to all words is possible.
-                # The lowest count itself stays in the set: that is the case in which `#` matches no word.
                 lowest = counts & -counts  # in two's complement, this keeps only the lowest bit that is set
-                waiting.append((node.any_words, 2 * whole - lowest))  # all bits from `lowest` to `whole`
-        return ends
+                from_lowest_on = 2 * all_words - lowest  # for 1 of 3 words: 0b10000 - 0b10 = 0b1110
+                to_visit.append((node.any_words, from_lowest_on))
+        return matching
 
 
 def words_of(key: str) -> list[str]:
-    """The words of a routing key or a pattern.  An empty key has no words; `a.` has two, the second one empty."""
+    """Return the words of a routing key or a pattern.  An empty key has no words; `a.` has two, the second one empty."""
     return key.split(".") if key else []
