@@ -31,8 +31,8 @@ class Backlog:
         self._replica = replica
         self.size_bytes = self.added_bytes = 0
         self._header_bytes = 0.0  # the average, less SMALL_HEADER_BYTES
-        self._new_header_bytes = float("inf")
-        self._measured_at = -1
+        self._new_header_bytes = float("inf")  # of large headers since the average was found; at first it is unknown
+        self._measured_at = -1  # the index of the log at the last `measure`
 
     def add(self, headers: Sequence[bytes], bodies: Sequence[bytes], copies: int) -> None:
         """Add the size of newly published messages to the backlog.  Each of them went to `copies` queues."""
@@ -56,8 +56,9 @@ class Backlog:
         is_decisive = size_bytes < limit <= size_bytes + count * self._header_bytes
         if is_decisive or self._new_header_bytes > limit / 16:
             channels = (channel for node in replica.incarnations.values() for channel in node.channels.values())
-            entries = chain(*(queue.in_memory() for queue in queues), *(each.unacked.values() for each in channels))
-            headers = map(attrgetter("message.header"), entries)
+            ready = [queue.in_memory() for queue in queues]
+            unacked = [channel.unacked.values() for channel in channels]
+            headers = map(attrgetter("message.header"), chain(*ready, *unacked))
             average = sum(map(len, headers)) / max(count, 1)
             self._header_bytes = max(0, average - SMALL_HEADER_BYTES)
             self._new_header_bytes = 0

@@ -56,7 +56,8 @@ class ClusterBroker(Broker):
         self.parameters = {}
         self.global_parameters = {}
         self.queue_count = 0
-        self.policies, self.operator_policies = Policies(), Policies()
+        self.policies = Policies()
+        self.operator_policies = Policies()
 
     def new_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
         return ClusterHost(self.cluster, name, metadata)
@@ -67,7 +68,9 @@ class ClusterBroker(Broker):
 
     def make_name(self, prefix: str) -> str:
         """Return a new unique name.  A name for direct replies says on which node the client waits."""
-        return self.new_name or super().make_name(f"g{self.cluster.id}" if prefix == "g" else prefix)
+        if prefix == "g":  # the prefix of direct_replies.py
+            prefix = f"g{self.cluster.id}"
+        return self.new_name or super().make_name(prefix)
 
     # -- messages ---------------------------------------------------------------------------------------------------
 
@@ -78,7 +81,7 @@ class ClusterBroker(Broker):
         return chain(self.real_queues(), self.cluster.transit.lines.values())
 
     def confirm(self, batch: int) -> None:
-        self.cluster.home.answer_publishes(batch, True)
+        self.cluster.home.answer_publishes(batch, is_durable=True)
 
     def refuse_confirms(self) -> None:
-        self.cluster.home.answer_publishes(float("inf"), False)
+        self.cluster.home.answer_publishes(float("inf"), is_durable=False)

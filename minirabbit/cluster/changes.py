@@ -82,7 +82,12 @@ def _set_user_limit(catalog: Catalog, user_name: str, name: str, value: int | No
 
 def _with_limit(limits: dict[str, int], name: str, value: int | None) -> dict[str, int]:
     """Return a copy of the limits in which one is set, or removed if `value` is None."""
-    return {key: each for key, each in {**limits, name: value}.items() if each is not None}
+    changed = dict(limits)
+    if value is None:
+        changed.pop(name, None)
+    else:
+        changed[name] = value
+    return changed
 
 
 def _existing_vhost(catalog: Catalog, vhost: str) -> str:
@@ -171,8 +176,9 @@ def pieces_of(catalog: Catalog, items: list[Item]) -> list[Entries]:
         if section == "policies" or value.get("component") == OPERATOR_POLICY
     }
     last_policy_of = {vhost: index for index, vhost in vhost_at.items()}
+
     pieces: list[Entries] = []
-    end = 0
+    end = 0  # the index at which the present piece ends
     for index, entry in enumerate(entries):
         if index == end:
             pieces.append([])
@@ -206,7 +212,8 @@ def first_changes(catalog: Catalog, document: DefinitionFiles | None, name: str 
     host and user, which are created only in a cluster without definitions.
     """
     settings = catalog.settings
-    defaults = [] if settings.load_definitions or document else items_of(_defaults(settings))
+    has_own_definitions = settings.load_definitions or document
+    defaults = [] if has_own_definitions else items_of(_defaults(settings))
     items = items_of_files(document) if document else []
     for item in defaults + items:
         check_item(item, VERSIONS[settings.rabbitmq_version])
@@ -249,7 +256,8 @@ def apply_change(catalog: Catalog, data: bytes, is_new: bool = False) -> Any:
 
 def name_of(change: bytes) -> str:
     """Return the name of an encoded change."""
-    return str(cast("list[Any]", decode_table(change)["change"])[0])
+    name, *_ = cast("list[Any]", decode_table(change)["change"])
+    return str(name)
 
 
 def _join_atomically(catalog: Catalog, cluster_name: str, defaults: Entries, files: list[Any] | None) -> list[str]:
@@ -292,11 +300,16 @@ def _copy_of(catalog: Catalog) -> Catalog:
     """Return a catalog with all that can make an import fail.  Policies, bindings and messages cannot."""
     first_settings = cast(RabbitSettings, SimpleNamespace(loopback_users={}))  # all that the constructor reads
     trial = Trial(first_settings, clock=catalog.clock, random=catalog.random, store=NoLog())
-    trial.settings, trial.version, trial.queue_count = catalog.settings, catalog.version, catalog.queue_count
-    trial.parameters, trial.global_parameters = dict(catalog.parameters), dict(catalog.global_parameters)
+    trial.settings = catalog.settings
+    trial.version = catalog.version
+    trial.queue_count = catalog.queue_count
+    trial.parameters = dict(catalog.parameters)
+    trial.global_parameters = dict(catalog.global_parameters)
     trial.users.by_name = deepcopy(catalog.users.by_name)
+
     for name, host in catalog.virtual_hosts.items():
-        trial.virtual_hosts[name] = twin = trial.new_virtual_host(name, host.metadata)
+        twin = trial.new_virtual_host(name, host.metadata)
+        trial.virtual_hosts[name] = twin
         for exchange in host.routing.exchanges.values():
             if exchange.name not in PREDECLARED:
                 twin.routing.add_exchange(copy(exchange))
@@ -307,6 +320,7 @@ def _copy_of(catalog: Catalog) -> Catalog:
 
 
 def _join(catalog: Catalog, is_new: bool, cluster_name: str, defaults: Entries, files: list[Any] | None) -> list[str]:
+    """Apply the definitions of a join: its files if it has any, or else the defaults in a new cluster."""
     if cluster_name and "cluster_name" not in catalog.global_parameters:  # all nodes then show the same name
         catalog.put_global_parameter("cluster_name", cluster_name)
     if files is not None:

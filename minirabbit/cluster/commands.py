@@ -50,8 +50,10 @@ Event = Sequence[Any]
 
 BATCH_BYTES = 1024 * 1024
 """A batch is closed when it has reached this size."""
-CREDIT_BYTES, DELIVERY_BYTES = 1024 * 1024, 2048
-"""How much a queue sends to a consumer before it needs new credit, and what each delivery costs beside its own bytes."""
+CREDIT_BYTES = 1024 * 1024
+"""How much a queue sends to a consumer before it needs new credit."""
+DELIVERY_BYTES = 2048
+"""The credit that each delivery costs beside its own bytes."""
 
 
 class QueueGone(NotFound):

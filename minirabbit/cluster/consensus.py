@@ -41,7 +41,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minirabbit")
 
-RAFT, PROPOSAL = b"r", b"p"
+RAFT = b"r"
+PROPOSAL = b"p"
 """The first byte of a payload with a message of Raft, and of one with an entry for the leader."""
 SETTINGS = Settings(election_ticks=7, kept_bytes=64 << 20, in_flight_bytes_max=4 << 20, answers_commits=False)
 """A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
@@ -75,6 +76,7 @@ class Consensus:
         self._begin_turn = begin_turn
         self._on_failed = on_failed
         self._space = space or DiskSpace(disk, member.settings.dir, 0, lambda: None)
+
         self._store = Store(disk, f"{member.settings.dir}/raft", on_broken=on_failed)
         self._storage = self._store.group(0)
         if self._storage.is_new:
@@ -82,13 +84,17 @@ class Consensus:
         self._saved = self._storage.take()
         if self._saved.snapshot.index:
             member.restore(self._saved.snapshot.data)
+
+        # This node may lead before it has applied its entries, so it needs the log's clock now (log_time.py).
         clock_sender = SENDER.pack(LEADER, 0, CLOCK)
         for entry in self._saved.entries:
             if entry.kind is EntryKind.COMMAND and entry.data.startswith(clock_sender, TIME.size):
                 member.log_time.on_saved(entry.index, unpack(entry.data[TIME.size + SENDER.size :]))
+
         if file.may_vote:  # after a crash, each entry of the folder may have been applied
             last = self._saved.entries[-1] if self._saved.entries else self._saved.snapshot
             member.replayed = file.stopped_at or last.index
+
         self.driver: Driver | None = None
         self._held: dict[int, AppendEntries] = {}  # by follower
         self._holding: asyncio.TimerHandle | None = None
@@ -107,11 +113,15 @@ class Consensus:
 
     def saved_cluster_id(self) -> int:
         """Return the id of the cluster whose log was read, which comes from its first committed join.  0 if it has none."""
+        if self._member.replica.cluster_id:  # the snapshot has it
+            return self._member.replica.cluster_id
         saved = self._saved
-        committed = (entry for entry in saved.entries if entry.index <= saved.hard_state.commit)
-        senders = (SENDER.unpack_from(entry.data, TIME.size) for entry in committed if entry.kind is EntryKind.COMMAND)
-        joins = (incarnation for node, incarnation, number in senders if node != LEADER and number == 0)
-        return self._member.replica.cluster_id or next(joins, 0)
+        for entry in saved.entries:
+            if entry.index <= saved.hard_state.commit and entry.kind is EntryKind.COMMAND:
+                node, incarnation, number = SENDER.unpack_from(entry.data, TIME.size)
+                if node != LEADER and number == 0:
+                    return int(incarnation)
+        return 0
 
     def journal_cluster_ids(self) -> list[int]:
         """Return the id of the cluster that has written the journal, if that says so."""
@@ -126,12 +136,14 @@ class Consensus:
         saved = self._saved
         self._save(may_vote=self.may_vote)  # `stopped_at` holds no longer, and older versions cannot read what follows
         if not self._file.may_vote:
-            term = max(self.term, *filter(None, terms), 0)
-            if term == 0:
+            known_terms = [term for term in terms if term is not None]
+            term = max([self.term, *known_terms])
+            if term == 0:  # nobody has ever voted, so this is the bootstrap
                 self._save(may_vote=True)
             else:
                 logger.info("%s has no complete log, and votes only when it has caught up", member.name)
                 saved = replace(saved, hard_state=HardState(term, member.id, saved.hard_state.commit))
+
         self._saved = type(saved)()  # the node keeps what it needs
         random = Random(member.broker.random.getrandbits(64))
         node = Node(member.id, saved, SETTINGS, random, saved.snapshot.index, self.may_vote)
@@ -192,6 +204,7 @@ class Consensus:
         """Call `on_success` when this node has applied all that is committed now.  Without a majority, it is never called."""
 
         def finished(read: asyncio.Future[None]) -> None:
+            """Report the read if it has succeeded."""
             if read.exception() is None:
                 self._begin_turn()
                 on_success()
@@ -273,6 +286,7 @@ class Consensus:
             member.network.flush(proposer)
         else:
             member.network.flush(member.leader or 0)
+
         began_us = clock.spent_us()
         replica.apply(index, data)
         self._applying_us += clock.spent_us() - began_us
@@ -301,11 +315,16 @@ class Consensus:
         size_bytes = replica.backlog.size_bytes
         assert self.driver is not None
         self._peak_bytes = max(self._peak_bytes, size_bytes)
-        has_outgrown = max(replica.work, self._peak_bytes - size_bytes) >= max(size_bytes, least_bytes)
-        is_due = has_outgrown or self._applying_us >= REPLAY_US_MAX or self.driver.snapshot_is_postponed
-        if not is_due and DISK in self._member.broker.alarms:  # no publish will come that makes it due
-            dead_bytes = min(self._journal_bytes, self._stored_bytes - size_bytes - replica.backlog.added_bytes)
-            is_due = self._space.is_worth_a_snapshot(max(dead_bytes, self._peak_bytes - size_bytes), size_bytes)
+        drained_bytes = self._peak_bytes - size_bytes
+        has_outgrown = max(replica.work, drained_bytes) >= max(size_bytes, least_bytes)
+        is_replay_slow = self._applying_us >= REPLAY_US_MAX
+        is_due = has_outgrown or is_replay_slow or self.driver.snapshot_is_postponed
+
+        # A disk alarm blocks the publishes that would make a snapshot due.  So then it is enough that it frees space.
+        if not is_due and DISK in self._member.broker.alarms:
+            live_bytes = size_bytes + replica.backlog.added_bytes
+            dead_bytes = min(self._journal_bytes, self._stored_bytes - live_bytes)
+            is_due = self._space.is_worth_a_snapshot(max(dead_bytes, drained_bytes), size_bytes)
         return is_due and self._space.has_room_for(size_bytes)
 
     @property

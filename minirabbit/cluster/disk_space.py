@@ -36,20 +36,25 @@ class DiskSpace:
         self._least_bytes = least_bytes
         self._free_bytes = free_bytes
         self._file = ReserveFile(disk, f"{folder}/{RESERVE}")
-        self.disk = ReservingDisk(
-            disk, [folder], self._file.size(), lambda path: LOG_SHARE if path.startswith(f"{folder}/raft/") else 1.0
-        )
+
+        def share_of(path: str) -> float:
+            return LOG_SHARE if path.startswith(f"{folder}/raft/") else 1.0
+
+        self.disk = ReservingDisk(disk, [folder], self._file.size(), share_of)
 
     def adapt(self, journal: Journal, backlog_bytes: int, stored_bytes: int, *, is_low: bool) -> None:
         """Resize the reserve and the next segments.  A drained backlog keeps its reserve while it is still stored."""
         if self._free_bytes() is None and not self.disk.is_short:  # a short reserve must be refilled, to end the alarm
             return
         journal.segment_bytes = self._least_bytes // 32 if is_low else SEGMENT_BYTES  # the last one is never deleted
+
         before = self.disk.reserve_bytes
-        wanted = self._least_bytes + max(backlog_bytes // 2, min(before - self._least_bytes, stored_bytes // 2))
-        self.disk.reserve_bytes = min(wanted, before + GROWTH_BYTES_MAX)
+        for_backlog = backlog_bytes // 2
+        for_drained_backlog = min(before - self._least_bytes, stored_bytes // 2)
+        target_bytes = self._least_bytes + max(for_backlog, for_drained_backlog)
+        self.disk.reserve_bytes = min(target_bytes, before + GROWTH_BYTES_MAX)
         with suppress(OSError):
-            self._file.shrink_to(wanted)
+            self._file.shrink_to(target_bytes)
         self.disk.refill([self._folder])
 
     def has_room_for(self, snapshot_bytes: int) -> bool:

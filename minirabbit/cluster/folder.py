@@ -20,7 +20,8 @@ from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.starting import MEMBER_FILE, in_use, unusable
 from raft.storage import was_founded
 
-FORMAT, GUARDED_FORMAT = 2, 3
+FORMAT = 2
+GUARDED_FORMAT = 3
 """The second has the same fields.  It keeps 0.4.0 and 0.5.0 away from a log that may follow RabbitMQ 4.2 (log_format.py)."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
@@ -100,15 +101,24 @@ class MemberFile:
                 f"its cluster has the members {saved['members']}, not {self.members}.  Members cannot be changed: "
                 "name the same ones, or found a new cluster in new folders"
             )
-        self.cluster_id, self.may_vote, self.stopped_at = saved["cluster_id"], saved["may_vote"], saved["stopped_at"]
+
+        self.cluster_id = saved["cluster_id"]
+        self.may_vote = saved["may_vote"]
+        self.stopped_at = saved["stopped_at"]
         self.is_guarded = saved["format"] == GUARDED_FORMAT
 
     def save(self, *, cluster_id: str | None = None, may_vote: bool | None = None, stopped_at: int = 0) -> None:
         """Set `stopped_at`, and the other values that are given.  They are durable on return.  Raises OSError."""
         cluster_id = self.cluster_id if cluster_id is None else cluster_id
         may_vote = self.may_vote if may_vote is None else may_vote
-        number = GUARDED_FORMAT if self.is_guarded else FORMAT
-        saved = dict(zip(FIELDS, (number, self.name, self.members, cluster_id, may_vote, stopped_at), strict=True))
+        saved = {
+            "format": GUARDED_FORMAT if self.is_guarded else FORMAT,
+            "name": self.name,
+            "members": self.members,
+            "cluster_id": cluster_id,
+            "may_vote": may_vote,
+            "stopped_at": stopped_at,
+        }
         replace_file(self._disk, self._path, json.dumps(saved).encode() + b"\n")
         self.cluster_id = cluster_id
         self.may_vote = may_vote

@@ -64,7 +64,8 @@ class Forwarder:
 
     def queue(self, channel: Channel, name: str) -> QueueProxy:
         """Return the queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another connection."""
-        owner = self.member.replica.owners.get((self.member.id, self._connections.get(channel.session, 0)))
+        connection = self._connections.get(channel.session, 0)
+        owner = self.member.replica.owners.get((self.member.id, connection))
         if owner is not None:
             owner.name = cast("Session", channel.session).name
         return cast(QueueProxy, channel.vhost.queue(owner, name))
@@ -74,7 +75,10 @@ class Forwarder:
         session = channel.session
         if getattr(method, "exclusive", False):
             self._connections.setdefault(session, next(self._numbers))
-        name = "" if getattr(method, "queue", "-") else session.broker.make_name("amq.gen")
+
+        # Replicas draw no random numbers, so this node chooses the name for a queue that has none.
+        is_unnamed = getattr(method, "queue", None) == ""
+        name = session.broker.make_name("amq.gen") if is_unnamed else ""
         command = "method", channel.vhost.name, self._connections.get(session, 0), method.encode(), name
         return self.member.everywhere(self.outboxes[LOG].ask(*command))
 
@@ -84,6 +88,7 @@ class Forwarder:
         self, channel: Any, message: Message, properties: Properties, queues: Sequence[QueueProxy], mandatory: bool
     ) -> None:
         """Send a routed message to its queues, and arrange its confirm.  Raises Postponed if it must wait."""
+        # Backpressure: while an outbox is full, the whole connection waits.
         for queue in queues:
             room = queue.outbox.wait_for_room()
             if room is not None:
@@ -92,12 +97,14 @@ class Forwarder:
                 raise Postponed
         if len(queues) > 1:
             channel.session.share.spend(ROUTE_WORK * len(queues))
+
         on_answer = None
         confirms = channel.confirms
         if confirms is not None:
             tag = confirms.begin()
             on_answer = partial(confirms.finish, tag)
             self.member.broker.counts.received_confirm += 1
+
         if len(queues) == 1:
             queue = queues[0]
             queue.outbox.publish((queue.number,), message, on_answer)
@@ -115,26 +122,29 @@ class Forwarder:
     ) -> None:
         """Send a message once to each server that has some of its queues.  `on_answer` gets True if all have it safely."""
         proxies = cast("Sequence[QueueProxy]", queues)
-        if not proxies:
+        if not proxies:  # the message is unroutable, or is a direct reply
             enqueue(channel, message, properties, (), mandatory)
             outbox = None if message.exchange else self.outbox_for_replies(message.routing_key)
             if outbox is not None:
                 content = message.address, message.header, message.body
                 outbox.tell("reply", channel.vhost.name, message.routing_key, *content)
+
         targets: dict[Outbox, list[int]] = {}
         for proxy in proxies:
             targets.setdefault(proxy.outbox, []).append(proxy.number)
         answers = [Answer() for _ in targets]
         for (outbox, numbers), answer in zip(targets.items(), answers, strict=True):
-            outbox.publish(numbers, message, on_answer and answer.finish)
+            outbox.publish(numbers, message, None if on_answer is None else answer.finish)
         if on_answer is not None:
             whole = all_of(answers)
             whole.then(lambda: on_answer(whole.value))
 
     def outbox_for_replies(self, name: str) -> Outbox | None:
         """Return the outbox of the other node whose client waits for direct replies under this name, or None."""
-        homes = (home for home in self.member.names if home != self.member.id)
-        return next((self.outboxes[home] for home in homes if name.startswith(f"{PREFIX}g{home}-")), None)
+        for home in self.member.names:
+            if home != self.member.id and name.startswith(f"{PREFIX}g{home}-"):
+                return self.outboxes[home]
+        return None
 
     def send_confirms(self) -> None:
         """Send the confirms that this turn's answers allow, unless their channel has ended."""
@@ -168,7 +178,7 @@ class Forwarder:
                     answers.append(outbox.ask("close", numbers))
             all_of(answers).then(ended.finish)
 
-        session.in_pieces([channels], METHOD_WORK, close)
+        session.in_pieces([channels], METHOD_WORK, close)  # as a job, it waits behind the pieces of a long requeue
         return ended
 
     def end_connection(self, session: Session) -> Answer:
@@ -184,7 +194,10 @@ def advance(channel: Channel, method: Method, steps: Steps, answer: Answer) -> b
     """Run a handler until it waits for an answer that is not there.  Return whether it has ended.  Raises AmqpError."""
     try:
         while answer.done:
-            answer = steps.throw(answer.value) if isinstance(answer.value, Exception) else steps.send(answer.value)
+            if isinstance(answer.value, Exception):
+                answer = steps.throw(answer.value)
+            else:
+                answer = steps.send(answer.value)
     except StopIteration as end:
         reply_to(channel, method, end.value)
         return True

@@ -77,15 +77,23 @@ def define(node: Forwarder, channel: Channel, asked: Method) -> Steps:
 @handles(m.QueueDeclare)
 def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
     """Declare a queue through the log, and then ask the queue for its counts."""
+    # A name for direct replies counts as a queue while its client waits, perhaps on another node.
     if asked.queue.startswith(PSEUDO_QUEUE):
         outbox = node.outbox_for_replies(asked.queue)
-        with suppress(NodeDown):
-            if outbox is not None and (yield outbox.ask("reply", channel.vhost.name, asked.queue)):
-                return m.QueueDeclareOk(asked.queue, 0, 1)
+        if outbox is not None:
+            with suppress(NodeDown):
+                has_client = yield outbox.ask("reply", channel.vhost.name, asked.queue)
+                if has_client:
+                    return m.QueueDeclareOk(asked.queue, message_count=0, consumer_count=1)
         return single_node.declare(channel, asked)
+
+    # The queue may be deleted between the two steps.  Then both are repeated.
     yield from wait_if_vanishing(node, channel, asked.queue)
     while True:
-        name = asked.queue if asked.passive else (yield node.define(channel, asked)).queue
+        name = asked.queue
+        if not asked.passive:
+            declared = yield node.define(channel, asked)
+            name = declared.queue
         if asked.passive or name in channel.vhost.queues:
             queue = node.queue(channel, name)
             try:
@@ -107,8 +115,10 @@ def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:
     """
     member = node.member
     queue = cast("QueueProxy | None", channel.vhost.queues.get(name))
-    over_ms = member.now_ms + member.settings.cluster_pause_after  # only the link to the home may be broken
-    while queue is not None and queue.is_down and not (queue.durable or queue.deleted) and member.now_ms < over_ms:
+    deadline_ms = member.now_ms + member.settings.cluster_pause_after  # only the link to the home may be broken
+    if queue is None or queue.durable:
+        return
+    while queue.is_down and not queue.deleted and member.now_ms < deadline_ms:
         yield member.next_tick
 
 
@@ -120,9 +130,10 @@ def delete(node: Forwarder, channel: Channel, asked: m.QueueDelete) -> Steps:
         yield node.member.everywhere(Answer.of(None))  # another client's deletion may not have reached all nodes yet
         return m.QueueDeleteOk(0)
     queue = node.queue(channel, name)
-    count = 0
     if queue.home == LOG:
         return (yield node.define(channel, asked))
+
+    count = 0
     with suppress(QueueGone):
         count = yield from ask(queue, "delete", queue.number, asked.if_unused, asked.if_empty)
     yield node.member.everywhere(node.outboxes[LOG].ask("remove", queue.number))
@@ -133,7 +144,8 @@ def delete(node: Forwarder, channel: Channel, asked: m.QueueDelete) -> Steps:
 def purge(node: Forwarder, channel: Channel, asked: m.QueuePurge) -> Steps:
     """Drop the ready messages of a queue."""
     queue = node.queue(channel, asked.queue)
-    return m.QueuePurgeOk((yield from ask(queue, "purge", queue.number)))
+    count = yield from ask(queue, "purge", queue.number)
+    return m.QueuePurgeOk(count)
 
 
 # -- consumers ------------------------------------------------------------------------------------------------------------
@@ -152,10 +164,13 @@ def consume(node: Forwarder, channel: Channel, asked: m.BasicConsume) -> Steps:
         if limit:
             raise NotImplemented_(f"queue '{queue.name}' in vhost '{channel.vhost.name}' does not support global qos")
         prefetch = prefetch or QUORUM_PREFETCH  # the log has the number, so every version replays it alike
+
     tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")
-    channel.subscriptions[tag] = consumer = RemoteSubscription(channel, tag, asked, queue)
+    consumer = RemoteSubscription(channel, tag, asked, queue)
+    channel.subscriptions[tag] = consumer
     consumer.priority = priority
-    consumer.exclusive &= queue.home != LOG
+    if queue.home == LOG:
+        consumer.exclusive = False  # a quorum queue ignores this flag
     options = asked.no_ack, consumer.exclusive, priority, prefetch, limit
     yield from ask(queue, "consume", consumer.channel_number, consumer.number, queue.number, tag, *options)
     return m.BasicConsumeOk(tag)
@@ -190,6 +205,7 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
     if got is None:
         queue.get_empty += 1
         return m.BasicGetEmpty()
+
     ready, delivery, redelivered, *fields = got
     entry = Delivery(Message(*fields), queue, number, delivery)
     entry.redelivered = redelivered
@@ -197,7 +213,8 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
         queue.got_no_ack += 1
     else:
         queue.got += 1
-        queue.redelivered += redelivered
+        if redelivered:
+            queue.redelivered += 1
     basic.send_got(channel, entry, asked.no_ack, ready)
     return None
 
@@ -225,13 +242,17 @@ def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
             while (room := queue.outbox.wait_for_room()) is not None:
                 with suppress(NodeDown):
                     yield room
-        answers.append(Answer())
-        node.send(channel, message, properties, queues, mandatory, answers[-1].finish)
+        answer = Answer()
+        answers.append(answer)
+        node.send(channel, message, properties, queues, mandatory, answer.finish)
+
     for entries, outcome in settlements:
         channel.settle_now(entries.values(), outcome)
-    if settlements:
+    if settlements:  # they get no answers, but that of an empty "close" says that all earlier commands are carried out
         answers += [outbox.ask("close", ()) for outbox in node.outboxes.values() if channel in outbox.channels]
-    if not (yield all_of(answers)):
+
+    has_succeeded = yield all_of(answers)
+    if not has_succeeded:
         raise PreconditionFailed("partial tx completion")
     return m.TxCommitOk()
 

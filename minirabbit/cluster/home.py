@@ -52,6 +52,7 @@ class Home(QueueServer):
         self._definitions = definitions
         self.origins = {node: Origin(deque()) for node in member.names}
         self.is_reconciled = False
+        # The commands of each node that have come too early, as the arguments of `receive`.
         self._early: dict[int, deque[tuple[int, bytes]]] = {node: deque() for node in member.names}
         self._undurable: deque[tuple[int, Origin, int, list[bool]]] = deque()  # batch, origin, ticket and answer
         # The durable queues of earlier runs, by their number in the cluster: key, number in the message log, messages.
@@ -64,11 +65,14 @@ class Home(QueueServer):
         stored: list[Any] = [(key, value) for kind, key, value in self._definitions.everything() if kind == "queue"]
         held = self._store.recover([value["number"] for _, value in stored])
         for key, value in stored:
-            if "target" in value:
-                self._member.transit.recover(value["target"], value["number"], held[value["number"]])
+            number_in_log = value["number"]
+            if "target" in value:  # these are dead letters in transit
+                self._member.transit.recover(value["target"], number_in_log, held[number_in_log])
             else:
-                self._unopened[value["queue"]] = key, value["number"], held[value["number"]]
-        self._deleted = {int(key[0]): True for kind, key, _ in self._definitions.everything() if kind == "deleted"}
+                self._unopened[value["queue"]] = key, number_in_log, held[number_in_log]
+
+        deleted = [key for kind, key, _ in self._definitions.everything() if kind == "deleted"]
+        self._deleted = {int(number): True for (number,) in deleted}
         return {value["cluster"] for _, value in stored}
 
     # -- which queues are here --------------------------------------------------------------------------------------
@@ -76,19 +80,25 @@ class Home(QueueServer):
     def reconcile(self, proxies: Iterable[QueueProxy]) -> None:
         """Make the queues here agree with the definitions, which are up to date now."""
         own = {proxy.number: proxy for proxy in proxies if proxy.home == self._member.id}
+
+        # A queue that was deleted here stays deleted.  If the log still has it, ask again.
         for number in sorted(self._deleted):
             if own.pop(number, None) is None:
                 self.forget_deleted(number)
             else:
                 self._member.forwarder.outboxes[LOG].tell("remove", number)
+
+        # Drop the queues that the log has deleted meanwhile.
         for number in [number for number in self.queues if number not in own]:
             self.drop(number)
         for number in [number for number in self._unopened if number not in own]:
             key, number_in_log, _ = self._unopened.pop(number)
             self._definitions.drop("queue", key)
             self._store.drop_queue(number_in_log)
+
         known = self.queues.keys() | self._unopened.keys()
-        if missing := [proxy.name for proxy in own.values() if proxy.durable and proxy.number not in known]:
+        missing = [proxy.name for proxy in own.values() if proxy.durable and proxy.number not in known]
+        if missing:
             text = "Durable classic queues that are not in this folder, and so begin empty: %d, such as %r"
             logger.warning(text, len(missing), missing[0])
         self.is_reconciled = True
@@ -110,8 +120,12 @@ class Home(QueueServer):
                     cluster = self._member.replica.cluster_id
                     self._definitions.put("queue", key, {"number": number, "queue": proxy.number, "cluster": cluster})
             declared: Any = {"durable": proxy.durable, "auto_delete": proxy.auto_delete, "arguments": proxy.arguments}
-            queue = self.queues[proxy.number] = Queue(host, proxy.name, number=number, **declared)
-        queue.host, proxy.local = host, queue  # a snapshot replaces the virtual hosts and the proxies
+            queue = Queue(host, proxy.name, number=number, **declared)
+            self.queues[proxy.number] = queue
+
+        # A queue that was open needs this too, because a snapshot replaces the virtual hosts and the proxies.
+        queue.host = host
+        proxy.local = queue
         queue.use_policy(host.policy_definition(proxy))
         if recovered is not None:
             queue.recover(recovered)
@@ -148,15 +162,20 @@ class Home(QueueServer):
     def catch_up(self) -> None:
         """Carry out the commands that need not wait any longer."""
         for node, early in self._early.items():
-            while early and (early[0][0] <= self._member.replica.last_queue or not self._member.has_joined):
-                self.run(self.origins[node], unpack(early.popleft()[1]))
+            while early:
+                last_queue, batch = early[0]
+                may_name_unknown_queue = last_queue > self._member.replica.last_queue
+                if may_name_unknown_queue and self._member.has_joined:  # a node that has not joined refuses at once
+                    break
+                early.popleft()
+                self.run(self.origins[node], unpack(batch))
 
     def run(self, origin: Origin, commands: Iterable[Command]) -> None:
         """Carry out commands, or refuse them if this node is not a part of the cluster."""
         if self._member.has_joined:
             super().run(origin, commands)
         else:
-            origin.events += [("answer", command[1], NodeDown()) for command in commands if command[1]]
+            origin.events += [("answer", ticket, NodeDown()) for _, ticket, *_ in commands if ticket]
 
     def forget(self, node: int) -> None:
         """End the consumers of a node whose link is lost, and requeue their deliveries."""
@@ -213,6 +232,7 @@ class Home(QueueServer):
         return not self._undurable
 
     def _answer_publish(self, origin: Origin, ticket: int, accepted: list[bool], is_logged: bool) -> None:
+        """Answer a publish now, or after the next fsync if the message log has one of its messages."""
         if is_logged:
             self._undurable.append((self._store.batch, origin, ticket, accepted))
             self._store.sync()
@@ -221,6 +241,11 @@ class Home(QueueServer):
 
     def answer_publishes(self, batch: float, is_durable: bool) -> None:
         """Answer the publishes that wait for the disk, up to this batch of the message log."""
-        while self._undurable and self._undurable[0][0] <= batch:
-            _, origin, ticket, accepted = self._undurable.popleft()
-            origin.events.append(("answer", ticket, accepted if is_durable else [False] * len(accepted)))
+        while self._undurable:
+            awaited_batch, origin, ticket, accepted = self._undurable[0]
+            if awaited_batch > batch:
+                break
+            self._undurable.popleft()
+            if not is_durable:
+                accepted = [False] * len(accepted)
+            origin.events.append(("answer", ticket, accepted))

@@ -44,7 +44,8 @@ class ClusterRouting(Routing["Queue"]):
         removed = super()._remove(bindings, exchange)
         for source in {binding.source for binding in removed.bindings}:
             if isinstance(self._matchers.get(source), HashMatcher):
-                self._matchers[source] = matcher = HashMatcher["Queue"](source)
+                matcher = HashMatcher["Queue"](source)
+                self._matchers[source] = matcher
                 for binding in self._from[source]:
                     matcher.add(binding)
         return removed
@@ -69,7 +70,8 @@ class ClusterHost(VirtualHost):
         proxy = QueueProxy(self, name, home, member.forwarder.outboxes[home], **declared)
         replica.proxies[proxy.number] = proxy
         if home == LOG:
-            proxy.local = replica.queues[proxy.number] = QuorumQueue(self._quorum_host, name, **declared)
+            proxy.local = QuorumQueue(self._quorum_host, name, **declared)
+            replica.queues[proxy.number] = proxy.local
             proxy.local.survives = False  # so it does not use the message log; the Raft log keeps its messages
         elif home == member.id and member.home.is_reconciled:
             member.home.open(proxy)
@@ -158,6 +160,7 @@ class QuorumHost(VirtualHost):
     def _on_letter_stored(self, key: tuple[int, int, int], answer: object) -> None:
         """Tell the log that a classic queue has a letter safely.  After a refusal, the next attempt offers it again."""
         if answer is True:
-            self._member.forwarder.outboxes[LOG].ask("forwarded", *key).then(lambda: self._under_way.discard(key))
+            applied = self._member.forwarder.outboxes[LOG].ask("forwarded", *key)
+            applied.then(lambda: self._under_way.discard(key))
         else:
             self._under_way.discard(key)

@@ -50,7 +50,8 @@ BACKOFF_S = 0.05, 0.5
 """The wait before dialling again: at first, and at most."""
 HANG_UPS_MAX = 20
 """The log hears of a member that hangs up this often in a row.  A relay in front of a starting member does it too."""
-REFUSALS_MAX, REFUSALS_S = 10, 60.0
+REFUSALS_MAX = 10
+REFUSALS_S = 60.0
 """In this time the log gets each refusal once, and no more than this many."""
 
 
@@ -89,26 +90,27 @@ class Links:
         self._listener = Listener(lambda: Link(self) if self._started else HangUp())
         self._dialling: list[asyncio.Task[None]] = []
         self._refusals: dict[str, float] = {}  # when each one was logged
-        self._started = self.closed = False
+        self._started = False
+        self.closed = False
         self.version = VERSION
 
     async def listen(self) -> None:
         """Open the port, unless it is open.  It hangs up on all callers until `start`.  Raises ListenError."""
         if not self._listener.addresses:
-            accepting, _ = cluster_tls(self.settings)
-            await self._listener.start(listening_on([self.settings.cluster[self.settings.node_name]], accepting))
+            accepting_tls, _ = cluster_tls(self.settings)
+            address = self.settings.cluster[self.settings.node_name]
+            await self._listener.start(listening_on([address], accepting_tls))
 
     async def start(self) -> None:
         """Accept links, and begin to dial the members with higher ids.  Raises ListenError."""
         settings = self.settings
         self._started = True
         await self.listen()
-        _, dialling = cluster_tls(settings)
+        _, dialling_tls = cluster_tls(settings)
         higher = [name for name in self.ids if name > settings.node_name]
-        self._dialling = [self._loop.create_task(self._keep_dialling(name, dialling)) for name in higher]
-        self._dialling += [
-            self._loop.create_task(self._check_name(name)) for name in self.ids if name < settings.node_name
-        ]
+        lower = [name for name in self.ids if name < settings.node_name]
+        self._dialling = [self._loop.create_task(self._keep_dialling(name, dialling_tls)) for name in higher]
+        self._dialling += [self._loop.create_task(self._check_name(name)) for name in lower]
 
     def close(self) -> None:
         """Write what is queued, and close all connections.  No events follow."""
@@ -134,7 +136,9 @@ class Links:
     def unsent_bytes(self, to: int) -> int:
         """Return how many bytes for a member wait in this process.  The owner must keep this number bounded."""
         link = self.linked.get(to)
-        return link.queued_bytes + link.transport.get_write_buffer_size() if link else 0
+        if link is None:
+            return 0
+        return link.queued_bytes + link.transport.get_write_buffer_size()
 
     def drop(self, to: int) -> None:
         """End the link to a member at once, if there is one.  The lower id will dial again."""
@@ -144,7 +148,9 @@ class Links:
 
     async def _keep_dialling(self, name: str, tls: ssl.SSLContext | None) -> None:
         """Dial a member whenever there is no connection to it."""
-        (wait_s, longest_s), hang_ups = BACKOFF_S, 0
+        shortest_s, longest_s = BACKOFF_S
+        wait_s = shortest_s
+        hang_ups = 0
         host, port = self.settings.cluster[name]
         no_link = f"No link with {name} at {shown((host, port))}"
         while True:
@@ -157,11 +163,12 @@ class Links:
                 pass
             else:
                 await link.lost
-                hang_ups = 0 if link.member or link.is_refused else hang_ups + 1
+                has_hung_up = not link.member and not link.is_refused  # during the handshake, and without a reason
+                hang_ups = hang_ups + 1 if has_hung_up else 0
                 if hang_ups >= HANG_UPS_MAX:
                     self.log_refusal(f"{no_link}: it keeps hanging up.  If it runs, compare the TLS settings of both")
                 if link.member:
-                    wait_s = BACKOFF_S[0]
+                    wait_s = shortest_s
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, longest_s)
 
@@ -170,13 +177,14 @@ class Links:
         while True:
             await asyncio.sleep(LOOK_UP_S)
             if self.ids[name] not in self.linked:
+                host, _ = self.settings.cluster[name]
                 with suppress(OSError):  # the resolver logs it
-                    await resolve(self.settings.cluster[name][0])
+                    await resolve(host)
 
     def log_refusal(self, text: str) -> None:
         """Log why a connection did not become a link, unless the log has heard enough of that lately."""
         now = self._loop.time()
-        self._refusals = {said: at for said, at in self._refusals.items() if now - at < REFUSALS_S}
+        self._refusals = {logged: at for logged, at in self._refusals.items() if now - at < REFUSALS_S}
         if text not in self._refusals and len(self._refusals) < REFUSALS_MAX:
             self._refusals[text] = now
             logger.warning("%s", text)
@@ -229,6 +237,7 @@ class Link(Frames):
         super().data_received(data)
 
     def payload(self, payload: bytes) -> None:
+        """Handle one frame: the other end's hello, then its proof, and after those its payloads."""
         if self.member:
             if self.links.linked.get(self.member) is self:
                 self.links.events.received(self.member, payload)
@@ -274,11 +283,17 @@ class Link(Frames):
             case [protocol, int(version), list(names), str(name), str(cluster_id), bytes()] if protocol == PROTOCOL:
                 if names != list(links.ids) or name not in names:
                     return f"its members are {names!r:.200}, and ours are {list(links.ids)}"
-                if name != self.dialled if self.dialled else name >= links.settings.node_name:
+                if self.dialled:
+                    is_expected = name == self.dialled
+                else:
+                    is_expected = name < links.settings.node_name  # only a member with a lower id dials us
+                if not is_expected:
                     return f"it is the member {name}.  Compare the addresses in the setting cluster"
                 if cluster_id and links.cluster_id() not in ("", cluster_id):
                     return f"its folder belongs to the cluster {cluster_id!r:.100}, and ours to {links.cluster_id()!r}"
-                self._their_hello, self._their_name, self.version = hello, name, max(self.version, version)
+                self._their_hello = hello
+                self._their_name = name
+                self.version = max(self.version, version)
                 return ""
         return "it does not speak the protocol of our links"
 
@@ -310,7 +325,9 @@ class Link(Frames):
             if self.dialled:
                 other = f"{self.dialled} at {shown(self.links.settings.cluster[self.dialled])}"
             else:
-                other = f"a caller from {(self.transport.get_extra_info('peername') or '?')[0]}"
+                peer_address = self.transport.get_extra_info("peername")
+                host = peer_address[0] if peer_address else "?"
+                other = f"a caller from {host}"
             self.links.log_refusal(f"No link with {other}: {reason}")
         self.flush()
         self.transport.close()

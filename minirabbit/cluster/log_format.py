@@ -48,15 +48,16 @@ def may_batch(catalog: Catalog, items: Sequence[Item], older: Sequence[str]) -> 
         return False
     if not older:
         return True
+
     changing = [(old, new) for old, new in policies if old != new]
     for host in catalog.virtual_hosts.values():
         of_host = [(old, new) for old, new in changing if new.vhost == host.name]
         for queue in host.queues.values():
-            names = [
-                new.name
-                for old, new in of_host
-                if any(each.applies_to_queue(queue.name, queue.kind) for each in (old, new) if each)
-            ]
+            names = []
+            for old, new in of_host:
+                applied_before = old is not None and old.applies_to_queue(queue.name, queue.kind)
+                if applied_before or new.applies_to_queue(queue.name, queue.kind):
+                    names.append(new.name)
             if len(names) > 1:
                 raise BadDefinitions(
                     f"the policies '{names[0]}' and '{names[1]}' both concern queue '{queue.name}', and "
@@ -77,4 +78,5 @@ def _policies(catalog: Catalog, items: Sequence[Item]) -> Iterator[tuple[Policy 
 
 
 def _with_replaced(policies: Policies, new: Policy) -> tuple[Policy | None, Policy]:
-    return next((old for old in policies.of(new.vhost) if old.name == new.name), None), new
+    replaced = next((old for old in policies.of(new.vhost) if old.name == new.name), None)
+    return replaced, new

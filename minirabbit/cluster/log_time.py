@@ -29,7 +29,7 @@ class LogTime:
     def __init__(self, clock: Callable[[], int], replica: Replica) -> None:
         self._clock = clock
         self._replica = replica
-        self._at_least_ms = -clock()
+        self._at_least_ms = -clock()  # the log's time is at least 0
         self._at_join_ms: int | None = None  # the difference when this node last joined
         self._proposed_at_ms = 0
         self._saved_index = 0  # of the last entry in this node's folder that records a difference
@@ -45,7 +45,8 @@ class LogTime:
     @property
     def ahead_ms(self) -> int:
         """How far the log's time is ahead of this node's clock.  It is negative if the log is behind."""
-        return max(self._at_least_ms, self.recorded_ms if self._at_join_ms is None else self._at_join_ms)
+        assumed_ms = self.recorded_ms if self._at_join_ms is None else self._at_join_ms
+        return max(self._at_least_ms, assumed_ms)
 
     def now_ms(self) -> int:
         """Return the time for a new entry."""
@@ -68,5 +69,7 @@ class LogTime:
         """Give up a difference that the time of this node's join shows to be too large."""
         log_ms = self._replica.services.now_ms
         self._at_join_ms = self.ahead_ms
-        if self._at_join_ms > log_ms - self._proposed_at_ms:
-            self._at_join_ms = self._at_least_ms = log_ms - self._clock()
+        at_most_ms = log_ms - self._proposed_at_ms
+        if self._at_join_ms > at_most_ms:
+            self._at_least_ms = log_ms - self._clock()
+            self._at_join_ms = self._at_least_ms

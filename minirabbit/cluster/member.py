@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from minirabbit.cluster.answers import Answer
 from minirabbit.cluster.changes import first_changes
@@ -47,7 +47,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minirabbit")
 
-STATUS, COMMANDS, EVENTS = b"s", b"c", b"e"
+STATUS = b"s"
+COMMANDS = b"c"
+EVENTS = b"e"
 """The first byte of a payload on a link says what it is.  consensus.py has two more kinds."""
 UNLINKED_MS = 1000
 """A member whose link to the leader stays closed for this long is down.  Most likely its process has ended."""
@@ -98,6 +100,15 @@ class Peer:
     may_vote: bool = True
 
 
+class _SpreadingChange(NamedTuple):
+    """A change of definitions that this node has applied.  Its client's answer waits until the others have it too."""
+
+    log_index: int
+    applied_ms: int
+    answer: Answer
+    value: Any
+
+
 class Member:
     """This node as a part of the cluster.
 
@@ -124,23 +135,31 @@ class Member:
         self._running = RunningTime(lambda: self.now_ms, OWN_PAUSE_MS)
         self.peers = {node: Peer(self.running_ms) for node in self.names if node != self.id}
         self.leader: int | None = None
-        self.has_joined = self.serving = self.is_stopping = False
+        self.has_joined = False
+        self.serving = False
+        self.is_stopping = False
         self.refusal = ""
         self.replayed = inf
         self.on_question: Callable[[bytes], bytes] = bytes
         self.next_tick = Answer()
         self.document: Any = None  # the definitions that the first join loads
+
         self.forwarder = Forwarder(self)
         self.replica = Replica(self)
-        self.home, self.transit = Home(self, definitions), Transit(self, definitions)
+        self.home = Home(self, definitions)
+        self.transit = Transit(self, definitions)
         self.log_time = LogTime(broker.clock.now_ms, self.replica)
-        broker.cluster, broker.forwarder = self, self.forwarder
+        broker.cluster = self
+        broker.forwarder = self.forwarder
+
         self._proposals = Proposals(self.id, 0, lambda entry: None)
         self._waiting_join = b""  # the changes of a join that is not proposed yet
         self._log_events: deque[Event] = deque()
-        self._lease_ends_ms = self._leads_since_ms = 0
-        self._last_change = self._last_change_ms = 0  # the replica's last change, and when this node saw it
-        self._spreading: deque[tuple[int, int, Answer, Any]] = deque()  # a change, its time, its answer and value
+        self._lease_ends_ms = 0
+        self._leads_since_ms = 0  # when the present leader became known
+        self._last_change = 0  # the index of the replica's last change
+        self._last_change_ms = 0  # when this node saw it
+        self._spreading: deque[_SpreadingChange] = deque()
 
     @property
     def now_ms(self) -> int:
@@ -169,7 +188,8 @@ class Member:
 
         A join with `load_definitions` first waits for a read, because only the log says what the other members can apply.
         """
-        self._proposals = Proposals(self.id, self.broker.random.getrandbits(63) + 1, self.log.propose)
+        incarnation = self.broker.random.getrandbits(63) + 1  # 0 stands for none
+        self._proposals = Proposals(self.id, incarnation, self.log.propose)
         changes = first_changes(self.broker, self.document, self._kind_of_join())
         if self.document is None:
             self._propose_join(changes)
@@ -207,12 +227,16 @@ class Member:
 
     def events_for(self, node: int, incarnation: int) -> deque[Event]:
         """Return where the replica puts the events of an incarnation.  Those of any other than ours are dropped."""
-        return self._log_events if (node, incarnation) == (self.id, self._proposals.incarnation) else deque(maxlen=0)
+        if (node, incarnation) == (self.id, self._proposals.incarnation):
+            return self._log_events
+        return deque(maxlen=0)
 
     def on_joined(self, node: int, incarnation: int, warnings: Iterable[str], refusal: str = "") -> None:
         """Take note of a join that the replica has applied.  `warnings` and `refusal` are about its definitions."""
         if (node, incarnation) == (self.id, self._proposals.incarnation):
-            self.has_joined, self.document, self.replayed = True, None, self.replica.applied - 1
+            self.has_joined = True
+            self.document = None
+            self.replayed = self.replica.applied - 1
             self.log_time.on_joined()
             if refusal:
                 self.refusal = refusal
@@ -241,13 +265,16 @@ class Member:
             self.pause("the leader has declared it down")
 
     def _renew_lease(self) -> None:
+        """Begin a Raft read.  If it succeeds, the lease counts from now, and not from the moment of the success."""
         ends_ms = self.now_ms + round(self.settings.cluster_pause_after * (1 - LEASE_DRIFT))
 
         def renew() -> None:
+            """Extend the lease, and begin to serve if only the lease was missing."""
             self._lease_ends_ms = max(self._lease_ends_ms, ends_ms)
             if self._waiting_join and not self.is_stopping:
                 self._propose_waiting_join()
-            if self.has_joined and not self.serving and not self.is_stopping and self.now_ms < self._lease_ends_ms:
+            waits_to_serve = self.has_joined and not self.serving and not self.is_stopping
+            if waits_to_serve and self.now_ms < self._lease_ends_ms:
                 self.serving = True
                 logger.info("%s has joined the cluster, and serves clients", self.name, extra={"event": "joined"})
                 if self.broker.version.name != self.settings.rabbitmq_version:
@@ -276,12 +303,14 @@ class Member:
         had_joined = self.has_joined
         self.has_joined = False
         self.serving = False
+
         for session in list(self.broker.sessions):
             session.close(error.code, error.text)
         self._log_events.clear()
         self.forwarder.outboxes[LOG].close(error)
         while self._spreading:
-            self._spreading.popleft()[2].finish(error)
+            self._spreading.popleft().answer.finish(error)
+
         if had_joined:
             # This node closes the links itself, so the others get the whole of UNLINKED_MS to come back.
             for peer in self.peers.values():
@@ -327,10 +356,13 @@ class Member:
             self._renew_lease()
 
     def _warn_of_skew(self) -> None:
+        """Warn if the clock of this new leader differs from that of the one before."""
         behind_ms = self.log_time.ahead_ms - self.log_time.recorded_ms
         if abs(behind_ms) >= DIFFERENCE_MIN_MS:
             text = "The clock of %s is %d s %s that of the leader before.  Quorum queues keep their own time"
-            logger.warning(text, self.name, round(abs(behind_ms) / 1000), "behind" if behind_ms > 0 else "ahead of")
+            seconds = round(abs(behind_ms) / 1000)
+            direction = "behind" if behind_ms > 0 else "ahead of"
+            logger.warning(text, self.name, seconds, direction)
 
     def record_clock(self) -> None:
         """On the leader, say in the log how far its time is ahead of this node's wall clock, if that has changed."""
@@ -340,7 +372,9 @@ class Member:
 
     def on_linked(self, node: int) -> None:
         """Take note of a new link."""
-        self.peers[node].is_linked, self.peers[node].heard_ms = True, self.running_ms
+        peer = self.peers[node]
+        peer.is_linked = True
+        peer.heard_ms = self.running_ms
         self._open_outboxes()
         self.send_status()
         if node == self.leader:
@@ -364,6 +398,7 @@ class Member:
         self.home.forget(node)
 
     def _open_outboxes(self) -> None:
+        """Allow commands to the log, and to each member that is online and can be reached."""
         if self.has_joined:
             linked = {node for node in self.online if node == self.id or self.peers[node].is_linked}
             for node in (LOG, *linked):
@@ -377,7 +412,8 @@ class Member:
         if kind == STATUS:
             peer.term, peer.applied, peer.alarms, peer.may_vote = unpack(payload[1:])
         elif kind == COMMANDS:
-            self.home.receive(node, int.from_bytes(payload[1:9]), payload[9:])
+            last_queue = int.from_bytes(payload[1:9])  # the highest queue number that the sender knows
+            self.home.receive(node, last_queue, payload[9:])
         elif kind == EVENTS:
             self.forwarder.outboxes[node].receive(unpack(payload[1:]))
 
@@ -400,21 +436,27 @@ class Member:
         self.transit.retry()
         self.replica.backlog.measure(self.settings.cluster_backlog_limit)
         self.send_status()
+
         for node, peer in self.peers.items():
             if self.leader == self.id and node in self.online:
                 self._declare_down_if_lost(node, peer, now_ms)
             if peer.is_linked and now_ms - peer.heard_ms > self.settings.cluster_pause_after:
                 self.network.drop(node)
+
         this_tick = self.next_tick
         self.next_tick = Answer()
         this_tick.finish()
 
     def _declare_down_if_lost(self, node: int, peer: Peer, now_ms: int) -> None:
+        """On the leader, propose that a member is down if its lease has run out, or if its link stays closed."""
         incarnation = self.replica.incarnations[node]
         # An earlier leader may have renewed its lease, so its silence counts from this leader's election at most.
-        lease_ms = max(peer.heard_ms, self._leads_since_ms) + incarnation.settings.cluster_pause_after - now_ms
-        if lease_ms <= 0 or (not peer.is_linked and now_ms - peer.heard_ms > UNLINKED_MS):
-            self.log.propose(SENDER.pack(LEADER, 0, 0) + pack([(node, incarnation.id, max(lease_ms, 0))]))
+        silent_since_ms = max(peer.heard_ms, self._leads_since_ms)
+        lease_left_ms = silent_since_ms + incarnation.settings.cluster_pause_after - now_ms
+        stays_unlinked = not peer.is_linked and now_ms - peer.heard_ms > UNLINKED_MS
+        if lease_left_ms <= 0 or stays_unlinked:
+            down = (node, incarnation.id, max(lease_left_ms, 0))
+            self.log.propose(SENDER.pack(LEADER, 0, 0) + pack([down]))
 
     def let_time_pass(self) -> None:
         """On the leader, propose an empty entry, because a timer of a quorum queue is due.
@@ -430,8 +472,10 @@ class Member:
         backlog = self.replica.backlog
         limit = self.settings.cluster_backlog_limit
         alarms = self.broker.alarms
-        if backlog.size_bytes < limit <= backlog.size_bytes + backlog.added_bytes:
+        may_have_reached_limit = backlog.size_bytes < limit <= backlog.size_bytes + backlog.added_bytes
+        if may_have_reached_limit:
             backlog.measure(limit)
+
         low = {alarm for peer in self.peers.values() for alarm in peer.alarms}
         if backlog.size_bytes >= limit:
             low.add(BACKLOG)
@@ -461,26 +505,30 @@ class Member:
                 answer.finish(applied.value)
             else:
                 self._note_changes()
-                self._spreading.append((self._last_change, self._last_change_ms, answer, applied.value))
+                self._spreading.append(_SpreadingChange(self._last_change, self._last_change_ms, answer, applied.value))
 
         applied.then(spread)
         return answer
 
     def _note_changes(self) -> None:
+        """If the replica has applied another change of definitions, tell the other members at once."""
         if self._last_change != self.replica.last_change:
-            self._last_change, self._last_change_ms = self.replica.last_change, self.now_ms
+            self._last_change = self.replica.last_change
+            self._last_change_ms = self.now_ms
             self.send_status()
 
     def _is_applied_everywhere(self, index: int, applied_ms: int) -> bool:
         """Return whether no node serves clients without the entry `index`, which this node applied at `applied_ms`."""
         now_ms = self.now_ms
-        return all(
-            self.peers[node].applied >= index
-            or now_ms >= applied_ms + incarnation.settings.cluster_pause_after
-            or (not incarnation.is_up and now_ms >= self.peers[node].serves_until_ms)
-            for node, incarnation in self.replica.incarnations.items()
-            if node != self.id
-        )
+        for node, incarnation in self.replica.incarnations.items():
+            if node == self.id or self.peers[node].applied >= index:
+                continue
+            # A node renews its lease only with all committed entries.  So by then it has this one, or has paused.
+            has_old_lease_ended = now_ms >= applied_ms + incarnation.settings.cluster_pause_after
+            is_gone = not incarnation.is_up and now_ms >= self.peers[node].serves_until_ms
+            if not has_old_lease_ended and not is_gone:
+                return False
+        return True
 
     # -- the end of a turn ------------------------------------------------------------------------------------------
 
@@ -501,9 +549,12 @@ class Member:
         if own_events:
             outboxes[self.id].receive(_drain(own_events))
         self._note_changes()
-        while self._spreading and self._is_applied_everywhere(*self._spreading[0][:2]):
-            _, _, answer, value = self._spreading.popleft()
-            answer.finish(value)
+        while self._spreading:
+            change = self._spreading[0]
+            if not self._is_applied_everywhere(change.log_index, change.applied_ms):
+                break
+            self._spreading.popleft()
+            change.answer.finish(change.value)
         self.forwarder.send_confirms()
         has_dead_letters = self.transit.forward()
 
@@ -527,6 +578,7 @@ class Member:
             if events:
                 for batch in batches(_drain(events)):
                     self.network.send(node, EVENTS + batch)
+
         return (
             has_dead_letters
             or any(outboxes[node].commands for node in self.names)

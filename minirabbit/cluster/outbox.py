@@ -65,7 +65,10 @@ class Outbox:
         self._tickets: dict[int, OnAnswer] = {}
         self._publishers: list[OnAnswer] = []  # who waits for each message of the last publish
         self._marks: deque[tuple[int, Answer]] = deque()  # the bytes before each mark, and its answer
-        self._unmarked_bytes = self._unanswered_bytes = self._returns = self._publishes = 0
+        self._unmarked_bytes = 0  # published since the last mark
+        self._unanswered_bytes = 0  # of all `_marks`
+        self._returns = 0  # counts towards RETURNS_MAX
+        self._publishes = 0  # counts towards PUBLISHES_MAX
 
     # -- commands ---------------------------------------------------------------------------------------------------
 
@@ -78,7 +81,8 @@ class Outbox:
         """Send a command, and return its answer.  That is NodeDown if the other side is away."""
         answer = Answer()
         if self.is_open:
-            self._tickets[ticket := next(self.numbers)] = answer.finish
+            ticket = next(self.numbers)
+            self._tickets[ticket] = answer.finish
             self.commands.append((name, ticket, *arguments))
         else:
             answer.finish(NodeDown())
@@ -110,6 +114,7 @@ class Outbox:
                 ticket = next(self.numbers)
                 self._tickets[ticket] = partial(_answer_each, self._publishers)
             self.commands.append(("publish", ticket, queues, messages))
+
         header = message.header
         body = message.body
         messages.append((message.address, header, body, message.persistent))
@@ -122,6 +127,7 @@ class Outbox:
             self._marks.append((self._unmarked_bytes, self.ask("close", ())))
             self._unanswered_bytes += self._unmarked_bytes
             self._unmarked_bytes = 0
+
         self._publishes += 1
         if self._publishes % PUBLISHES_MAX == 0 and not self.name:  # only the outbox of the log has no name
             self.commands.append(END_OF_BATCH)
@@ -133,17 +139,25 @@ class Outbox:
 
     def wait_for_room(self) -> Answer | None:
         """Return the answer that a publisher must wait for, or None if it may go on."""
-        while self._marks and self._marks[0][1].done:
-            self._unanswered_bytes -= self._marks.popleft()[0]
-        return self._marks[0][1] if self._unanswered_bytes >= FULL_BYTES else None
+        while self._marks:
+            size_bytes, answer = self._marks[0]
+            if not answer.done:
+                return answer if self._unanswered_bytes >= FULL_BYTES else None
+            self._marks.popleft()
+            self._unanswered_bytes -= size_bytes
+        return None
 
     def settle(self, channel: int, outcome: str, delivery: int) -> None:
         """Acknowledge, reject or requeue a delivery.  Deliveries that follow one another share a command."""
-        last: Command = self.commands[-1] if self.commands else ("",)
-        if last[0] == "settle" and last[2] == channel and last[3] == outcome:
-            last[4].append(delivery)
+        continues_last = False
+        if self.commands and self.commands[-1][0] == "settle":
+            _, _, last_channel, last_outcome, deliveries = self.commands[-1]
+            continues_last = last_channel == channel and last_outcome == outcome
+        if continues_last:
+            deliveries.append(delivery)
         else:
             self.tell("settle", channel, outcome, [delivery])
+
         if outcome != "ack" and self.is_open:
             self._returns += 1
             if self._returns % RETURNS_MAX == 0:
@@ -170,7 +184,7 @@ class Outbox:
         """Hand events to those who wait for them.  A delivery for a channel that has ended is dropped."""
         for event in events:
             name = event[0]
-            number = event[1]
+            number = event[1]  # of a consumer, or the ticket of an answer
             if name == "deliver":
                 consumer = self.consumers.get(number)
                 if consumer is not None:
@@ -178,8 +192,9 @@ class Outbox:
             elif name == "answer":
                 on_answer = self._tickets.pop(number, None)
                 if on_answer is not None:
-                    on_answer(event[2])
-            else:
+                    _, _, value = event
+                    on_answer(value)
+            else:  # "cancelled"
                 consumer = self.consumers.pop(number, None)
                 if consumer is not None:
                     consumer.cancelled()

@@ -38,29 +38,29 @@ class Port:
         self.release()
         self.reserved_addresses = []
         loop = asyncio.get_running_loop()
-        chosen = 0
+        chosen = 0  # the port that the kernel has chosen; all endpoints without a port share it
         for position, endpoint in enumerate(self._endpoints):
             if not isinstance(endpoint, Tcp):
                 continue
             host = endpoint.host.removeprefix("-")
+            bind_host = EVERYWHERE.get(host, host)
             port = endpoint.port or chosen
             try:
-                check_port(EVERYWHERE.get(host, host), port)
-                server = await loop.create_server(
-                    asyncio.Protocol, EVERYWHERE.get(host, host), port, start_serving=False
-                )
+                check_port(bind_host, port)
+                server = await loop.create_server(asyncio.Protocol, bind_host, port, start_serving=False)
             except OSError as error:
                 if host != endpoint.host:  # the address is optional, and `open` decides about it
                     continue
                 self.release()
                 raise listen_error(error, f"{host}:{port}") from None
+
             self._reserved.append(server)
             for each in server.sockets:  # with this option, Linux would let another server have the port
                 each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
             if not endpoint.port:
-                chosen = server.sockets[0].getsockname()[1]
+                _, chosen, *_ = server.sockets[0].getsockname()
                 self._endpoints[position] = replace(endpoint, port=chosen)
-            self.reserved_addresses.append((EVERYWHERE.get(host, host), endpoint.port or chosen))
+            self.reserved_addresses.append((bind_host, endpoint.port or chosen))
         if not CAN_RESERVE_PORTS:
             self.release()
 

@@ -14,7 +14,8 @@ SENDER = struct.Struct(">BQQ")
 """The beginning of an entry that a node proposes: the node, its incarnation, and the number of the entry."""
 IN_FLIGHT_MAX = 2
 """While this many entries are not applied, further commands wait, and then share one entry."""
-RESEND_MS, RESEND_BYTES_PER_MS = 1000, 4000
+RESEND_MS = 1000
+RESEND_BYTES_PER_MS = 4000
 """After this long without progress, all entries are sent again.  Large ones get more time: a copy would only add load."""
 
 
@@ -49,7 +50,10 @@ class Proposals:
 
     def on_applied(self, number: int, now_ms: int) -> None:
         """Forget the entries up to this number.  They are applied, so they need not be sent again."""
-        while self._entries and self._entries[0][0] <= number:
+        while self._entries:
+            oldest_number, _ = self._entries[0]
+            if oldest_number > number:
+                break
             self._entries.popleft()
             self._progress_ms = now_ms
 

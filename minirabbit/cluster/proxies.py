@@ -122,7 +122,8 @@ class RemoteSubscription(Subscription):
         if delivery:
             entry = Delivery(message, queue, self.channel_number, delivery)
             queue.delivered += 1
-            queue.redelivered += redelivered
+            if redelivered:
+                queue.redelivered += 1
         else:
             queue.delivered_no_ack += 1
         self.deliver(message, redelivered, entry)

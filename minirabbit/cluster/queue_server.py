@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minirabbit")
 
+ANSWER_VALUE = 2
+"""The index of the value in the event ["answer", ticket, value]."""
+
 
 class Origin:
     """A node that sends commands: the channels of its clients, and the events that go back to it."""
@@ -87,12 +90,14 @@ class ConsumerStandIn(Consumer):
         self.credit = CREDIT_BYTES
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
+        """Send the delivery as an event to the client's node, and pause if that uses up the credit."""
         channel = self._channel
         header = message.header
         body = message.body
         delivery = 0
         if entry is not None:  # this is `hold`, inlined because it runs on every node for every delivery
-            channel.last_delivery = delivery = channel.last_delivery + 1
+            delivery = channel.last_delivery + 1
+            channel.last_delivery = delivery
             channel.unacked[delivery] = entry
         channel.events.append(("deliver", self.number, delivery, redelivered, message.address, header, body))
         self.credit -= len(header) + len(body) + DELIVERY_BYTES
@@ -122,19 +127,19 @@ class QueueServer:
         for name, ticket, *arguments in commands:
             answer = ["answer", ticket, None]  # its value is filled in below
             try:
-                if name == "publish":
+                if name == "publish":  # it sends its own answer, perhaps only after an fsync
                     self.publish(origin, ticket, *arguments)
                     continue
                 if ticket:  # the answer comes before the deliveries that the command causes
                     origin.events.append(answer)
-                answer[2] = self._methods[name](origin, *arguments)
+                answer[ANSWER_VALUE] = self._methods[name](origin, *arguments)
             except AmqpError as error:
-                answer[2] = error.with_traceback(None)
+                answer[ANSWER_VALUE] = error.with_traceback(None)
             except FATAL:
                 raise
             except Exception:  # a bug must not stop the node, because the same command would stop all of them
                 logger.exception("The command %s failed", name)
-                answer[2] = InternalError()
+                answer[ANSWER_VALUE] = InternalError()
             if name == "publish":  # it has failed, so it gets a nack
                 origin.events.append(answer)
 
@@ -245,7 +250,8 @@ class QueueServer:
         """
         ended = [origin.channels.pop(number) for number in list(channels) if number in origin.channels]
         consumers = [consumer for channel in ended for consumer in channel.consumers.values()]
-        end_subscriptions(consumers, [entry for channel in ended for entry in channel.unacked.values()])
+        unacked = [entry for channel in ended for entry in channel.unacked.values()]
+        end_subscriptions(consumers, unacked)
         return True
 
     # -- the whole queue --------------------------------------------------------------------------------------------

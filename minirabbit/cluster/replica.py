@@ -60,6 +60,7 @@ logger = logging.getLogger("minirabbit")
 
 TIME = struct.Struct(">Q")
 LEADER = 0
+"""The node of an entry that the leader makes itself.  The number of such an entry says its kind: 0, or one of these."""
 CLOCK = 1
 ROTATE = 2
 JOIN_SETTINGS = ("vhost_max", "cluster_queue_limit", "default_queue_type", "cluster_pause_after")
@@ -100,7 +101,8 @@ class Replica(QueueServer):
     cluster_id    the first incarnation that ever joined; 0 before that
     ahead_ms      how far the log's time is ahead of the leader's wall clock (log_time.py)
     incarnations  the latest one of each member
-    proxies       all queues by their numbers;  `queues` has the real quorum queues;  `last_queue` is the highest number
+    proxies       all queues by their numbers; `queues` has the real quorum queues
+    last_queue    the highest number that a queue has got
     proposer      the node whose entry is being applied
     work          the cost of applying all entries since the last snapshot, in bytes
     """
@@ -113,11 +115,17 @@ class Replica(QueueServer):
         super().__init__(Services(no_settings, clock=broker.clock, random=broker.random, store=NoLog()))
         self.member = member
         self.broker = broker
-        self.services.now_ms = self.applied = self.last_change = self.cluster_id = self.last_queue = self.ahead_ms = 0
+        self.services.now_ms = 0
+        self.applied = 0
+        self.last_change = 0
+        self.cluster_id = 0
+        self.last_queue = 0
+        self.ahead_ms = 0
         self.incarnations: dict[int, Incarnation] = {}
         self.owners: dict[tuple[int, int], Owner] = {}
         self.proxies: dict[int, QueueProxy] = {}
-        self.proposer = self.work = 0
+        self.proposer = 0
+        self.work = 0
         self.backlog = Backlog(self)
 
     # -- entries ----------------------------------------------------------------------------------------------------
@@ -131,11 +139,13 @@ class Replica(QueueServer):
         self.applied = index
         self.work += len(data) + ENTRY_OCTETS
         try:
+            # Time passes only here, so the timers of quorum queues run before the same entry on every node.
             (entry_ms,) = TIME.unpack_from(data)
             services.now_ms = max(services.now_ms, entry_ms)
             self.member.log_time.on_applied()
             services.timers.work_left = TURN_WORK
             services.timers.run_due(services.now_ms)
+
             self.proposer, incarnation, number = SENDER.unpack_from(data, TIME.size)
             batch = unpack(memoryview(data)[TIME.size + SENDER.size :])
             self._apply_batch(incarnation, number, batch)
@@ -175,19 +185,11 @@ class Replica(QueueServer):
     def _apply_batch(self, incarnation: int, number: int, batch: Any) -> None:
         """Run an entry's commands if it is the next one of its proposer, so that a repeated entry has no effect.
 
-        The other kinds of entry correct the log's clock, rotate held letters, declare nodes down, or let a node join.
+        An entry may also be the leader's own, or the join of a new incarnation.
         """
         known = self.incarnations.get(self.proposer)
-        if self.proposer == LEADER and number == CLOCK:
-            self.ahead_ms = batch
-        elif self.proposer == LEADER and number == ROTATE:
-            self._rotate_held_letters()
-        elif self.proposer == LEADER:
-            if number:
-                raise UnknownEntry(f"the leader's kind {number}")
-            for node, lost, lease_ms in batch:
-                if self.incarnations[node].id == lost and self._take_down(node):
-                    self.member.on_down(node, lost, lease_ms)
+        if self.proposer == LEADER:
+            self._apply_leaders_entry(number, batch)
         elif known is None or known.id != incarnation:
             if number == 0:
                 self._join(incarnation, *batch)
@@ -196,9 +198,24 @@ class Replica(QueueServer):
             known.last_number = number
             self.run(known, batch)
 
+    def _apply_leaders_entry(self, kind: int, content: Any) -> None:
+        """Correct the log's clock, rotate held letters, or declare nodes down.  Raises UnknownEntry."""
+        if kind == CLOCK:
+            self.ahead_ms = content
+        elif kind == ROTATE:
+            self._rotate_held_letters()
+        elif kind == 0:
+            for node, incarnation, lease_ms in content:
+                if self.incarnations[node].id == incarnation and self._take_down(node):
+                    self.member.on_down(node, incarnation, lease_ms)
+        else:
+            raise UnknownEntry(f"the leader's kind {kind}")
+
     def _stop_if_unknown(self, batch: Iterable[Command]) -> None:
         """Raise UnknownEntry if this version lacks one of the commands."""
-        if unknown := {command[0] for command in batch}.difference(self._methods, ["publish"]):
+        names = {command[0] for command in batch}
+        unknown = names.difference(self._methods, ["publish"])
+        if unknown:
             raise UnknownEntry(f"the command '{min(unknown)}'")
 
     def publish(self, origin: Origin, ticket: int, numbers: Sequence[int], messages: Sequence[Any]) -> None:
@@ -224,9 +241,9 @@ class Replica(QueueServer):
 
         # The version changes when every member has joined with it.  At the bootstrap it counts for the definitions too.
         before = self.services.version
-        wanted = {each.settings.rabbitmq_version for each in self.incarnations.values()}
-        if len(wanted) == 1:
-            self.use_version(*wanted)
+        versions = {each.settings.rabbitmq_version for each in self.incarnations.values()}
+        if len(versions) == 1:
+            self.use_version(*versions)
         with self._with_proposer_settings():
             try:
                 warnings = apply_change(self.broker, first_changes, is_new=is_new)
@@ -234,7 +251,8 @@ class Replica(QueueServer):
             except FATAL:
                 raise
             except Exception as error:
-                warnings, refusal = [], str(error)
+                warnings = []
+                refusal = str(error)
         if len(self.incarnations) < len(self.member.names):
             self.use_version(before.name)
         self.member.on_joined(node, incarnation, warnings or (), refusal)
@@ -269,7 +287,7 @@ class Replica(QueueServer):
         for proxy in transient:
             if proxy.owner is not None or not has_only_paused:
                 self.drop_queue(proxy.number)
-        self.owners = {key: owner for key, owner in self.owners.items() if key[0] != node}
+        self.owners = {(home, connection): owner for (home, connection), owner in self.owners.items() if home != node}
         return True
 
     # -- definitions ------------------------------------------------------------------------------------------------
@@ -295,9 +313,12 @@ class Replica(QueueServer):
             raise UnknownEntry(f"the AMQP method {payload[:4].hex()}")
         if host is None:
             raise NotFound(f"vhost '{vhost}' is deleted")
+
+        # The handler needs only two things of a channel: its virtual host, and a session that can own exclusive queues.
         key = (self.proposer, connection)
+        owner = self.owners.setdefault(key, Owner(key)) if connection else None
+        channel = SimpleNamespace(vhost=host, session=owner)
         version = host.routing.version
-        channel = SimpleNamespace(vhost=host, session=self.owners.setdefault(key, Owner(key)) if connection else None)
         with self._with_proposer_settings(new_name):
             reply = handler.run(cast(Any, channel), handler.method.decode(payload))
         if host.routing.version != version:
@@ -322,7 +343,9 @@ class Replica(QueueServer):
     def disconnect(self, origin: Origin, connection: int) -> None:
         """Delete the exclusive queues of a connection that has ended."""
         owner = self.owners.pop((self.proposer, connection), None)
-        for queue in [] if owner is None else list(owner.exclusive_queues.values()):
+        if owner is None:
+            return
+        for queue in list(owner.exclusive_queues.values()):
             self.drop_queue(queue.number)
 
     def drop_queue(self, number: int) -> None:

@@ -17,6 +17,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing
 from itertools import chain
+from math import inf
 from random import Random
 from typing import Any, NamedTuple
 
@@ -87,23 +88,27 @@ async def rescue(
 
     try:
         with ExitStack() as stack:
-            survivor = _Survivor(
-                disk, _settings_of(disk, copy), opened(f"{copy}/classic", accept_data_loss), clock, random
-            )
+            # Read the member's folder.
+            settings = _settings_of(disk, copy)
+            classic = opened(f"{copy}/classic", accept_data_loss)
+            survivor = _Survivor(disk, settings, classic, clock, random)
             stack.callback(survivor.classic.close)
             survivor.replay()
+
+            # Write the new one.
             new = opened(target)
             make_private(disk, target)  # it gets the hashes of passwords
             new.log.recover([])
             stack.callback(lambda: failures.append(new.close()))
             new.pair(random)
             queues = [each for each in survivor.member.replica.proxies.values() if each.durable]
-            messages = {
-                (each.host.name, each.name): await _write_queue(each, survivor.rows(each), new) for each in queues
-            }
+            messages = {}
+            for queue in queues:
+                messages[queue.host.name, queue.name] = await _write_queue(queue, survivor.rows(queue), new)
             _write_other_definitions(survivor.member.broker, new.definitions)
-        if failure := next(filter(None, failures), None):
-            raise failure
+        for failure in failures:
+            if failure is not None:
+                raise failure
     except (OSError, CannotStart, CorruptJournal, Unreadable, UnknownEntry, DamagedFolder, DamagedLog) as error:
         raise CannotRescue(str(error)) from error
     return Rescued(messages, list(survivor.missing()))
@@ -149,31 +154,40 @@ class _Survivor:
         """Bring the replica to the end of the log.  Raises CannotRescue."""
         saved = self._saved
         replica = self.member.replica
-        self.member.replayed = committed = max(saved.hard_state.commit, self._file.stopped_at)
+        committed = max(saved.hard_state.commit, self._file.stopped_at)
+        self.member.replayed = committed
         if saved.snapshot.index:
             replica.restore(saved.snapshot.data)
         for entry in saved.entries:
             if entry.kind is EntryKind.COMMAND and entry.index > saved.snapshot.index:
                 replica.apply(entry.index, entry.data)
-                self._uncertain += entry.index > committed
+                if entry.index > committed:
+                    self._uncertain += 1
         if not replica.cluster_id:
             raise CannotRescue("its Raft log is empty.  Take the folder of another member")
         if any(value["cluster"] != replica.cluster_id for _, value in self._records):
             raise CannotRescue("its parts belong to different clusters")
+
+        # The member may have deleted classic queues that the log still has (home.py).
         for kind, key, _ in list(self.classic.definitions.everything()):
             if kind == "deleted":
-                replica.drop_queue(int(key[0]))
+                (number,) = key
+                replica.drop_queue(int(number))
+
+        # The deliveries that were not acknowledged go back to their queues.
         for incarnation in replica.incarnations.values():
-            for delivery in chain.from_iterable(each.unacked.values() for each in incarnation.channels.values()):
-                delivery.deliveries += 1
-                self._unacked[delivery.queue.number].append(delivery)
+            for channel in incarnation.channels.values():
+                for delivery in channel.unacked.values():
+                    delivery.deliveries += 1
+                    self._unacked[delivery.queue.number].append(delivery)
 
     def rows(self, proxy: QueueProxy) -> Iterator[_Row]:
         """Yield the messages of a queue in their order, and then the dead letters that were on their way to it."""
         if (queue := self.member.replica.queues.get(proxy.number)) is not None:
             ready = [queue.take() for _ in range(queue.ready)]  # in the order that their priorities give them
             yield from self._quorum_entries(chain(self._unacked[queue.number], ready), 0)
-            yield from self._quorum_entries(queue.held_letters.in_memory() if queue.held_letters else (), HELD)
+            if queue.held_letters is not None:
+                yield from self._quorum_entries(queue.held_letters.in_memory(), HELD)
         yield from self._stored_entries(self._at_home.get(proxy.number))
         for letter in self._letters_for(proxy.number):
             properties = properties_of(letter.header)
@@ -182,8 +196,10 @@ class _Survivor:
 
     def _quorum_entries(self, entries: Iterable[Entry], priority: int) -> Iterator[_Row]:
         """Yield the entries of a quorum queue.  Those that were delivered have a place, and come first."""
-        for entry in sorted(entries, key=lambda entry: (not entry.place, entry.place)):
-            expires_at_ms = entry.expires_at_ms and entry.expires_at_ms - self.member.replica.ahead_ms
+        for entry in sorted(entries, key=lambda entry: entry.place or inf):
+            expires_at_ms = entry.expires_at_ms
+            if expires_at_ms:
+                expires_at_ms -= self.member.replica.ahead_ms  # from the log's time to the wall clock's
             yield _Row(entry.message, expires_at_ms, priority, entry.deliveries)
 
     def _stored_entries(self, queue: int | None) -> Iterator[_Row]:
@@ -195,15 +211,18 @@ class _Survivor:
             done = 0
             while done < len(numbers):
                 for message, expires_at_ms, deliveries in log.read(numbers[done : done + READ_MESSAGES], queue):
-                    yield _Row(message, expires_at_ms, priority, max(deliveries, message.number < log.doubtful_below))
+                    if message.number < log.doubtful_below:  # it may have been delivered without a note
+                        deliveries = max(deliveries, 1)
+                    yield _Row(message, expires_at_ms, priority, deliveries)
                     done += 1
 
     def _letters_for(self, target: int) -> Iterator[Message]:
         """Yield the dead letters that were in transit, and then those that the last entries have made."""
         yield from (row.message for row in self._stored_entries(self._in_transit.get(target)))
         line = self.member.transit.lines.get(target)
-        while line is not None and (entry := line.get(no_ack=True)) is not None:
-            yield entry.message
+        if line is not None:
+            while (entry := line.get(no_ack=True)) is not None:
+                yield entry.message
 
     def missing(self) -> Iterator[str]:
         """Yield a sentence for each thing that the folder does not have, or cannot vouch for."""
@@ -248,8 +267,8 @@ async def _write_queue(queue: QueueProxy, rows: Iterable[_Row], folder: DataFold
         log.keep(message, number, expires_at_ms, priority)
         if deliveries:
             log.note_delivery(message.number, number, deliveries)
-        count = count + 1
-        size_bytes = size_bytes + message.size
+        count += 1
+        size_bytes += message.size
         if size_bytes >= BATCH_BYTES:
             size_bytes = 0
             await _end_batch(folder)
@@ -264,8 +283,8 @@ async def _end_batch(folder: DataFolder) -> None:
 
 def _write_other_definitions(broker: ClusterBroker, definitions: Definitions) -> None:
     """Store all durable definitions but the queues, in the records that virtual_host.py writes."""
-    for key, value in broker.records.items():
-        definitions.put(key[0], key[1:], {**decode_table(value, DEPTH_MAX)})
+    for (kind, *key), value in broker.records.items():
+        definitions.put(kind, tuple(key), {**decode_table(value, DEPTH_MAX)})
     for host in broker.virtual_hosts.values():
         for exchange in host.routing.exchanges.values():
             if exchange.durable and exchange.name not in PREDECLARED:

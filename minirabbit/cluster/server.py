@@ -42,7 +42,8 @@ logger = logging.getLogger("minirabbit")
 
 TIMER_MS_MIN = 10
 """The leader proposes at most one entry in this time for the timers of quorum queues."""
-STOP_CHECKS, STOP_CHECK_SECONDS = 100, 0.01
+STOP_CHECKS = 100
+STOP_CHECK_SECONDS = 0.01
 """A clean stop waits this long for a new leader and for open answers, and as long again for its departure to be committed."""
 WAITING_CHECKS = 6
 """A node that does not serve says why at every sixth regular check, unless the reason is the same as before."""
@@ -102,15 +103,20 @@ class ClusterServer(Server):
         settings = self.settings
         try:
             member = Member(self.broker, self._folder.definitions)
-            clusters = member.home.recover()
+            cluster_ids = member.home.recover()
             self._folder.pair(self.broker.random)
             member.network = self._links
-            member.log = self._consensus = Consensus(
-                member, self._file, self._space.disk, self.begin_turn, self._fail, self._space
-            )
-            clusters.update(self._consensus.journal_cluster_ids())
-            if len({*clusters, self._consensus.saved_cluster_id(), int(self._file.cluster_id or "0", 16)} - {0}) > 1:
+            self._consensus = Consensus(member, self._file, self._space.disk, self.begin_turn, self._fail, self._space)
+            member.log = self._consensus
+
+            # Each part of the folder names its cluster, or has 0 if it does not know it.
+            cluster_ids.update(self._consensus.journal_cluster_ids())
+            cluster_ids.add(self._consensus.saved_cluster_id())
+            cluster_ids.add(int(self._file.cluster_id or "0", 16))
+            cluster_ids.discard(0)
+            if len(cluster_ids) > 1:
                 raise Unreadable("its parts belong to different clusters")
+
             member.on_question = Reporter(self, member).answer
             self._member = member
             member.document = read_definitions(self.disk, settings)
@@ -122,6 +128,7 @@ class ClusterServer(Server):
             raise CannotStart(f"{unusable(settings.dir, error)}.  {advice}") from error
         except (OSError, DamagedLog) as error:
             raise unusable(settings.dir, error) from error
+
         await self._links.start()
         self._port_task = self.loop.create_task(self._manage_port(self._port, member))
         self._consensus.start_if_safe()
@@ -151,7 +158,10 @@ class ClusterServer(Server):
                 while port.is_open == member.serving:
                     self._serving_changed.clear()
                     await self._serving_changed.wait()
-                await (port.open() if member.serving else port.reserve())
+                if member.serving:
+                    await port.open()
+                else:
+                    await port.reserve()
                 if not self._start_ended.is_set():
                     self._start_ended.set()
                     for line in start_warnings(self.broker):  # only now does this node know the cluster's users
@@ -189,8 +199,14 @@ class ClusterServer(Server):
         for outbox in outboxes.values():
             outbox.ask("close", ())  # its answer says that all earlier commands are carried out
         parts: list[Home | Outbox] = [member.home, *outboxes.values()]
-        await self._wait_until(lambda: member.leader not in (member.id, None) and all(each.is_idle for each in parts))
+
+        def has_handed_over() -> bool:
+            has_other_leader = member.leader not in (member.id, None)
+            return has_other_leader and all(each.is_idle for each in parts)
+
+        await self._wait_until(has_handed_over)
         silent = [member.names[node] for node in member.peers if not outboxes[node].is_idle]
+
         self.begin_turn()
         member.leave()
         await self._wait_until(lambda: not member.has_joined)
@@ -202,7 +218,9 @@ class ClusterServer(Server):
         """Wait a moment for something that needs a majority, unless too few members are linked for one."""
         peers = self.broker.cluster.peers.values()
         for _ in range(STOP_CHECKS):
-            if condition() or 2 * sum(peer.is_linked for peer in peers) < len(peers):
+            linked = [peer for peer in peers if peer.is_linked]
+            can_have_majority = 2 * len(linked) >= len(peers)  # together with this node
+            if condition() or not can_have_majority:
                 return
             await asyncio.sleep(STOP_CHECK_SECONDS)
 
@@ -253,6 +271,7 @@ class ClusterServer(Server):
     # -- turns ------------------------------------------------------------------------------------------------------
 
     def begin_turn(self) -> None:
+        """Begin a turn of the event loop, unless one has begun.  A node whose lease has ended pauses first."""
         if not self.in_turn:
             super().begin_turn()
             if self._member is not None:
@@ -266,8 +285,10 @@ class ClusterServer(Server):
         member.check_lease()  # the process may have been frozen in the middle of this turn
         member.run_own_commands()
         self.broker.end_turn()
-        if member.exchange():
+        needs_another_turn = member.exchange()
+        if needs_another_turn:
             self.begin_turn()
+
         if member.update_alarms() or self._space.disk.is_short != self._reserve_was_short:
             self.begin_turn()
             self._check_resources()
@@ -279,10 +300,14 @@ class ClusterServer(Server):
 
     def _set_quorum_timer(self, member: Member) -> None:
         """On the leader, arrange for an entry when the next timer of a quorum queue is due."""
-        next_at = member.replica.services.timers.next_at if member.leader == member.id else None
-        if next_at is None or (self._quorum_timer is not None and next_at >= self._quorum_timer_ms):
+        if member.leader != member.id:
+            return
+        next_at = member.replica.services.timers.next_at
+        if next_at is None:
             return
         if self._quorum_timer is not None:
+            if self._quorum_timer_ms <= next_at:
+                return
             self._quorum_timer.cancel()
         delay_ms = max(TIMER_MS_MIN, next_at - member.log_time.now_ms())
         self._quorum_timer = self.loop.call_later(delay_ms / 1000, self._on_quorum_timer)
@@ -325,9 +350,10 @@ class ClusterServer(Server):
         if self._member is None or self.over:
             return
         self._consensus.adapt_to_disk()
-        self._reserve_was_short, before = self._space.disk.is_short, self.broker.alarms.local
+        self._reserve_was_short = self._space.disk.is_short
+        alarms_before = self.broker.alarms.local
         super()._check_resources()
-        if self.broker.alarms.local != before:
+        if self.broker.alarms.local != alarms_before:
             self._member.send_status()
 
     def _free_bytes(self) -> int | None:
@@ -335,8 +361,7 @@ class ClusterServer(Server):
         if self._space.disk.is_short:
             return -1  # this is below any limit
         free = super()._free_bytes()
-        return (
-            free
-            if free is None or self._member is None
-            else max(0, free - self._member.replica.backlog.size_bytes // 2)
-        )
+        if free is None or self._member is None:
+            return free
+        beyond_reserve = self._member.replica.backlog.size_bytes // 2  # the reserve has room for the other half
+        return max(0, free - beyond_reserve)

@@ -65,15 +65,15 @@ Rows = Iterator[tuple[Any, ...]]
 
 def capture(replica: Replica) -> Iterator[bytes]:
     """Capture the state of this moment, and return an iterator that encodes it in slices."""
-    entries: list[Entry] = []
-    consumers = {
-        consumer: (node, consumer.number)
-        for node, incarnation in replica.incarnations.items()
-        for channel in incarnation.channels.values()
-        for consumer in channel.consumers.values()
-    }
+    consumers = {}  # a snapshot names each consumer by its node and its number
+    for node, incarnation in replica.incarnations.items():
+        for channel in incarnation.channels.values():
+            for consumer in channel.consumers.values():
+                consumers[consumer] = (node, consumer.number)
+
+    entries: list[Entry] = []  # the members and then the queues add their messages, in the order of the rows
     head = {
-        "replica": attrgetter(*OF_THE_REPLICA)(replica),
+        "replica": _get(replica, OF_THE_REPLICA),
         "now_ms": replica.services.now_ms,
         "records": list(replica.broker.records.items()),
         "owners": list(replica.owners),
@@ -87,8 +87,15 @@ def capture(replica: Replica) -> Iterator[bytes]:
         head["ahead_ms"] = replica.ahead_ms
     if replica.services.version is not DEFAULT_VERSION:
         head["version"] = replica.services.version.name
+
+    # An entry may change before its row is encoded, so its attributes are copied now.
     columns = [list(map(attrgetter(name), entries)) for name in OF_AN_ENTRY]
     return chain([pack(head)], batches(_rows(columns)))
+
+
+def _get(source: object, names: Iterable[str]) -> Any:
+    """Return the values of these attributes as a tuple.  `_set` restores them."""
+    return attrgetter(*names)(source)
 
 
 def _rows(columns: list[list[Any]]) -> Rows:
@@ -117,7 +124,7 @@ def _host_state(host: VirtualHost) -> tuple[Any, ...]:
         if each.name not in PREDECLARED
     ]
     queues = [
-        (*attrgetter(*OF_A_PROXY)(each), each.owner and each.owner.key, _table(each.arguments))
+        (*_get(each, OF_A_PROXY), each.owner.key if each.owner else None, _table(each.arguments))
         for each in cast("Iterable[Any]", host.queues.values())
     ]
     bindings = [
@@ -137,7 +144,7 @@ def _member_state(incarnation: Incarnation, entries: list[Entry]) -> tuple[Any, 
     channels = []
     for number, channel in incarnation.channels.items():
         consumers = [
-            (each.number, each.tag, cast(Queue, each.queue).number, attrgetter(*OF_A_CONSUMER)(each))
+            (each.number, each.tag, cast(Queue, each.queue).number, _get(each, OF_A_CONSUMER))
             for each in channel.consumers.values()
         ]
         unacked = {delivery: entry for delivery, entry in channel.unacked.items() if not entry.queue.deleted}
@@ -156,22 +163,32 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
     line = queue.waiting
     subscribers = queue.subscribers
-    later: dict[str, Any] = {"is_yielding": True} if subscribers.is_yielding else {}  # what only RabbitMQ 4.2 has
+    extras: dict[str, Any] = {}  # what only RabbitMQ 4.2 has
+    if subscribers.is_yielding:
+        extras["is_yielding"] = True
+
+    # The messages: the high ones, the returned ones, and all others.
     if isinstance(line, WeightedLines):
-        later["high"] = line.turn, line.normal_taken, list(line.comes_after)
+        extras["high"] = line.turn, line.normal_taken, list(line.comes_after)
         entries += line.high.near
         line = line.normal
     assert isinstance(line, Line)
     entries += sorted(line.returned)
     entries += line.near
-    turns = (subscribers.consumers, chain(*subscribers._lines), [subscribers.active] if subscribers.active else [])
-    order = [[consumers[consumer] for consumer in group] for group in turns]
+
+    # The consumers, and whose turn it is.
+    by_age = [consumers[each] for each in subscribers.consumers]
+    in_turn = [consumers[each] for each in chain(*subscribers._lines)]
+    active = [consumers[subscribers.active]] if subscribers.active else []
+
     held = None
-    if (letters := queue.held_letters) is not None:
+    letters = queue.held_letters
+    if letters is not None:
         reached = [(position, sorted(targets)) for position, targets in sorted(letters._reached.items())]
         held = letters._pause_ms, reached, _queue_state(letters, consumers, entries)
-    state = queue.number, attrgetter(*OF_THE_QUEUE)(queue), len(line.returned), order, held
-    return (*state, later) if later else state
+
+    state = queue.number, _get(queue, OF_THE_QUEUE), len(line.returned), [by_age, in_turn, active], held
+    return (*state, extras) if extras else state
 
 
 # -- restoring it ---------------------------------------------------------------------------------------------------------
@@ -186,13 +203,15 @@ def restore(replica: Replica, data: bytes) -> None:
 
     # Begin with nothing but the numbers.
     _set(replica, OF_THE_REPLICA, head["replica"])
-    replica.services.now_ms, replica.ahead_ms = head["now_ms"], head.get("ahead_ms", 0)
+    replica.services.now_ms = head["now_ms"]
+    replica.ahead_ms = head.get("ahead_ms", 0)
     replica.use_version(head.get("version", DEFAULT_VERSION.name))
     replica.forget_everything(head["owners"])
 
     # The definitions come first.  They create the queues, which are empty.
     broker.records = dict(head["records"])
-    stored.restore(broker, ((key[0], key[1:], decode_table(value, DEPTH_MAX)) for key, value in head["records"]))
+    declarations = [(kind, tuple(key), decode_table(value, DEPTH_MAX)) for (kind, *key), value in head["records"]]
+    stored.restore(broker, declarations)
     for name, *definitions in head["hosts"]:
         _restore_host(replica, broker.virtual_hosts[name], *definitions)
 
@@ -201,7 +220,8 @@ def restore(replica: Replica, data: bytes) -> None:
     for node, *state in head["members"]:
         _restore_member(replica, node, state, consumers, rows)
     for state in head["queues"]:
-        _restore_queue(replica.queues[state[0]], state, consumers, rows)
+        number, *_ = state
+        _restore_queue(replica.queues[number], state, consumers, rows)
 
     # Replace the timers that the new queues have set.
     timers = replica.services.timers
@@ -215,13 +235,12 @@ def restore(replica: Replica, data: bytes) -> None:
 def _with_bodies(rows: Rows) -> Rows:
     """Yield the rows, with a large body in place of its number."""
     bodies: list[bytes] = []
-    for row in rows:
-        body = row[2]
+    for address, header, body, expires_at_ms, deliveries, place in rows:
         if isinstance(body, int):
-            row = (*row[:2], bodies[body], *row[3:])
+            body = bodies[body]
         elif len(body) >= SHARED_BYTES:
             bodies.append(body)
-        yield row
+        yield address, header, body, expires_at_ms, deliveries, place
 
 
 def _set(target: object, names: Iterable[str], values: Iterable[Any]) -> None:
@@ -234,68 +253,91 @@ def _arguments(table: bytes) -> dict[str, Any]:
 
 
 def _restore_host(replica: Replica, host: VirtualHost, exchanges: Any, queues: Any, bindings: Any) -> None:
+    """Restore what `_host_state` has returned."""
     routing = host.routing
     for name, kind, durable, auto_delete, internal, table in exchanges:
         routing.add_exchange(Exchange(name, kind, durable, auto_delete, internal, _arguments(table)))
     host.apply_policies()
-    for name, number, home, durable, auto_delete, key, table in queues:
-        owner = key and replica.owners[key]
+
+    for name, number, home, durable, auto_delete, owner_key, table in queues:
+        owner = replica.owners[owner_key] if owner_key else None
         declared = {"durable": durable, "auto_delete": auto_delete, "arguments": _arguments(table), "owner": owner}
         queue = host._new_queue(name, home=home, number=number, **declared)
         host._add_queue(queue)
         if owner:
             owner.exclusive_queues[name] = queue
+
     for source, to_queue, name, key, table in bindings:
-        routing.bind(source, host.queues[name] if to_queue else routing.exchanges[name], key, _arguments(table))
+        destination = host.queues[name] if to_queue else routing.exchanges[name]
+        routing.bind(source, destination, key, _arguments(table))
 
 
 def _restore_member(
     replica: Replica, node: int, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows
 ) -> None:
+    """Restore what `_member_state` has returned, and add the member's consumers to `consumers`."""
     incarnation_id, settings, last_number, is_up, channels = state
     incarnation = replica.add_incarnation(node, incarnation_id, settings)
     incarnation.last_number = last_number
     incarnation.is_up = is_up
-    for channel_number, last_delivery, its_consumers, deliveries in channels:
+    for channel_number, last_delivery, consumer_states, deliveries in channels:
         channel = incarnation.channel(channel_number)
         channel.last_delivery = last_delivery
-        for number, tag, queue, values in its_consumers:
-            consumer = consumers[node, number] = channel.consumers[number] = ConsumerStandIn(channel, number, tag)
+        for number, tag, queue, values in consumer_states:
+            consumer = ConsumerStandIn(channel, number, tag)
+            channel.consumers[number] = consumer
+            consumers[node, number] = consumer
             _set(consumer, OF_A_CONSUMER, values)
             consumer.queue = replica.queues[queue]
         for delivery, queue, number in deliveries:
-            entry = channel.unacked[delivery] = _entry(replica.queues[queue], next(rows))
+            entry = _entry(replica.queues[queue], next(rows))
+            channel.unacked[delivery] = entry
             entry.consumer = channel.consumers.get(number)
 
 
 def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows) -> None:
-    _, values, returned, (all_of_them, in_turn, active), held = state[:5]
-    later = dict(*state[5:])
-    high = 0
+    """Restore what `_queue_state` has returned, and take the queue's messages from `rows`."""
+    _, values, returned_count, (by_age, in_turn, active), held, *optional = state
+    extras = optional[0] if optional else {}
     _set(queue, OF_THE_QUEUE, values)
+
+    def next_entries(count: int) -> list[Entry]:
+        return [_entry(queue, row) for row in islice(rows, count)]
+
+    # The messages: the high ones, the returned ones, and all others.
     line = cast(Line, queue.waiting)
+    high_count = 0
+    if "high" in extras:
+        turn, normal_taken, comes_after = extras["high"]
+        high_count = len(comes_after)
+        lines = WeightedLines(queue, line, turn)
+        lines.normal_taken = normal_taken
+        lines.comes_after = deque(comes_after)
+        lines.high.near += next_entries(high_count)
+        queue.waiting = lines
+    line.returned += next_entries(returned_count)  # a sorted list is a heap
+    line.near += next_entries(queue.ready - high_count - returned_count)
+
+    # The consumers, and whose turn it is.
     subscribers = queue.subscribers
-    if "high" in later:
-        turn, normal_taken, comes_after = later["high"]
-        queue.waiting = lines = WeightedLines(queue, line, turn)
-        lines.normal_taken, lines.comes_after, high = normal_taken, deque(comes_after), len(comes_after)
-        lines.high.near += [_entry(queue, row) for row in islice(rows, high)]
-    line.returned += [_entry(queue, row) for row in islice(rows, returned)]  # a sorted list is a heap
-    line.near += [_entry(queue, row) for row in islice(rows, queue.ready - high - returned)]
-    subscribers.consumers = {consumers[key]: None for key in all_of_them}
+    subscribers.consumers = {consumers[key]: None for key in by_age}
     for key in in_turn:
         subscribers.join(consumers[key])
     subscribers.active = consumers[active[0]] if active else None
-    subscribers.is_yielding = "is_yielding" in later
+    subscribers.is_yielding = "is_yielding" in extras
+
     if held is not None:
-        queue.held_letters = letters = HeldLetters(queue)
-        letters._pause_ms, reached, state = held
+        letters = HeldLetters(queue)
+        queue.held_letters = letters
+        letters._pause_ms, reached, letters_state = held
         letters._reached = {position: set(targets) for position, targets in reached}
-        _restore_queue(letters, state, consumers, rows)
+        _restore_queue(letters, letters_state, consumers, rows)
 
 
 def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:
     address, header, body, expires_at_ms, deliveries, place = row
-    entry = Entry(Message(address, header, body, True), queue, expires_at_ms)
-    entry.deliveries, entry.redelivered, entry.place = deliveries, deliveries > 0, place
+    entry = Entry(Message(address, header, body, persistent=True), queue, expires_at_ms)
+    entry.deliveries = deliveries
+    entry.redelivered = deliveries > 0
+    entry.place = place
     return entry

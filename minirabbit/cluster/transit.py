@@ -65,7 +65,8 @@ class Transit:
         if line is None:
             name = str(target.number)
             number = member.broker.store.new_queue()
-            line = self.lines[target.number] = Queue(self._host, name, durable=target.durable, number=number)
+            line = Queue(self._host, name, durable=target.durable, number=number)
+            self.lines[target.number] = line
             if line.durable:
                 record: Value = {"number": number, "target": target.number, "cluster": member.replica.cluster_id}
                 self._definitions.put("queue", ("", name), record)
@@ -87,9 +88,12 @@ class Transit:
     def forward(self) -> bool:
         """Pass letters on to the targets that can be reached.  Return whether another turn must follow."""
         member = self._member
-        work_left = TURN_WORK
         self.is_backed_up = False
-        for number in list(self._due) if member.has_joined and not member.is_stopping else ():
+        if not member.has_joined or member.is_stopping:
+            return False
+
+        work_left = TURN_WORK
+        for number in list(self._due):
             line = self.lines[number]
             target = member.replica.proxies.get(number)
             if target is None:
@@ -112,15 +116,17 @@ class Transit:
         return work_left < TURN_WORK  # the next turn writes what has changed
 
     def _send_to_target(self, entry: Entry, target: QueueProxy) -> None:
+        """Publish a letter to its target.  Unless that is a classic queue of this node, the line waits for the answer."""
         if target.home != self._member.id:
             target.outbox.publish((target.number,), entry.message, partial(self._on_answer, target.number, entry))
             return
         entry.queue.acknowledge(entry)
         if target.local is not None:
-            entry.message.dead_letter = True  # the message log does not store this flag
+            entry.message.dead_letter = True  # so the target accepts it even if the disk is full
             target.local.publish(entry.message, properties_of(entry.message.header))
 
     def _on_answer(self, target: int, entry: Entry, answer: object) -> None:
+        """Settle a letter that the target has taken or refused.  Keep it if the target could not be reached."""
         if isinstance(answer, NodeDown | ConnectionForced):
             entry.queue.requeue([entry])
             self._due.pop(target, None)  # until the next `retry`

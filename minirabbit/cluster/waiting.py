@@ -15,16 +15,23 @@ def waits_for(member: Member) -> str:
     peers = {member.names[node]: peer for node, peer in member.peers.items()}
     log = member.log
     name = member.name
-    emptied = [each for each, peer in peers.items() if not peer.may_vote] + [name] * (not log.may_vote)
+
+    emptied = [peer_name for peer_name, peer in peers.items() if not peer.may_vote]
+    if not log.may_vote:
+        emptied.append(name)
+    is_majority_emptied = 2 * len(emptied) > len(member.names)
     was_bootstrapped = log.term or any(peer.term for peer in peers.values())
-    if was_bootstrapped and member.leader is None and 2 * len(emptied) > len(member.names):
+    if was_bootstrapped and member.leader is None and is_majority_emptied:
         return (
             f"{name} waits in vain: {' and '.join(sorted(emptied))} have lost their logs, so no leader can be elected.  "
             "Bring their folders back, or save the data of a surviving folder with `mini rabbit rescue`"
         )
-    unlinked = [
-        "{} at {}:{}".format(each, *member.settings.cluster[each]) for each in peers if not peers[each].is_linked
-    ]
+
+    unlinked = []
+    for peer_name, peer in peers.items():
+        if not peer.is_linked:
+            host, port = member.settings.cluster[peer_name]
+            unlinked.append(f"{peer_name} at {host}:{port}")
     whom = "a majority" if log.may_vote else "all other members, because its folder is new"
     if unlinked:
         return f"{name} waits for {whom}.  It has no link with {' and '.join(unlinked)}"
