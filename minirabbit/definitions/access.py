@@ -175,13 +175,15 @@ class User:
 
     def check_connections(self, others: int) -> None:
         """Raise NotAllowed if the user, who has `others` connections open, may not open another one."""
-        if 0 <= (limit := self.limits.get("max-connections", -1)) <= others:
+        limit = self.limits.get("max-connections", -1)
+        if limit >= 0 and others >= limit:
             refused = f"connection refused for user '{self.name}'"
             raise NotAllowed(f"{refused}: user connection limit ({limit}) is reached")
 
     def check_channels(self, others: int) -> None:
         """Raise NotAllowed if the user, who has `others` channels open in total, may not open another one."""
-        if 0 <= (limit := self.limits.get("max-channels", -1)) <= others:
+        limit = self.limits.get("max-channels", -1)
+        if limit >= 0 and others >= limit:
             opened = f"number of channels opened for user '{self.name}'"
             raise NotAllowed(f"{opened} has reached the maximum allowed user limit of ({limit})")
 
@@ -195,12 +197,14 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
         raise AccessRefused(f"access to {method.NAME} refused: the broker does not know which rights it needs")
     if getattr(method, "passive", False) or needs_no_right(method):
         return
+
     for right, field in NEEDS[method.NAME]:
         name = getattr(method, field)
         if field == "queue":
             check_right(user, right, vhost, "queue", name or queue)
         else:
             check_right(user, right, vhost, "exchange", name or "")
+
     if method.NAME in NEEDS_BY_ARGUMENT:
         field, argument = NEEDS_BY_ARGUMENT[method.NAME]
         target = getattr(method, "arguments", {}).get(argument)
@@ -284,7 +288,9 @@ class Users:
             salt = self.random.randbytes(SALT_OCTETS)
             password_hash = b64encode(salt + digest_of(password, salt, hashing)).decode()
         user = self.by_name.setdefault(name, User(name))
-        user.password_hash, user.hashing, user.tags = password_hash, hashing, tuple(tags)
+        user.password_hash = password_hash
+        user.hashing = hashing
+        user.tags = tuple(tags)
         return user
 
     def remove(self, name: str) -> None:
@@ -297,7 +303,9 @@ class Users:
         right = (user or NOBODY).is_right(password)  # a name that does not exist takes as long as one that does
         if user is None or not right or not password:
             return None
-        return user if from_loopback or name not in self.loopback_only else None
+        if name in self.loopback_only and not from_loopback:
+            return None
+        return user
 
 
 def check_limits(limits: Mapping[str, object], known: tuple[str, ...] = LIMITS, what: str = "user-limits") -> None:

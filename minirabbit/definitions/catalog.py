@@ -45,7 +45,7 @@ class Catalog(Services):
         super().__init__(settings, **services)
         self.virtual_hosts: dict[str, VirtualHost] = {}
         self.users = Users(self.random)
-        self.users.loopback_only = {user for user, held in settings.loopback_users.items() if held}
+        self.users.loopback_only = {user for user, is_limited in settings.loopback_users.items() if is_limited}
         self.global_parameters: dict[str, Any] = {}
         self._batched_vhosts: set[str] | None = None
 
@@ -72,7 +72,7 @@ class Catalog(Services):
 
         Raises PreconditionFailed if there are as many as `vhost_max` allows, or if the default queue type is unknown.
         """
-        default_type_of(metadata or {})
+        default_type_of(metadata or {})  # only to check it
         host = self.virtual_hosts.get(name)
         if host is None:
             limit = self.settings.vhost_max
@@ -96,6 +96,7 @@ class Catalog(Services):
         for session in [session for session in self.sessions if session.vhost is host]:
             session.close(ConnectionForced.code, f"vhost '{name}' is deleted")
         host.delete_everything()
+
         for user in self.users.by_name.values():
             if user.permissions.pop(name, None) is not None:
                 self.forget("permission", (user.name, name))
@@ -103,8 +104,9 @@ class Catalog(Services):
         for policy in self.policies.of(name):
             self.policies.remove(name, policy.name)
             self.forget("policy", (name, policy.name))
-        for key in [key for key in self.parameters if key[1] == name]:
-            self.delete_parameter(*key)
+        for component, vhost, parameter in list(self.parameters):
+            if vhost == name:
+                self.delete_parameter(component, vhost, parameter)
         del self.virtual_hosts[name]
         self.forget("vhost", (name,))
 
@@ -125,6 +127,7 @@ class Catalog(Services):
         tags = list(tags)
         given = {"password_hash": password_hash, "hashing": hashing, "tags": tags, "limits": dict(limits or {})}
         check_storable("user", (name,), given)  # the record itself needs the hash, which `Users.put` makes
+
         user = self.users.put(name, password, tags, password_hash, hashing)
         if limits is not None:
             user.limits.clear()
@@ -190,7 +193,7 @@ class Catalog(Services):
     def delete_topic_permissions(self, user: str, vhost: str | None = None, exchange: str | None = None) -> None:
         """Remove a user's topic permissions: for one exchange, for one virtual host, or all.  Raises KeyError."""
         permissions = self.users.by_name[user].topic_permissions
-        keys = [key for key in permissions if vhost in (None, key[0]) and exchange in (None, key[1])]
+        keys = [(host, name) for host, name in permissions if vhost in (None, host) and exchange in (None, name)]
         for key in keys:
             del permissions[key]
             self.forget("topic_permission", (user, *key))
@@ -210,7 +213,8 @@ class Catalog(Services):
 
         A policy must not drop messages of a queue for which a stronger one follows.
         """
-        self._batched_vhosts = changed = set[str]()
+        changed: set[str] = set()
+        self._batched_vhosts = changed
         try:
             yield
         finally:

@@ -77,9 +77,15 @@ def number(value: Any) -> float:
     return value
 
 
+def _is_list_of_pairs(value: Any) -> bool:
+    if not isinstance(value, list):
+        return False
+    return all(isinstance(pair, list) and len(pair) == 2 for pair in value)
+
+
 def table(value: Any) -> dict[str, Any]:
     """Read a table; `rabbitmqctl` writes some of them as lists of pairs."""
-    if isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
+    if _is_list_of_pairs(value):
         value = {str(name): inner for name, inner in value}
     if not isinstance(value, dict):
         raise ValueError("must be an object")
@@ -104,9 +110,11 @@ def end(value: Any) -> str:
 
 def anything(value: Any) -> Any:
     """Read the value of a parameter, of any type.  Here, too, a list of pairs is read as a table."""
-    if value and isinstance(value, list) and all(isinstance(pair, list) and len(pair) == 2 for pair in value):
+    if value and _is_list_of_pairs(value):
         value = table(value)
-    return {name: anything(inner) for name, inner in value.items()} if isinstance(value, dict) else value
+    if isinstance(value, dict):
+        return {name: anything(inner) for name, inner in value.items()}
+    return value
 
 
 REQUIRED = object()
@@ -216,7 +224,9 @@ def items_of(document: Any, vhost: str | None = None) -> list[Item]:
                 where += f" '{entry['name']}'"
             if vhost is not None:
                 entry = {**entry, "vhost": vhost}
-            items.append(Item(section, where, {name: _read(where, entry, name, *how) for name, how in fields.items()}))
+            value = {name: _read(where, entry, name, read, default) for name, (read, default) in fields.items()}
+            items.append(Item(section, where, value))
+
     if _is_older_than_3_6(document):
         for item in items:
             if item.section == "users" and not item.value["hashing_algorithm"]:
@@ -240,6 +250,7 @@ def items_of_files(files: DefinitionFiles) -> list[Item]:
 
 
 def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], Any], default: Any) -> Any:
+    """Return one field of an entry, checked by `read`, or its default.  Raises BadDefinitions."""
     value = entry.get(name)
     if value is None:
         if default is REQUIRED:
@@ -256,9 +267,12 @@ def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], An
 
 def _is_older_than_3_6(document: dict[str, Any]) -> bool:
     """Whether the document comes from a time when all passwords were kept as MD5, and no entry said so."""
-    first, _, rest = str(document.get("rabbit_version", ""))[:100].partition(".")
-    second = rest.partition(".")[0]
-    return first.isdecimal() and second.isdecimal() and (int(first), int(second)) < (3, 6)
+    version = str(document.get("rabbit_version", ""))[:100]  # `int` refuses a very long number
+    major, _, rest = version.partition(".")
+    minor, _, _ = rest.partition(".")
+    if not major.isdecimal() or not minor.isdecimal():
+        return False
+    return (int(major), int(minor)) < (3, 6)
 
 
 # -- writing --------------------------------------------------------------------------------------------------------------
@@ -272,15 +286,13 @@ def document_of(
     Entries of queues, exchanges and bindings do not name the virtual host in a document of one, so that it can be imported
     into another one.
     """
-    if vhost is None:
-        versions = {
-            "rabbit_version": version,
-            "rabbitmq_version": version,
-            "product_name": PRODUCT,
-            "product_version": version,
-        }
-        return {**versions, **{section: list(map(dict, sections.get(section, ()))) for section in WRITTEN}}
     document: dict[str, Any] = {"rabbit_version": version}
+    if vhost is None:
+        document |= {"rabbitmq_version": version, "product_name": PRODUCT, "product_version": version}
+        for section in WRITTEN:
+            document[section] = [dict(entry) for entry in sections.get(section, ())]
+        return document
+
     for section in OF_ONE_VIRTUAL_HOST:
         entries = [dict(entry) for entry in sections.get(section, ()) if entry["vhost"] == vhost]
         if section in ("queues", "exchanges", "bindings"):

@@ -16,16 +16,19 @@ from serving.documents import parse_json
 
 def read_definitions(disk: Disk, settings: RabbitSettings) -> DefinitionFiles | None:
     """Return the documents that the settings name, or None if they name none.  Raises BadDefinitions."""
-    path = source = settings.load_definitions
+    source = settings.load_definitions
     if not source:
         return None
     documents = {}
     digest = hashlib.sha256()
+    path = source  # an error names the path that was being read
     try:
-        for path in matching_files(disk, source, "*") if is_folder(disk, source) else [source]:
+        paths = matching_files(disk, source, "*") if is_folder(disk, source) else [source]
+        for path in paths:
             content = disk.read(path)
             digest.update(content)
-            documents[path.removeprefix(source).removeprefix("/")] = parse_json(content)
+            name = path.removeprefix(source).removeprefix("/")
+            documents[name] = parse_json(content)
     except OSError as error:
         raise BadDefinitions(f"cannot read {path!r}: {error.strerror}") from None
     except ValueError as error:

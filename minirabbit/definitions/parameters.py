@@ -19,7 +19,8 @@ from minirabbit.definitions.access import check_limits
 from minirabbit.definitions.policies import OPERATOR_POLICY, operator_policy_of
 from minirabbit.wire.erlang_terms import term
 
-VHOST_LIMITS, LIMITS_NAME = "vhost-limits", "limits"
+VHOST_LIMITS = "vhost-limits"
+LIMITS_NAME = "limits"
 """The component and the name of the parameter that holds the limits of a virtual host."""
 LIMITS = ("max-connections", "max-queues")
 

@@ -128,7 +128,9 @@ def operator_wins(value: object, of_operator: object) -> object:
 
 def stricter_limit(limit: int, of_operator: int) -> int:
     """Return the smaller of two delivery limits.  A negative one means no limit, so any other wins over it."""
-    return min(limit, of_operator) if limit >= 0 and of_operator >= 0 else max(limit, of_operator)
+    if limit < 0 or of_operator < 0:
+        return max(limit, of_operator)
+    return min(limit, of_operator)
 
 
 OPERATOR_SETTINGS: dict[str, Callable[[Any, Any], object]] = {
@@ -160,11 +162,13 @@ def check_definition(definition: object, known: Collection[str] = SETTINGS) -> N
         raise BadPolicy(f"definition must be a dictionary: {term(definition)}")
     if not definition:
         raise BadPolicy("no policy provided")
+
     unknown = [f"{{{term(name)},{term(value)}}}" for name, value in sorted(definition.items()) if name not in known]
     if unknown:
         is_retry = any(name.startswith("delayed-retry") for name in definition)
         hint = ": minirabbit has no delayed retry, which came with RabbitMQ 4.3" if is_retry else ""
         raise BadPolicy(f"[{','.join(unknown)}] are not recognised policy settings{hint}")
+
     for name, value in definition.items():
         allowed, refusal = SETTINGS[name]
         if not allowed(value):
@@ -199,8 +203,10 @@ class Policy:
         self._finder: Callable[[str], object] | None = None
 
     def __eq__(self, other: object) -> bool:
-        fields = (name for name in self.__slots__ if name != "_finder")
-        return isinstance(other, Policy) and all(getattr(self, name) == getattr(other, name) for name in fields)
+        if not isinstance(other, Policy):
+            return False
+        fields = [name for name in self.__slots__ if name != "_finder"]
+        return all(getattr(self, name) == getattr(other, name) for name in fields)
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -260,7 +266,8 @@ def merged(policy: Policy | None, operator_policy: Policy | None) -> dict[str, o
     definition = dict(policy.definition) if policy else {}
     if operator_policy is not None:
         for name, value in operator_policy.definition.items():
-            definition[name] = OPERATOR_SETTINGS[name](definition.get(name, value), value)
+            choose = OPERATOR_SETTINGS[name]
+            definition[name] = choose(definition.get(name, value), value)
     return definition
 
 
@@ -273,9 +280,8 @@ class Policies:
     def put(self, policy: Policy) -> None:
         """Add a policy, or replace the one of that name.  The log names its settings without effect.  Raises BadPolicy."""
         policy.check()
-        if names := [
-            name for name in policy.definition if f"x-{name}" not in WITH_EFFECT and name != "alternate-exchange"
-        ]:
+        names = [name for name in policy.definition if f"x-{name}" not in WITH_EFFECT and name != "alternate-exchange"]
+        if names:
             logger.info(
                 "Without effect here, for the policy %r in vhost %r: %s", policy.name, policy.vhost, ", ".join(names)
             )
@@ -283,9 +289,10 @@ class Policies:
             logger.info(
                 "Classic queues have no mirrors.  For copies on other nodes, declare a quorum queue in a cluster"
             )
-        others = [other for other in self.of(policy.vhost) if other.name != policy.name]
-        insort(others, policy, key=lambda each: (-each.priority, each.name))
-        self._by_vhost[policy.vhost] = others
+
+        policies = [other for other in self.of(policy.vhost) if other.name != policy.name]
+        insort(policies, policy, key=lambda each: (-each.priority, each.name))
+        self._by_vhost[policy.vhost] = policies
 
     def remove(self, vhost: str, name: str) -> bool:
         """Remove a policy; False if there is none."""

@@ -69,8 +69,8 @@ def refuse_deletion(queue: Queue, if_unused: bool, if_empty: bool, vhost: str) -
 
     A quorum queue supports neither flag, and raises NotImplemented_.
     """
-    flag = "if-unused" if if_unused else "if-empty" if if_empty else ""
-    if flag and queue.kind == "quorum":
+    if queue.kind == "quorum" and (if_unused or if_empty):
+        flag = "if-unused" if if_unused else "if-empty"
         raise NotImplemented_(
             f"cannot delete queue '{queue.name}' in vhost '{vhost}'. queue.delete operations with {flag} flag set are not "
             "supported by quorum queues"

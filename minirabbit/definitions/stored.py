@@ -25,21 +25,21 @@ ByKind = Mapping[str, list[tuple[Key, dict[str, Any]]]]
 
 def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, Any]]]) -> list[Queue]:
     """Create everything that the stored declarations describe.  Return the queues, which have no messages yet."""
-    kept: ByKind = defaultdict(list)
+    stored: ByKind = defaultdict(list)
     for kind, key, value in declarations:
-        kept[kind].append((key, value))
+        stored[kind].append((key, value))
 
     # Policies come before queues: a queue follows the policies that exist when it is restored.
-    for (name,), value in kept["vhost"]:
+    for (name,), value in stored["vhost"]:
         broker.virtual_hosts[name] = broker.new_virtual_host(name, value)
-    _restore_users(broker, kept)
-    _restore_policies_and_parameters(broker, kept)
+    _restore_users(broker, stored)
+    _restore_policies_and_parameters(broker, stored)
 
     # Exchanges and queues come before the bindings that refer to them.
-    for (vhost, name), value in kept["exchange"]:
+    for (vhost, name), value in stored["exchange"]:
         _host(broker, vhost).restore_exchange(name, value)
-    queues = [_host(broker, vhost).restore_queue(name, value) for (vhost, name), value in kept["queue"]]
-    for (vhost, *binding), value in kept["binding"]:
+    queues = [_host(broker, vhost).restore_queue(name, value) for (vhost, name), value in stored["queue"]]
+    for (vhost, *binding), value in stored["binding"]:
         try:
             _host(broker, vhost).restore_binding(binding, value)
         except KeyError as missing:
@@ -70,33 +70,34 @@ def _host(broker: Catalog, name: str) -> VirtualHost:
     """Return the virtual host of a stored declaration.  If its own record is missing, create it, so that nothing is lost."""
     if name not in broker.virtual_hosts:
         logger.warning("The vhost '%s' was never stored; it is created again, without its metadata", name)
-        broker.virtual_hosts[name] = host = broker.new_virtual_host(name)
+        host = broker.new_virtual_host(name)
+        broker.virtual_hosts[name] = host
         broker.remember("vhost", (name,), host.metadata)
     return broker.virtual_hosts[name]
 
 
-def _restore_users(broker: Catalog, kept: ByKind) -> None:
+def _restore_users(broker: Catalog, stored: ByKind) -> None:
     users = broker.users
-    for (name,), value in kept["user"]:
+    for (name,), value in stored["user"]:
         user = users.put(name, tags=value["tags"], password_hash=value["password_hash"], hashing=value["hashing"])
         user.limits.update(value["limits"])
-    for (name, vhost), value in kept["permission"]:
+    for (name, vhost), value in stored["permission"]:
         if name in users.by_name:
             users.by_name[name].permissions[vhost] = Permission(**value)
-    for (name, vhost, exchange), value in kept["topic_permission"]:
+    for (name, vhost, exchange), value in stored["topic_permission"]:
         if name in users.by_name:
             users.by_name[name].topic_permissions[vhost, exchange] = TopicPermission(**value)
 
 
-def _restore_policies_and_parameters(broker: Catalog, kept: ByKind) -> None:
-    for (vhost, name), value in kept["policy"]:
+def _restore_policies_and_parameters(broker: Catalog, stored: ByKind) -> None:
+    for (vhost, name), value in stored["policy"]:
         broker.policies.put(Policy(vhost, name, **value))
-    for (component, vhost, name), value in kept["parameter"]:
+    for (component, vhost, name), value in stored["parameter"]:
         broker.parameters[component, vhost, name] = value["value"]
         if component == OPERATOR_POLICY:
             try:
                 broker.operator_policies.put(operator_policy_of(vhost, name, value["value"]))
             except BadPolicy as error:
                 logger.warning("The operator policy '%s' in vhost '%s' has no effect: %s", name, vhost, error)
-    for (name,), value in kept["global_parameter"]:
+    for (name,), value in stored["global_parameter"]:
         broker.global_parameters[name] = value["value"]

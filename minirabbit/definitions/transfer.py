@@ -83,22 +83,34 @@ def _is_first_limit(broker: Catalog, item: Item) -> bool:
 
     Such an entry is applied last.  An export may hold more queues than its own limit allows, if they are older than it.
     """
-    key = tuple(item.value.get(name) for name in ("component", "vhost", "name"))
-    return key[0] == VHOST_LIMITS and key not in broker.parameters
+    value = item.value
+    if value.get("component") != VHOST_LIMITS:
+        return False
+    return (VHOST_LIMITS, value["vhost"], value["name"]) not in broker.parameters
 
 
 def checked(broker: Catalog, items: list[Item], hint: str = "") -> list[Item]:
     """Return the entries in the order in which they are applied.  Raises BadDefinitions if one is invalid."""
-    vhosts = {*broker.virtual_hosts, *(item.value["name"] for item in items if item.section == "vhosts")}
-    users = {*broker.users.by_name, *(item.value["name"] for item in items if item.section == "users")}
+    # An entry may refer to a virtual host or a user that exists, or that this document creates.
+    vhosts = set(broker.virtual_hosts)
+    users = set(broker.users.by_name)
+    for item in items:
+        if item.section == "vhosts":
+            vhosts.add(item.value["name"])
+        elif item.section == "users":
+            users.add(item.value["name"])
+
     for item in items:
         _, where, value = item
-        if value.get("vhost", "") not in vhosts and "vhost" in value:
+        if "vhost" in value and value["vhost"] not in vhosts:
             raise BadDefinitions(f"{where}: there is no virtual host '{value['vhost']}'{hint}")
-        if value.get("user", "") not in users and "user" in value:
+        if "user" in value and value["user"] not in users:
             raise BadDefinitions(f"{where}: there is no user '{value['user']}'{hint}")
         check_item(item, broker.version)
-    return sorted(items, key=lambda item: _is_first_limit(broker, item))
+
+    first_limits = [item for item in items if _is_first_limit(broker, item)]
+    others = [item for item in items if not _is_first_limit(broker, item)]
+    return others + first_limits
 
 
 def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
@@ -115,7 +127,8 @@ def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
         elif section == "policies":
             policy_of(value).check(settings_in(version))
         elif section == "parameters" and value["component"] in COMPONENTS:
-            COMPONENTS[value["component"]](value["vhost"], value["name"], value["value"] or {})
+            check_value = COMPONENTS[value["component"]]
+            check_value(value["vhost"], value["name"], value["value"] or {})
         elif section == "exchanges" and value["type"] not in KINDS:
             raise BadDefinitions(f"unknown exchange type '{value['type']}'{NO_PLUGINS}")
         elif section == "queues":
@@ -143,7 +156,8 @@ def policy_of(value: Value) -> Policy:
 def _put_policy(broker: Catalog, value: Value) -> None:
     """Set a policy, if it is new: a change costs a pass over all queues and exchanges of the virtual host."""
     policy = policy_of(value)
-    if policy not in [each for each in broker.policies.of(policy.vhost) if each.name == policy.name]:
+    of_same_name = [each for each in broker.policies.of(policy.vhost) if each.name == policy.name]
+    if policy not in of_same_name:
         broker.put_policy(policy)
 
 
@@ -165,7 +179,8 @@ def _put_vhost(broker: Catalog, value: Value) -> str:
     try:
         default_type_of(metadata)
     except PreconditionFailed:
-        reason = f"default_queue_type '{metadata.pop('default_queue_type')}' is left out: it must be classic or quorum"
+        unknown_type = metadata.pop("default_queue_type")
+        reason = f"default_queue_type '{unknown_type}' is left out: it must be classic or quorum"
     broker.add_virtual_host(value["name"], metadata)
     return reason
 
@@ -174,10 +189,11 @@ def _put_parameter(broker: Catalog, value: Value) -> str:
     component = value["component"]
     vhost = value["vhost"]
     name = value["name"]
-    has_effect = component in COMPONENTS
-    # `rabbitmqctl` writes an empty table as an empty list.
-    broker.put_parameter(component, vhost, name, (value["value"] or {}) if has_effect else value["value"])
-    return "" if has_effect else f"kept without effect: there is no plugin for '{component}' here"
+    if component not in COMPONENTS:
+        broker.put_parameter(component, vhost, name, value["value"])
+        return f"kept without effect: there is no plugin for '{component}' here"
+    broker.put_parameter(component, vhost, name, value["value"] or {})  # `rabbitmqctl` writes an empty table as []
+    return ""
 
 
 def _put_permission(broker: Catalog, value: Value) -> None:
@@ -228,14 +244,17 @@ def _bind(broker: Catalog, value: Value) -> str:
     source = value["source"]
     destination = value["destination"]
     to_queue = value["destination_type"] == "queue"
+
     if not source:
         return "the default exchange reaches each queue without a binding"
     if not fits_short_string(value["routing_key"]):
         return f"AMQP allows no routing key of more than {TEXT_MAX} octets"
     if source not in host.routing.exchanges:
         return f"there is no exchange '{source}'"
-    if destination not in (host.queues if to_queue else host.routing.exchanges):
+    destinations = host.queues if to_queue else host.routing.exchanges
+    if destination not in destinations:
         return f"there is no {value['destination_type']} '{destination}'"
+
     if to_queue:
         host.bind_queue(None, destination, source, value["routing_key"], value["arguments"])
     else:
@@ -357,7 +376,8 @@ def _exchanges(host: VirtualHost) -> Iterator[Value]:
 def _bindings(host: VirtualHost) -> Iterator[Value]:
     for binding in host.routing.bindings():
         destination = binding.destination
-        if binding.source.name and (isinstance(destination, Exchange) or destination.owner is None):
+        is_exclusive = not isinstance(destination, Exchange) and destination.owner is not None
+        if binding.source.name and not is_exclusive:
             yield {
                 "source": binding.source.name,
                 "vhost": host.name,

@@ -107,7 +107,8 @@ def has_access(user: User, needs: Needs) -> bool:
 def check_access(user: User, needs: Needs) -> None:
     """Raise Refused unless the user's tags give this level."""
     if not has_access(user, needs):
-        raise not_authorised(NOT_AUTHORISED[needs if level_of(user) else Needs.MANAGEMENT])
+        lacking = needs if level_of(user) else Needs.MANAGEMENT
+        raise not_authorised(NOT_AUTHORISED[lacking])
 
 
 class Call:
@@ -180,10 +181,10 @@ class Call:
 
     def all_hosts(self) -> list[VirtualHost]:
         """Return the virtual host of the path, or all of them, whatever the user's rights are.  Raises Refused."""
-        wanted = self.request.match_info.get("vhost")
-        if wanted is not None and wanted not in self.broker.virtual_hosts:
+        name = self.request.match_info.get("vhost")
+        if name is not None and name not in self.broker.virtual_hosts:
             raise not_found()
-        return [host for host in self.broker.virtual_hosts.values() if wanted in (None, host.name)]
+        return [host for host in self.broker.virtual_hosts.values() if name in (None, host.name)]
 
     def may_open(self, host: VirtualHost) -> bool:
         """Return whether this request may use the queues, exchanges and policies of a virtual host."""
@@ -263,9 +264,11 @@ class Call:
     def count(self, name: str) -> int | None:
         """Return a non-negative integer of the body, or None if it is missing.  `rabbitmqadmin` sends numbers as strings."""
         value = self.body.get(name)
+        if value is None:
+            return None
         if isinstance(value, str) and value.isdecimal():
             value = int(value)
-        if value is not None and (not isinstance(value, int) or isinstance(value, bool) or value < 0):
+        if not isinstance(value, int) or isinstance(value, bool) or value < 0:
             raise bad_request(f"{name} should be a number")
         return value
 
@@ -293,7 +296,7 @@ def waits_in_a_cluster(steps: Callable[[Call], Coroutine[Any, Any, Any]]) -> Cal
         if call.broker.cluster is not None:
             return coroutine
         try:
-            coroutine.send(None)
+            coroutine.send(None)  # runs it without the event loop; its `return` raises StopIteration
         except StopIteration as end:
             return end.value
         raise AssertionError("a route has waited on a single node")
@@ -321,9 +324,10 @@ def login_of(request: web.Request) -> tuple[str, str] | None:
     if scheme.lower() != "basic":
         return None
     try:
-        name, colon, password = b64decode(encoded, validate=True).decode("utf-8", "surrogateescape").partition(":")
+        credentials = b64decode(encoded, validate=True).decode("utf-8", "surrogateescape")
     except ValueError:
         return None
+    name, colon, password = credentials.partition(":")
     return (name, password) if colon else None
 
 

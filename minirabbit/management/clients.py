@@ -90,7 +90,8 @@ def connections_of_user(call: Call) -> list[View]:
 def close_connections_of_user(call: Call) -> int:
     """Close all connections of a user."""
     check_owner(call, call["user"])
-    return close(call, [node for node, is_online in online_of(call.broker).items() if is_online], "user", call["user"])
+    online = [node for node, is_online in online_of(call.broker).items() if is_online]
+    return close(call, online, "user", call["user"])
 
 
 def close(call: Call, nodes: list[str], field: str, value: str) -> int:
@@ -115,9 +116,8 @@ def channels(call: Call) -> Iterator[View]:
 def channels_of_connection(call: Call) -> list[View]:
     """GET the channels of one connection."""
     if named_elsewhere(call, "connections"):
-        return [
-            view for view in call.reports["channels"].values() if view["connection_details"]["name"] == call["name"]
-        ]
+        reported = call.reports["channels"].values()
+        return [view for view in reported if view["connection_details"]["name"] == call["name"]]
     session, client = connection_of(call)
     return [channel_view(call.broker, channel, client) for channel in session.channels.values()]
 

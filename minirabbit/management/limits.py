@@ -11,7 +11,7 @@ from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
 from minirabbit.management.call import Call, bad_request, not_found
-from minirabbit.management.objects import DONE, answer_created, missing
+from minirabbit.management.objects import DONE, answer_created, find_named
 from minirabbit.management.users import user_of
 from minirabbit.management.views import View, policy_view
 
@@ -20,7 +20,7 @@ from minirabbit.management.views import View, policy_view
 
 def parameter(call: Call) -> View:
     """GET one runtime parameter."""
-    return next((view for view in node.parameters(call) if view["name"] == call["name"]), None) or missing()
+    return find_named(node.parameters(call), call["name"])
 
 
 def put_parameter(call: Call) -> int:
@@ -41,7 +41,8 @@ def store(call: Call, component: str, name: str, value: Any) -> int:
     if component not in COMPONENTS:
         raise BadParameter(f"component {component} not found")
     call.check_may_change(component)
-    COMPONENTS[component](vhost, name, value)
+    check_value = COMPONENTS[component]
+    check_value(vhost, name, value)
     was_there = (component, vhost, name) in call.broker.parameters
     call.change("put_parameter", component, vhost, name, value)
     return answer_created(was_there)
@@ -58,10 +59,7 @@ def remove(call: Call, component: str, name: str) -> int:
 
 def global_parameter(call: Call) -> View:
     """GET one global parameter."""
-    return (
-        next((view for view in global_parameter_entries(call.broker) if view["name"] == call["name"]), None)
-        or missing()
-    )
+    return find_named(global_parameter_entries(call.broker), call["name"])
 
 
 def put_global_parameter(call: Call) -> int:
@@ -91,7 +89,7 @@ def operator_policies(call: Call) -> Iterator[View]:
 
 def operator_policy(call: Call) -> View:
     """GET one operator policy."""
-    return next((view for view in operator_policies(call) if view["name"] == call["name"]), None) or missing()
+    return find_named(operator_policies(call), call["name"])
 
 
 def put_operator_policy(call: Call) -> int:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping
+from math import ceil
 from typing import Any
 
 from aiohttp import web
@@ -46,13 +47,16 @@ async def answer_list(request: web.Request, views: Iterable[View]) -> web.Stream
     columns = query.get("columns", "")
     if "page" not in query and "sort" not in query:
         return await written(request, views, columns)
+
     found = [view async for view in paced(views)]
-    wanted = query.get("name", "")
     total = len(found)
-    if wanted:
-        found = [view for view in found if is_named(view, wanted, query.get("use_regex") == "true")]
+    if name := query.get("name"):
+        is_pattern = query.get("use_regex") == "true"
+        found = [view for view in found if is_named(view, name, is_pattern)]
     if column := query.get("sort"):
-        found.sort(key=lambda view: sort_key(at(view, column)), reverse=query.get("sort_reverse") == "true")
+        reverse = query.get("sort_reverse") == "true"
+        found.sort(key=lambda view: sort_key(at(view, column)), reverse=reverse)
+
     if "page" not in query:
         return await written(request, found, columns)
     return web.Response(text=as_json(page_of(found, total, query, columns)), content_type="application/json")
@@ -76,6 +80,7 @@ async def written(request: web.Request, views: Iterable[View], columns: str) -> 
             await response.write("".join(pieces).encode())
             pieces = []
             size = 0
+
     pieces.append("]")
     if response is None:
         return web.Response(text="".join(pieces), content_type="application/json")
@@ -93,7 +98,7 @@ def page_of(found: list[View], total: int, query: Mapping[str, str], columns: st
         raise bad_request("Pagination parameters are invalid") from None
     if page < 1 or not 1 <= size <= PAGE_SIZE_MAX:
         raise bad_request("Pagination parameters are invalid")
-    pages = max(1, -(-len(found) // size))
+    pages = max(1, ceil(len(found) / size))
     if page > pages:
         text = f"Page out of range, page: {page} page size: {size}, len: {len(found)}"
         raise Refused(400, "page_out_of_range", text)

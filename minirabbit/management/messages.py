@@ -43,6 +43,7 @@ async def publish(call: Call) -> View:
     body = octets_of(payload, encoding)
     header = header_of(properties, len(body))
     method = BasicPublish(exchange=exchange_name(call), routing_key=str(key), mandatory=True)
+
     session = call.session()
     try:
         await session.call(ConfirmSelect())
@@ -86,17 +87,19 @@ def header_of(properties: object, body_size: int) -> bytes:
 @waits_in_a_cluster
 async def get(call: Call) -> list[View]:
     """POST: show up to `count` messages of a queue, oldest first."""
-    take = BasicGet(queue=queue_of(call).name)
+    basic_get = BasicGet(queue=queue_of(call).name)
     ack_mode, encoding = call.need(("ackmode", "encoding"))
     count = call.count("count")
     truncate = call.count("truncate")
     count = 1 if count is None else count
     if ack_mode not in ACK_MODES:
         raise bad_request(f"ackmode should be one of {', '.join(ACK_MODES)}")
+
     shown: list[View] = []
     session = call.session()
     while len(shown) < count:
-        ((got, header, body),) = await session.call(take)
+        (reply,) = await session.call(basic_get)
+        got, header, body = reply
         if not isinstance(got, BasicGetOk) or header is None:
             break
         message = Message(address_of(got.exchange, got.routing_key), header, body)
@@ -109,7 +112,7 @@ async def get(call: Call) -> list[View]:
         session.start(BasicNack(delivery_tag=0, multiple=True, requeue=ack_mode != "reject_requeue_false"))
     if call.broker.cluster is not None:
         with suppress(AmqpError):  # an ack has no reply, but a later method to the same queue is answered after it
-            await session.call(QueueDeclare(queue=take.queue, passive=True))
+            await session.call(QueueDeclare(queue=basic_get.queue, passive=True))
         call.close()  # the messages must be shown even if the node has paused meanwhile
     return shown
 

@@ -38,6 +38,9 @@ if TYPE_CHECKING:
 
 PREFIX = "rabbitmq"
 IDENTITY = ("rabbitmq_node", "rabbitmq_cluster", "rabbitmq_cluster_permanent_id")
+BUILD = ("rabbitmq_version", "product_name")
+LABEL = ("protocol",)
+"""The names of the labels: of `identity_info`, of `build_info`, and of the global metrics."""
 PROTOCOL = ("amqp091",)
 
 GLOBAL = {
@@ -118,9 +121,10 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
     if broker.cluster is not None:
         unreachable = [name for name, is_online in online_of(broker).items() if not is_online and name != node]
         table.append(
-            Metric("unreachable_cluster_peers_count", "gauge", "Other nodes that are down.", unreachable.__len__)
+            Metric("unreachable_cluster_peers_count", "gauge", "Other nodes that are down.", lambda: len(unreachable))
         )
-    if isinstance(log := broker.store, MessageLog):  # RabbitMQ has no such figures
+    log = broker.store
+    if isinstance(log, MessageLog):  # RabbitMQ has no such figures
         size = sum(each.size for each in log.segments)
         alive = sum(map(octets_alive, log.segments))
         table += [
@@ -140,10 +144,6 @@ def metrics_of(server: Server, each_queue: bool) -> list[Metric]:
         else:
             table.append(Metric(name, "gauge", doc, partial(sum_of, queues, read)))
     return table
-
-
-BUILD = ("rabbitmq_version", "product_name")
-LABEL = ("protocol",)
 
 
 def with_protocol(count: int) -> Mapping[Labels, Figure]:
@@ -171,7 +171,7 @@ def own_queues(broker: Broker) -> list[Queue]:
 def publishers(broker: Broker) -> int:
     """Count the channels in confirm or transaction mode, which are taken to be the publishers."""
     channels = (channel for session in broker.sessions for channel in session.channels.values())
-    return sum(channel.publishes_safely for channel in channels)
+    return sum(1 for channel in channels if channel.publishes_safely)
 
 
 def alarm_limit(broker: Broker) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from mini_former import keep_former_names
@@ -14,7 +14,7 @@ from minirabbit.definitions.document import items_of
 from minirabbit.definitions.transfer import export_definitions, global_parameter_entries, import_definitions
 from minirabbit.management.call import Call, Needs, Refused, has_access
 from minirabbit.management.node_views import CHURN, TOTALS, contexts, exchange_types, listener_views, node_view
-from minirabbit.management.objects import DONE, missing
+from minirabbit.management.objects import DONE, find_named, missing
 from minirabbit.management.reports import totals_of
 from minirabbit.management.views import (
     DEPTHS,
@@ -41,8 +41,14 @@ def overview(call: Call) -> View:
     broker = call.broker
     hosts = call.watched_hosts()
     queues = [call.counts_of(queue) for host in hosts for queue in host.queues.values()]
-    totals = [totals_of(call.server, call.rates), *call.reports["totals"].values()]
-    clients = [channels for each in totals for user, channels in each["clients"].items() if call.may_watch(user)]
+    totals = [totals_of(call.server, call.rates), *call.reports["totals"].values()]  # of this node, and of the others
+
+    channel_counts: list[int] = []  # one for each connection that the user may see
+    for of_node in totals:
+        for user, counts in of_node["clients"].items():
+            if call.may_watch(user):
+                channel_counts += counts
+
     view = {
         "management_version": broker.version.reported,
         "rabbitmq_version": broker.version.reported,
@@ -57,15 +63,16 @@ def overview(call: Call) -> View:
         "is_op_policy_updating_enabled": not broker.settings.management_restrictions_operator_policy_changes_disabled,
         "exchange_types": exchange_types(),
         "object_totals": {
-            "channels": sum(map(sum, clients)),
-            "connections": sum(map(len, clients)),
+            "channels": sum(channel_counts),
+            "connections": len(channel_counts),
             "consumers": sum(len(queue.consumers) for queue in queues),
             "exchanges": sum(len(host.routing.exchanges) for host in hosts),
             "queues": len(queues),
         },
     }
-    is_monitor = has_access(call.user, Needs.MONITORING)
-    return view | (figures_of_node(call, totals, queues) if is_monitor else figures_of(call, queues))
+    if has_access(call.user, Needs.MONITORING):
+        return view | figures_of_node(call, totals, queues)
+    return view | figures_of(call, queues)
 
 
 def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally]) -> View:
@@ -73,21 +80,18 @@ def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally])
 
     totals   those of each node, this one first
     """
-    names = (*TOTALS, *CHURN, *DEPTHS)
+    counters = _sum_over_nodes([each["counters"] for each in totals])
+    rates = _sum_over_nodes([each["rates"] for each in totals])
 
-    def summed(part: str) -> tuple[Any, ...]:
-        columns = zip(names, *(each[part] for each in totals), strict=True)
-        return tuple(figures[0] if name in REPLICATED else round(sum(figures), 1) for name, *figures in columns)
-
-    counters = summed("counters")
-    grown = summed("rates")
-    messages = len(TOTALS)
-    churn = len(TOTALS) + len(CHURN)
+    # Both have three parts: TOTALS, CHURN and DEPTHS.
+    messages = slice(0, len(TOTALS))
+    churn = slice(messages.stop, messages.stop + len(CHURN))
+    depths = slice(churn.stop, None)
     view = {
         "node": call.broker.settings.node_name,
-        "message_stats": message_stats(tuple(TOTALS), counters[:messages], grown[:messages]),
-        "churn_rates": with_rates(tuple(CHURN), counters[messages:churn], grown[messages:churn]),
-        "queue_totals": with_rates(DEPTHS, counters[churn:], grown[churn:]),
+        "message_stats": message_stats(tuple(TOTALS), counters[messages], rates[messages]),
+        "churn_rates": with_rates(tuple(CHURN), counters[churn], rates[churn]),
+        "queue_totals": with_rates(DEPTHS, counters[depths], rates[depths]),
         "listeners": [listener for each in totals for listener in each["listeners"]],
         "contexts": contexts(call.server),
     }
@@ -96,16 +100,36 @@ def figures_of_node(call: Call, totals: list[View], queues: list[Queue | Tally])
     return view
 
 
+def _sum_over_nodes(rows: list[Sequence[float]]) -> tuple[Any, ...]:
+    """Add up the `broker_counters` of all nodes, or their rates.  The first row is this node's."""
+    names = (*TOTALS, *CHURN, *DEPTHS)
+    sums = []
+    for name, *figures in zip(names, *rows, strict=True):
+        if name in REPLICATED:
+            sums.append(figures[0])
+        else:
+            sums.append(round(sum(figures), 1))
+    return tuple(sums)
+
+
 def figures_of(call: Call, queues: list[Queue | Tally]) -> View:
     """Return the counters and rates of the overview as sums over some queues, for a user who may see only those."""
-    messages = len(QUEUE_STATS)
     size = len(QUEUE_STATS) + len(DEPTHS)
-    rates = (queue.rates if isinstance(queue, Tally) else call.rates.of(queue, size) for queue in queues)
-    counters = tuple(map(sum, zip((0,) * size, *map(queue_counters, queues), strict=True)))
-    grown = tuple(round(sum(column), 1) for column in zip((0.0,) * size, *rates, strict=True))
+
+    # Each queue has a row, and the columns are added up.  The row of zeros is for a user who sees no queue.
+    counter_rows = [(0,) * size]
+    rate_rows: list[Sequence[float]] = [(0.0,) * size]
+    for queue in queues:
+        counter_rows.append(queue_counters(queue))
+        rate_rows.append(queue.rates if isinstance(queue, Tally) else call.rates.of(queue, size))
+    counters = tuple(sum(column) for column in zip(*counter_rows, strict=True))
+    rates = tuple(round(sum(column), 1) for column in zip(*rate_rows, strict=True))
+
+    messages = slice(0, len(QUEUE_STATS))
+    depths = slice(messages.stop, None)
     return {
-        "message_stats": message_stats(tuple(QUEUE_STATS), counters[:messages], grown[:messages]),
-        "queue_totals": with_rates(DEPTHS, counters[messages:], grown[messages:]),
+        "message_stats": message_stats(tuple(QUEUE_STATS), counters[messages], rates[messages]),
+        "queue_totals": with_rates(DEPTHS, counters[depths], rates[depths]),
     }
 
 
@@ -127,7 +151,7 @@ def nodes(call: Call) -> list[View]:
 
 def node(call: Call) -> View:
     """GET one node, by its name."""
-    return next((view for view in nodes(call) if view["name"] == call["name"]), None) or missing()
+    return find_named(nodes(call), call["name"])
 
 
 def cluster_name(call: Call) -> View:
@@ -164,8 +188,10 @@ def health_of_node(call: Call) -> View:
 
 def health_of_quorum(call: Call) -> View:
     """503 if the cluster would lose its majority without this node.  All quorum queues would stop, so all are named."""
-    online = online_of(call.broker)
-    if call.broker.cluster is None or sum(online.values()) - 1 > len(online) // 2:
+    members = online_of(call.broker)
+    online = [name for name, is_online in members.items() if is_online]
+    majority = len(members) // 2 + 1
+    if call.broker.cluster is None or len(online) - 1 >= majority:
         return health(call)
     reason = "The cluster and its quorum queues would lose their majority without this node"
     raise Unhealthy(reason, queues=quorum_queues(call))
@@ -203,19 +229,23 @@ def health_of_local_alarms(call: Call) -> View:
 def health_of_port(call: Call) -> View:
     """503 if nothing listens on a port."""
     ports = [listener["port"] for listener in listeners(call)]
-    wanted = call["port"]
-    if wanted not in map(str, ports):
-        raise Unhealthy("No active listener", missing=int(wanted) if wanted.isdecimal() else wanted, ports=ports)
-    return {"status": "ok", "port": int(wanted)}
+    port = call["port"]
+    if port not in map(str, ports):
+        raise Unhealthy("No active listener", missing=int(port) if port.isdecimal() else port, ports=ports)
+    return {"status": "ok", "port": int(port)}
 
 
 def health_of_protocol(call: Call) -> View:
     """503 if nothing speaks a protocol.  Since RabbitMQ 4, the path may name several, with commas between them."""
     protocols = [listener["protocol"] for listener in listeners(call)]
-    wanted = call["protocol"].split(",")
-    if lacking := [each for each in wanted if each not in protocols]:
-        raise Unhealthy("No active listener", missing=lacking if len(wanted) > 1 else lacking[0], protocols=protocols)
-    return {"status": "ok", "protocols": protocols} if len(wanted) > 1 else {"status": "ok", "protocol": wanted[0]}
+    requested = call["protocol"].split(",")
+    names_several = len(requested) > 1
+    lacking = [protocol for protocol in requested if protocol not in protocols]
+    if lacking:
+        raise Unhealthy("No active listener", missing=lacking if names_several else lacking[0], protocols=protocols)
+    if names_several:
+        return {"status": "ok", "protocols": protocols}
+    return {"status": "ok", "protocol": requested[0]}
 
 
 class Unhealthy(Refused):
@@ -237,7 +267,8 @@ def aliveness(call: Call) -> View:
 
 def definitions(call: Call) -> View:
     """GET everything that is declared, for another broker."""
-    return export_definitions(call.broker, call.host.name if "vhost" in call.request.match_info else None)
+    vhost = call.host.name if "vhost" in call.request.match_info else None
+    return export_definitions(call.broker, vhost)
 
 
 def put_definitions(call: Call) -> int:
@@ -253,6 +284,7 @@ def put_definitions(call: Call) -> int:
     if call.broker.cluster is None:
         log(import_definitions(call.broker, call.body, vhost))
     else:
+        # The definitions go through the Raft log, in pieces.  A member of an older release may not know "import_batch".
         items = items_of(call.body, vhost)
         pieces = pieces_of(call.broker, items)
         is_batch = may_batch(call.broker, items, call.broker.cluster.members_before(BATCH_FORMAT))

@@ -48,6 +48,7 @@ CHURN = {
     "queue_declared": "queues_declared",
     "queue_deleted": "queues_deleted",
 }
+"""What has come and gone since the start, under the same two kinds of names."""
 
 
 SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Prometheus", "/prometheus")}
@@ -60,7 +61,10 @@ def broker_counters(broker: Broker) -> Counters:
     sums = broker.counts.totals(queues)
     ready = sum(queue.ready for queue in queues)
     unacked = sum(queue.unacked for queue in queues)
-    return (*(sums[ours] for ours in (*TOTALS.values(), *CHURN.values())), sum(map(depth_of, queues)), ready, unacked)
+    totals = [sums[ours] for ours in TOTALS.values()]
+    churn = [sums[ours] for ours in CHURN.values()]
+    depth = sum(map(depth_of, queues))
+    return (*totals, *churn, depth, ready, unacked)
 
 
 def counted(server: Server) -> Iterator[tuple[object, Callable[[], Counters]]]:
@@ -79,11 +83,17 @@ def exchange_types() -> list[View]:
 
 def listener_views(server: Server) -> list[View]:
     """The ports that are open, each with its protocol."""
-    secure = {address.port for address in server.settings.listeners_ssl.values()}
-    of_amqp = [address for address in server.addresses() if isinstance(address, tuple)]
-    addresses = [("amqp/ssl" if address[1] in secure else "amqp", address) for address in of_amqp]
+    tls_ports = {address.port for address in server.settings.listeners_ssl.values()}
+    addresses = []
+    for address in server.addresses():
+        if isinstance(address, tuple):
+            _, port = address
+            addresses.append(("amqp/ssl" if port in tls_ports else "amqp", address))
     for site in server.sites:
-        addresses.append((("https" if site.place.tls else "http") + SITES[site.place.name][1], site.address))
+        scheme = "https" if site.place.tls else "http"
+        _, suffix = SITES[site.place.name]
+        addresses.append((scheme + suffix, site.address))
+
     node = server.settings.node_name
     return [{"node": node, "protocol": name, "ip_address": host, "port": port} for name, (host, port) in addresses]
 
@@ -91,10 +101,12 @@ def listener_views(server: Server) -> list[View]:
 def contexts(server: Server) -> list[View]:
     """The HTTP sites.  Tools look here for the port of the management API."""
     node = server.settings.node_name
-    return [
-        {"node": node, "description": SITES[site.place.name][0], "path": "/", "port": str(site.address[1])}
-        for site in server.sites
-    ]
+    views = []
+    for site in server.sites:
+        description, _ = SITES[site.place.name]
+        _, port = site.address
+        views.append({"node": node, "description": description, "path": "/", "port": str(port)})
+    return views
 
 
 def node_view(server: Server) -> View:

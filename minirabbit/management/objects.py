@@ -59,6 +59,14 @@ def answer_created(was_there: bool) -> int:
     return DONE if was_there else CREATED
 
 
+def find_named(views: Iterable[View], name: str) -> View:
+    """Return the view with this name.  Raises Refused if there is none."""
+    for view in views:
+        if view["name"] == name:
+            return view
+    raise not_found()
+
+
 # -- queues ---------------------------------------------------------------------------------------------------------------
 
 
@@ -114,7 +122,8 @@ def put_queue(call: Call) -> int:
 
 def delete_queue(call: Call) -> int:
     """Delete a queue, if `if-unused` and `if-empty` allow it."""
-    unused, empty = (call.query.get(flag) == "true" for flag in ("if-unused", "if-empty"))
+    unused = call.query.get("if-unused") == "true"
+    empty = call.query.get("if-empty") == "true"
     name = queue_of(call).name
     if fits_short_string(name):
         call.carry_out(QueueDelete(queue=name, if_unused=unused, if_empty=empty))
@@ -297,7 +306,7 @@ def policies(call: Call) -> Iterator[View]:
 
 def policy(call: Call) -> View:
     """GET one policy."""
-    return next((view for view in policies(call) if view["name"] == call["name"]), None) or missing()
+    return find_named(policies(call), call["name"])
 
 
 def missing() -> Any:

@@ -59,7 +59,7 @@ class Rates:
         samples = {}
         for index, (thing, read) in enumerate(list(self._counted()), 1):
             samples[thing] = compared(before.get(thing), read(), seconds, now_ms)
-            if not index % SLICE:
+            if index % SLICE == 0:
                 await asyncio.sleep(0)
         self._samples = samples
         self._last_ms = now_ms
@@ -81,5 +81,6 @@ def compared(before: Look | None, counters: Counters, seconds: float, now_ms: in
         return Look(counters, (0.0,) * len(counters), now_ms)
     if before.counters == counters:
         return Look(counters, (0.0,) * len(counters), before.moved_ms)
-    rates = tuple(round((count - then) / seconds, 1) for count, then in zip(counters, before.counters, strict=True))
+    growths = [count - earlier for count, earlier in zip(counters, before.counters, strict=True)]
+    rates = tuple(round(growth / seconds, 1) for growth in growths)
     return Look(counters, rates, now_ms)

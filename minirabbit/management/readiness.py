@@ -26,13 +26,15 @@ AT_THE_LIMIT = "node connection limit is reached"
 def in_service(server: Server) -> None:
     """Raise Unhealthy while the node stops, or lacks a majority."""
     member = server.broker.cluster
-    if server.over or not (member is None or member.serving):
+    is_paused = member is not None and not member.serving
+    if server.over or is_paused:
         raise Unhealthy("this rabbit node is not currently available to serve")
 
 
 def below_connection_limit(server: Server) -> None:
     """Raise Unhealthy if `connection_max` would refuse the next client."""
-    if (connections := sum(session.vhost is not None for session in server.clients)) >= server.settings.connection_max:
+    connections = sum(1 for session in server.clients if session.vhost is not None)
+    if connections >= server.settings.connection_max:
         raise Unhealthy(AT_THE_LIMIT, connections=connections)
 
 
@@ -47,7 +49,8 @@ def ready_for_clients(server: Server) -> None:
 def whole_cluster(server: Server) -> None:
     """Raise Unhealthy unless all members are online."""
     members = online_of(server.broker)
-    if (online := sum(members.values())) < len(members):
+    online = sum(1 for is_online in members.values() if is_online)
+    if online < len(members):
         reason = f"target cluster size not reached: {online} of {len(members)} nodes are online"
         raise Unhealthy(reason, online=online, target=len(members))
 
@@ -70,14 +73,16 @@ def has_data(call: Call) -> View:
 
 def has_leaders(call: Call) -> View:
     """503 during an election, if the path selects a quorum queue.  All quorum queues have the same leader."""
-    wanted = call.request.match_info
+    path = call.request.match_info
     try:
-        matches = finder(wanted.get("pattern", ""))
+        matches = finder(path.get("pattern", ""))
     except re.error as error:
         raise Refused(400, "bad_request", f"the pattern is no regular expression: {error.msg}") from None
     member = call.broker.cluster
-    has_host = wanted.get("vhost") in (None, *call.broker.virtual_hosts)
-    selected = quorum_queues(call) if member is not None and member.leader is None and has_host else []
-    if queues := [each for each in selected if matches(each["name"])]:
-        raise Unhealthy("Detected quorum queues without an elected leader", queues=queues)
+    is_electing = member is not None and member.leader is None
+    has_host = path.get("vhost") in (None, *call.broker.virtual_hosts)
+    if is_electing and has_host:
+        queues = [queue for queue in quorum_queues(call) if matches(queue["name"])]
+        if queues:
+            raise Unhealthy("Detected quorum queues without an elected leader", queues=queues)
     return health(call)

@@ -80,16 +80,24 @@ class Reporter:
         if subject == "close":
             close_sessions(self.server, *arguments)
             return b"null"
-        if subject != "more":
-            rest = [(key, view) for key, view in getattr(self, subject)() if key.startswith(arguments[0])]
-        elif not (rest := self._rests.pop(arguments[0], [])):
-            raise NotFound("the rest of this report is forgotten")
-        ticket = 0
+
+        if subject == "more":
+            earlier_ticket = arguments[0]
+            rest = self._rests.pop(earlier_ticket, [])
+            if not rest:
+                raise NotFound("the rest of this report is forgotten")
+        else:
+            report: Report = getattr(self, subject)()
+            prefix = arguments[0]
+            rest = [(key, make_view) for key, make_view in report if key.startswith(prefix)]
+
+        ticket = 0  # says that this piece is the last
         if len(rest) > PIECE:
             ticket = next(self._tickets)
             self._rests[ticket] = rest[PIECE:]
             self.server.loop.call_later(FORGET_SECONDS, self._rests.pop, ticket, None)
-        return json.dumps([{key: view() for key, view in rest[:PIECE]}, ticket], default=views.plain).encode()
+        piece = {key: make_view() for key, make_view in rest[:PIECE]}
+        return json.dumps([piece, ticket], default=views.plain).encode()
 
     def node(self) -> Report:
         yield self.member.name, partial(node_view, self.server)
@@ -117,21 +125,28 @@ class Reporter:
                 yield views.channel_name(channel), partial(views.channel_view, self.broker, channel, client)
 
     def consumers(self) -> Report:
-        for channel in (channel for session in self.server.clients for channel in session.channels.values()):
+        channels = (channel for session in self.server.clients for channel in session.channels.values())
+        for channel in channels:
             for consumer in channel.subscriptions.values():
-                if isinstance(consumer, RemoteSubscription) and (queue := consumer.queue) is not None:
+                queue = consumer.queue
+                if queue is not None and isinstance(consumer, RemoteSubscription):
                     key = key_of(queue.host.name, queue.name, str(self.member.id), str(consumer.number))
                     yield key, partial(views.consumer_view, self.broker, channel.vhost, queue, consumer)
 
     def waiting(self) -> Report:
         """Yield the keys of consumers that wait behind a single active one.  Only the node of the queue knows them."""
-        for node, origin in (*self.member.replica.incarnations.items(), *self.member.home.origins.items()):
-            for consumer in (each for channel in origin.channels.values() for each in channel.consumers.values()):
-                if (queue := consumer.queue) is not None and queue.active not in (None, consumer):
+        of_quorum_queues = self.member.replica.incarnations.items()
+        of_classic_queues = self.member.home.origins.items()
+        for node, origin in (*of_quorum_queues, *of_classic_queues):
+            consumers = (each for channel in origin.channels.values() for each in channel.consumers.values())
+            for consumer in consumers:
+                queue = consumer.queue
+                if queue is not None and queue.active not in (None, consumer):
                     key = key_of(queue.host.name, queue.name, str(node), str(consumer.number))
                     yield key, partial(dict, active=False, activity_status="waiting")
 
     def _tally(self, queue: Queue) -> Tally:
+        """Copy the counts of a queue, whose attributes have the names of the tally's fields."""
         tally = Tally._make(getattr(queue, name, ()) for name in Tally._fields)
         rates = self.rates.of(queue, len(views.DOWN.rates))
         return tally._replace(consumers=[consumer.tag for consumer in queue.consumers], rates=rates)
@@ -143,8 +158,8 @@ def totals_of(server: Server, rates: Rates) -> View:
     clients = defaultdict(list)
     for session in server.broker.sessions:
         clients[session.user.name if session.user else ""].append(len(session.channels))
-    grown = rates.of(server.broker, len(counters))
-    return {"counters": counters, "rates": grown, "clients": clients, "listeners": listener_views(server)}
+    per_second = rates.of(server.broker, len(counters))
+    return {"counters": counters, "rates": per_second, "clients": clients, "listeners": listener_views(server)}
 
 
 def close_sessions(server: Server, field: str, value: str, reason: str) -> None:
@@ -152,7 +167,9 @@ def close_sessions(server: Server, field: str, value: str, reason: str) -> None:
     error = ConnectionForced(reason)  # it cuts the text to the length that Connection.Close can hold
     server.begin_turn()
     for session in list(server.clients):
-        if value == (session.name if field == "name" else session.user and session.user.name):
+        user_name = session.user.name if session.user else None
+        actual = session.name if field == "name" else user_name
+        if actual == value:
             session.close(error.code, error.text)
 
 
@@ -168,25 +185,29 @@ async def gather(
     async def read(node: int, subject: str) -> None:
         question: Question = (subject, prefix if subject in BY_QUEUE else "")
         with suppress(AmqpError, TimeoutError):
-            while question != ("more", 0):
+            while True:
                 piece, ticket = await ask(server, member, node, question, patience_s)
                 reports[subject] |= piece
+                if not ticket:
+                    return
                 question = ("more", ticket)
 
-    asked = [(node, subject) for node in sorted(member.online) for subject in reports]
-    await asyncio.gather(
-        *(read(node, subject) for node, subject in asked if node != member.id or subject in OF_CONSUMERS)
-    )
+    reads = []
+    for node in sorted(member.online):
+        for subject in reports:
+            if node != member.id or subject in OF_CONSUMERS:
+                reads.append(read(node, subject))
+    await asyncio.gather(*reads)
     return reports
 
 
 async def tell(server: Server, member: Member, questions: Mapping[str, Question]) -> list[str]:
     """Send each named node its question, and return the names of those that have not answered."""
-    asked = {
+    pending = {
         name: ask(server, member, node, questions[name]) for node, name in member.names.items() if name in questions
     }
-    answers = await asyncio.gather(*asked.values(), return_exceptions=True)
-    return [name for name, answer in zip(asked, answers, strict=True) if isinstance(answer, Exception)]
+    answers = await asyncio.gather(*pending.values(), return_exceptions=True)
+    return [name for name, answer in zip(pending, answers, strict=True) if isinstance(answer, Exception)]
 
 
 async def ask(
@@ -195,7 +216,8 @@ async def ask(
     """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none."""
     server.begin_turn()  # the question leaves at the end of a turn
     async with asyncio.timeout(patience_s):
-        return json.loads(await result_of(member.ask(node, json.dumps(question).encode())))
+        answer = member.ask(node, json.dumps(question).encode())
+        return json.loads(await result_of(answer))
 
 
 async def result_of(answer: Answer) -> Any:

@@ -66,6 +66,7 @@ def make_application(server: Server) -> web.Application:
     """The site of a running broker."""
     application = web.Application(client_max_size=max(server.settings.management_http_max_body_size, 1))
     rates = Rates(lambda: counted(server), lambda: server.broker.now_ms)
+
     for method, path, needs, function in ROUTES:
         for ending in ("", "/"):  # RabbitMQ takes a path with a slash after it, too
             application.router.add_route(method, f"/api{path}{ending}", handler(server, rates, needs, function))
@@ -75,6 +76,7 @@ def make_application(server: Server) -> web.Application:
     application.router.add_route("GET", "/api/auth", open_answer)
     application.router.add_route("GET", "/api/health/checks/{rest:.*}", unknown_check)
     application.router.add_route("*", "/api/{rest:.*}", unknown)
+
     for name, kind in PAGE.items():
         application.router.add_get(f"/{name}", file_of_page(name, kind))
     application.router.add_get("/", file_of_page("index.html", PAGE["index.html"]))
@@ -174,9 +176,11 @@ async def respond(
 
 async def reports_for(server: Server, answer: Answer, request: web.Request) -> dict[str, dict[str, Any]]:
     """Return what the nodes of a cluster report about the subjects of a route."""
-    if (member := server.broker.cluster) is None or answer not in REPORTS:
+    member = server.broker.cluster
+    if member is None or answer not in REPORTS:
         return {}
-    prefix = key_of(*(request.match_info[part] for part in ("vhost", "name") if part in request.match_info))
+    names = [request.match_info[part] for part in ("vhost", "name") if part in request.match_info]
+    prefix = key_of(*names)
     timeout_s = PATIENCE_SECONDS / 2 if answer is summary.summary else PATIENCE_SECONDS  # it is asked every second
     return await gather(server, member, REPORTS[answer], prefix, timeout_s)
 
@@ -188,14 +192,18 @@ def authorised_user(server: Server, request: web.Request, needs: Needs) -> User 
     """
     login = login_of(request)
     user = server.broker.users.log_in(*login, from_loopback=is_local(request)) if login is not None else None
+
     if (member := server.broker.cluster) is not None:
         server.begin_turn()  # this pauses the node if its lease has ended
         if not member.serving:
             is_monitor = user is not None and has_access(user, Needs.MONITORING)
-            cluster = cluster_view(member) if is_monitor else {**cluster_view(member), "nodes": []}
+            cluster = cluster_view(member)
+            if not is_monitor:
+                cluster["nodes"] = []
             may_know = is_monitor or is_local(request)  # an empty node has no users yet
             reason = f"Node '{member.name}' is paused: {waits_for(member)}" if may_know else PAUSED.format(member.name)
             raise node.Unhealthy(reason, error="service_unavailable", cluster=cluster)
+
     if user is not None:
         check_access(user, needs)
     return user
@@ -292,9 +300,17 @@ def file_of_page(name: str, kind: str) -> Callable[[web.Request], Awaitable[web.
 
 def make_site(server: Server) -> Site:
     """Return the application behind its guard.  Every web page knows guest's password, so that login is no secret."""
+
+    def needs_secret(request: web.BaseRequest) -> bool:
+        login = login_of(cast(web.Request, request))
+        if login is None:
+            return True
+        name, _ = login
+        return name != "guest"
+
     guard = Guard(
         server.settings.allowed_hosts,
-        needs_secret=lambda request: (login_of(cast(web.Request, request)) or ("", ""))[0] != "guest",
+        needs_secret=needs_secret,
         refusal=lambda reason: refusal(403, "not_authorised", reason),
     )
     return Site(make_application(server), guard, server.settings.drain_seconds)

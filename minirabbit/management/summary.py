@@ -5,7 +5,7 @@ RabbitMQ has no such route.  Its lists describe every object in full, which cost
 
 from __future__ import annotations
 
-from heapq import nsmallest
+from heapq import nlargest
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -28,34 +28,47 @@ def summary(call: Call) -> View:
     limit = int(text)
     broker = call.broker
     hosts = call.watched_hosts()
-    queues = [(queue, call.counts_of(queue)) for host in hosts for queue in host.queues.values()]
-    fullest = nsmallest(limit, queues, key=lambda each: -each[1].ready - each[1].unacked)
-    exchanges = [
-        (host, exchange, bindings)
-        for host in hosts
-        for exchange in host.routing.exchanges.values()
-        if exchange.name and ((bindings := host.routing.bindings_from(exchange)) or exchange.name[:4] != "amq.")
-    ]
-    views = (binding_view(host, binding) for host, _, bindings in exchanges for binding in bindings)
-    others = call.reports["totals"].values()
-    view = {
+
+    # Choose the fullest queues, and show them by name.
+    counts = {queue: call.counts_of(queue) for host in hosts for queue in host.queues.values()}
+    fullest = nlargest(limit, counts, key=lambda queue: counts[queue].ready + counts[queue].unacked)
+    fullest.sort(key=lambda queue: (queue.host.name, queue.name))
+
+    exchanges = []
+    for host in hosts:
+        for exchange in host.routing.exchanges.values():
+            if exchange.name:
+                bindings = host.routing.bindings_from(exchange)
+                if bindings or not exchange.name.startswith("amq."):
+                    exchanges.append((host, exchange, bindings))
+    binding_views = (binding_view(host, binding) for host, _, bindings in exchanges for binding in bindings)
+
+    # Each node of a cluster counts only its own clients.
+    connections = len(broker.sessions)
+    published = broker.counts.received
+    for other_node in call.reports["totals"].values():
+        connections += sum(len(of_user) for of_user in other_node["clients"].values())
+        published += other_node["counters"][0]  # "publish" is the first of TOTALS in node_views.py
+
+    view: View = {
         "alarms": list(broker.alarms),
         "exchanges": [{"vhost": host.name, "name": one.name, "type": one.kind} for host, one, _ in exchanges[:limit]],
-        "bindings": list(islice(views, limit)),
-        "queues": [_queue(call, *each) for each in sorted(fullest, key=lambda each: (each[0].host.name, each[0].name))],
+        "bindings": list(islice(binding_views, limit)),
+        "queues": [_queue(call, queue, counts[queue]) for queue in fullest],
         "totals": {
             "exchanges": len(exchanges),
             "bindings": sum(len(bindings) for _, _, bindings in exchanges),
-            "queues": len(queues),
-            "ready": sum(counts.ready for _, counts in queues),
-            "unacked": sum(counts.unacked for _, counts in queues),
-            "connections": len(broker.sessions)
-            + sum(len(each) for other in others for each in other["clients"].values()),
-            "published": broker.counts.received + sum(other["counters"][0] for other in others),
-            "dead_lettered": sum(counts.dead_lettered for _, counts in queues),
+            "queues": len(counts),
+            "ready": sum(each.ready for each in counts.values()),
+            "unacked": sum(each.unacked for each in counts.values()),
+            "connections": connections,
+            "published": published,
+            "dead_lettered": sum(each.dead_lettered for each in counts.values()),
         },
     }
-    return view if broker.cluster is None else view | {"cluster": cluster_view(broker.cluster)}
+    if broker.cluster is not None:
+        view["cluster"] = cluster_view(broker.cluster)
+    return view
 
 
 def _queue(call: Call, queue: Queue, counts: Queue | Tally) -> View:

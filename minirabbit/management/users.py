@@ -53,10 +53,14 @@ def put_user(call: Call) -> int:
     check_limits(limits or {})
     name = call["user"]
     was_there = name in call.broker.users.by_name
-    password = call.body.get("password")
     tags = call.tags()
-    given = (str(call.body.get(key, "")) for key in ("password_hash", "hashing_algorithm"))
-    login = hashed(call.broker, name, None if password is None else str(password), *given)
+
+    password = call.body.get("password")
+    if password is not None:
+        password = str(password)
+    password_hash = str(call.body.get("password_hash", ""))
+    algorithm = str(call.body.get("hashing_algorithm", ""))
+    login = hashed(call.broker, name, password, password_hash, algorithm)
     call.change("put_user", name, tags, login.password_hash, login.hashing, limits)
     return answer_created(was_there)
 
@@ -93,18 +97,28 @@ def texts(call: Call, names: tuple[str, ...]) -> list[str]:
     return values
 
 
+def _check_path(call: Call) -> None:
+    """Raise Refused if the path names a user or a virtual host that does not exist, or to which the caller has no access."""
+    if "vhost" in call.request.match_info:
+        call.host  # noqa: B018  the property raises
+    if "user" in call.request.match_info:
+        user_of(call)
+
+
+def _is_selected(call: Call, user: str, vhost: str) -> bool:
+    """Return whether the path selects this user and this virtual host.  A path that names none selects all."""
+    parts = call.request.match_info
+    return parts.get("user") in (None, user) and parts.get("vhost") in (None, vhost)
+
+
 def permissions(call: Call) -> list[View]:
     """Permissions by user and virtual host: all of them, or those of the user or of the virtual host that the path names."""
-    parts = call.request.match_info
-    if "vhost" in parts:
-        call.host  # noqa: B018  it must exist, and the user must have access
-    if "user" in parts:
-        user_of(call)
+    _check_path(call)
     return [
         {"user": user.name, "vhost": vhost, **permission._asdict()}
         for user in call.broker.users.by_name.values()
         for vhost, permission in user.permissions.items()
-        if parts.get("user", user.name) == user.name and parts.get("vhost", vhost) == vhost
+        if _is_selected(call, user.name, vhost)
     ]
 
 
@@ -128,7 +142,7 @@ def put_permission(call: Call) -> int:
 
 def delete_permission(call: Call) -> int:
     """Take a virtual host away from a user."""
-    permission(call)
+    permission(call)  # raises if there is none
     call.change("delete_permission", call["user"], call["vhost"])
     return DONE
 
@@ -138,16 +152,12 @@ def delete_permission(call: Call) -> int:
 
 def topic_permissions(call: Call) -> list[View]:
     """Topic permissions: all of them, or those of the user or of the virtual host that the path names."""
-    parts = call.request.match_info
-    if "vhost" in parts:
-        call.host  # noqa: B018  it must exist, and the user must have access
-    if "user" in parts:
-        user_of(call)
+    _check_path(call)
     return [
         {"user": user.name, "vhost": vhost, "exchange": exchange, **permission._asdict()}
         for user in call.broker.users.by_name.values()
         for (vhost, exchange), permission in user.topic_permissions.items()
-        if parts.get("user", user.name) == user.name and parts.get("vhost", vhost) == vhost
+        if _is_selected(call, user.name, vhost)
     ]
 
 
@@ -168,6 +178,6 @@ def put_topic_permission(call: Call) -> int:
 
 def delete_topic_permissions(call: Call) -> int:
     """Delete the topic permissions of a user in a virtual host, or only the one for the exchange that the path names."""
-    topic_permissions_of_user(call)
+    topic_permissions_of_user(call)  # raises if there are none
     call.change("delete_topic_permissions", call["user"], call["vhost"], call.request.match_info.get("exchange"))
     return DONE

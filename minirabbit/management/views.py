@@ -112,7 +112,8 @@ def local_of(broker: Broker, queue: Queue) -> Queue | None:
 
 def depth_of(queue: Queue | Tally) -> int:
     """Return all messages of a queue: ready, unacknowledged, and dead letters that it still holds."""
-    return queue.ready + queue.unacked + (queue.held_letters.ready if queue.held_letters is not None else 0)
+    held = 0 if queue.held_letters is None else queue.held_letters.ready
+    return queue.ready + queue.unacked + held
 
 
 def queue_counters(queue: Queue | Tally) -> Counters:
@@ -140,7 +141,8 @@ def message_stats(names: tuple[str, ...], counters: Counters, rates: tuple[float
     view = with_rates(names, counters, rates)
     if "deliver" in view:
         view["deliver_get"] = sum(view[name] for name in TAKEN)
-        view["deliver_get_details"] = {"rate": round(sum(view[f"{name}_details"]["rate"] for name in TAKEN), 1)}
+        rate = sum(view[f"{name}_details"]["rate"] for name in TAKEN)
+        view["deliver_get_details"] = {"rate": round(rate, 1)}
     return view
 
 
@@ -177,7 +179,9 @@ def queue_view(broker: Broker, host: VirtualHost, queue: Queue, rates: Rates) ->
         view["owner_pid_details"] = {"name": getattr(queue.owner, "name", "")}
     if queue.kind == "quorum" and broker.cluster is not None:
         nodes = online_of(broker)
-        view |= {"leader": view["node"], "members": list(nodes), "online": [name for name in nodes if nodes[name]]}
+        view["leader"] = view["node"]
+        view["members"] = list(nodes)
+        view["online"] = [name for name, is_online in nodes.items() if is_online]
     return view
 
 
@@ -185,10 +189,11 @@ def online_of(broker: Broker) -> dict[str, bool]:
     """Return for the name of each node whether it is online.  A paused node knows only which others it can reach."""
     if (member := broker.cluster) is None:
         return {broker.settings.node_name: True}
-    online = {each for each, peer in member.peers.items() if peer.is_linked}
+    online = {node for node, peer in member.peers.items() if peer.is_linked}
     if member.serving:
-        online = online & member.online | {member.id}
-    return {name: each in online for each, name in member.names.items()}
+        online &= member.online
+        online.add(member.id)
+    return {name: node in online for node, name in member.names.items()}
 
 
 def cluster_view(member: Member) -> View:
@@ -211,9 +216,10 @@ def node_of(broker: Broker, queue: Queue) -> str | None:
 
 def contents_view(broker: Broker, queue: Queue, rates: Rates) -> View:
     """Return the fields about the messages and consumers of a queue.  Only a node that has the queue knows them."""
-    stats = tuple(QUEUE_STATS)
     counters = queue_counters(queue)
-    grown = rates.of(queue, len(counters))
+    per_second = rates.of(queue, len(counters))
+    stats = slice(0, len(QUEUE_STATS))
+    depths = slice(stats.stop, None)
     exclusive = next((consumer.tag for consumer in queue.consumers if consumer.exclusive), None)
     moved_ms = rates.moved_ms(queue)
     view: View = {
@@ -228,7 +234,7 @@ def contents_view(broker: Broker, queue: Queue, rates: Rates) -> View:
         "message_bytes": queue.ready_bytes + queue.unacked_bytes,
         "message_bytes_ready": queue.ready_bytes,
         "message_bytes_unacknowledged": queue.unacked_bytes,
-        **with_rates(DEPTHS, counters[len(stats) :], grown[len(stats) :]),
+        **with_rates(DEPTHS, counters[depths], per_second[depths]),
     }
 
     # Some fields exist only for some queues.
@@ -240,8 +246,8 @@ def contents_view(broker: Broker, queue: Queue, rates: Rates) -> View:
         view["memory"] += held.memory_bytes
     if moved_ms is not None and moved_ms < broker.now_ms - 1000:
         view["idle_since"] = iso(moved_ms + broker.wall_step_ms)
-    if any(counters[: len(stats)]):
-        view["message_stats"] = message_stats(stats, counters[: len(stats)], grown[: len(stats)])
+    if any(counters[stats]):
+        view["message_stats"] = message_stats(tuple(QUEUE_STATS), counters[stats], per_second[stats])
     return view
 
 
@@ -253,7 +259,7 @@ def head_timestamp(queue: Queue) -> int | None:
 
 def consumer_capacity(queue: Queue) -> float:
     """1 if some consumer could take a message at once, else 0.  RabbitMQ reports the share of time in which one could."""
-    return float(any(consumer.has_room() for consumer in queue.consumers))
+    return 1.0 if any(consumer.has_room() for consumer in queue.consumers) else 0.0
 
 
 def exchange_view(broker: Broker, host: VirtualHost, exchange: Exchange) -> View:
@@ -295,7 +301,8 @@ def properties_key(binding: Binding[Any]) -> str:
     key = quote_plus(binding.key, errors="surrogateescape").replace("~", "%7E")
     if binding.arguments:
         text = as_json(sorted(binding.arguments.items())).encode("utf-8", "replace")
-        return f"{key}~{urlsafe_b64encode(blake2b(text, digest_size=6).digest()).decode()}"
+        digest = blake2b(text, digest_size=6).digest()
+        return f"{key}~{urlsafe_b64encode(digest).decode()}"
     return key or "~"
 
 
