@@ -231,7 +231,10 @@ class Broker(Catalog):
 
     def _page_out(self) -> None:
         """Take some waiting messages out of memory, unless the disk is full.  Go on until memory is no longer short."""
-        if self.store.refusing is None and DISK not in self.alarms and page_out(holders(self._queues_in_memory())):
+        if self.store.refusing is not None or DISK in self.alarms:
+            return
+        can_go_on = page_out(holders(self._queues_in_memory()))
+        if can_go_on:
             self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()
 

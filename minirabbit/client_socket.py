@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 ALARM = "alarm"
 STARTING = "starting"
 CLUSTER = "cluster"
-PUBLISHES_A_TURN, LATELY_MS = 50, 20
+"""The three reasons for which reading from a client is paused."""
+LATELY_MS = 20
+PUBLISHES_A_TURN = 50
 """A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
 If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
 CROWDED_BYTES = 1024 * 1024
@@ -65,17 +67,23 @@ class Client(Connection):
         self.heard_at = self.spoke_at = self.loop.time()
 
     def made(self) -> None:
+        """Begin the session of a new connection."""
         server = self.server
         transport = self.transport
         here = transport.get_extra_info("sockname")
-        self.here, self.there = end_of(here), end_of(transport.get_extra_info("peername"))
+        self.here = end_of(here)
+        self.there = end_of(transport.get_extra_info("peername"))
+        is_unix_socket = isinstance(here, str)
+        peer_host, _ = self.there
+
         server.begin_turn()
-        self.session = session = Session(
+        session = Session(
             server.broker,
             f"{shown(self.there)} -> {shown(self.here)}",
-            is_local=isinstance(here, str) or is_loopback(self.there[0]),
+            is_local=is_unix_socket or is_loopback(peer_host),
             tls=transport.get_extra_info("ssl_object") is not None,
         )
+        self.session = session
         server.clients[session] = self
         server.broker.sessions[session] = None
         server.broker.counts.connections_opened += 1
@@ -90,6 +98,7 @@ class Client(Connection):
                 self.forget_work()
             self.receive_in_slices(data)
             return
+
         server = self.server
         self.heard = True
         server.begin_turn()
@@ -97,17 +106,19 @@ class Client(Connection):
         self.octets_in += size
         server.octets += size
         broker = server.broker
-        received = broker.counts.received
+        received_before = broker.counts.received
         self.session.receive(data)
+
         if self.session.blocked:
             self.hold(ALARM, deaf=True)
         elif self.session.awaited is not None and self.session.held:
             self.hold(CLUSTER, deaf=True)
-        elif self.session in broker.busy or (
-            broker.counts.received - received > PUBLISHES_A_TURN
-            and broker.now_ms - broker.consumer_woken_ms < LATELY_MS
-        ):
+        elif self.session in broker.busy:
             self.give_way()
+        elif broker.counts.received - received_before > PUBLISHES_A_TURN:
+            has_active_consumer = broker.now_ms - broker.consumer_woken_ms < LATELY_MS
+            if has_active_consumer:
+                self.give_way()
 
     def resumed(self) -> None:
         """Take no more input until the work of earlier input is done."""
@@ -130,6 +141,7 @@ class Client(Connection):
             self.write(data)
         if pieces:
             self.spoke = True  # any output counts as a heartbeat
+
         if session.ended:
             self.close("closed")
         elif session.throttled and not self.is_crowded:
@@ -138,9 +150,11 @@ class Client(Connection):
             self.resume(CLUSTER)
 
     def crowded(self) -> None:
+        """Apply backpressure: the client has CROWDED_BYTES of unread output, so it gets no more deliveries."""
         self.session.pause_output()
 
     def relieved(self) -> None:
+        """End the backpressure, because the client reads again."""
         self.go_on()
 
     def go_on(self) -> None:
@@ -163,5 +177,7 @@ def end_of(address: Any) -> tuple[str, int]:
     """Return host and port of a socket address.  A Unix socket may have no path, and a client that hung up has no address."""
     if not isinstance(address, tuple):
         return address or "unknown", 0
-    host = str(address[0])
-    return (host.removeprefix("::ffff:") if "." in host else host), int(address[1])
+    host, port, *_ = address
+    if "." in host:  # a socket of IPv6 shows an address of IPv4 with this prefix
+        host = host.removeprefix("::ffff:")
+    return host, port

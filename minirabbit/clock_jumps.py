@@ -62,7 +62,8 @@ class Follower:
         yield from self._broker.timers.times()
         if (member := self._broker.cluster) is not None:
             ahead_ms = member.log_time.ahead_ms
-            yield from ((at_ms - ahead_ms, callback) for at_ms, callback in member.replica.services.timers.times())
+            for at_ms, callback in member.replica.services.timers.times():
+                yield at_ms - ahead_ms, callback
 
     def _has_work(self, moment_ms: int) -> bool:
         """Return whether a timer is due, a queue has dropped only a part of its backlog, or a letter is on its way."""
@@ -79,11 +80,14 @@ class Follower:
         now_ms = self._broker.clock.now_ms()
         counts = [(queue.ready, queue.dead_lettered) for queue in self._broker.real_queues()]
         if counts != self._counts:
-            self._counts, self._retry_until_ms = counts, now_ms + RETRY_MAX_MS
-        times = (
-            at_ms for at_ms, callback in self._timers() if callback not in RETRIES or at_ms <= self._retry_until_ms
-        )
-        return min((max(0, at_ms - now_ms) for at_ms in times), default=None)
+            self._counts = counts
+            self._retry_until_ms = now_ms + RETRY_MAX_MS
+
+        delays_ms = []
+        for at_ms, callback in self._timers():
+            if callback not in RETRIES or at_ms <= self._retry_until_ms:
+                delays_ms.append(max(0, at_ms - now_ms))
+        return min(delays_ms, default=None)
 
     async def _sync_with_peers(self, member: Member) -> None:
         """Wait until the others have carried out this node's commands, and this node has applied the whole log."""
@@ -92,10 +96,12 @@ class Follower:
         self._server.begin_turn()
         answers = [outbox.ask("close", ()) for outbox in member.forwarder.outboxes.values() if not outbox.is_idle]
         await _wait_until(lambda: not member.serving or all(answer.done for answer in answers))
+
         # A proposal and a read are lost if there is no leader at the moment.
         is_read = asyncio.Event()
         while member.serving and not is_read.is_set():
-            if (next_ms := member.replica.services.timers.next_at) and next_ms <= member.log_time.now_ms():
+            next_ms = member.replica.services.timers.next_at
+            if next_ms and next_ms <= member.log_time.now_ms():
                 member.let_time_pass()
             member.log.read(is_read.set)
             with suppress(TimeoutError):

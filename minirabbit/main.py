@@ -60,6 +60,7 @@ def build(process: Process) -> Server:
         logging.getLogger("minirabbit").warning("%s", line)
     if settings.dir:
         settings.dir = os.path.abspath(settings.dir)  # the log says where it is
+
     memory = total_memory()
     server_class = Server
     if settings.cluster:
@@ -78,7 +79,7 @@ def build(process: Process) -> Server:
         disk_free=free_octets_at(settings.dir) if settings.dir else lambda: None,
     )
     server.request_stop = process.request_stop
-    if jumps:
+    if jumps:  # a test may move this process's clock forward (clock_jumps.py)
         jumps[0].follow(Follower(server).catch_up)
     return server
 

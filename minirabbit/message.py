@@ -42,12 +42,14 @@ class Message:
     @property
     def exchange(self) -> str:
         """The exchange that the message was published to; empty for the default exchange."""
-        return self.address[1 : 1 + self.address[0]].decode("utf-8", "surrogateescape")
+        exchange_end = 1 + self.address[0]  # a short string is one byte with its length, and then its text
+        return self.address[1:exchange_end].decode("utf-8", "surrogateescape")
 
     @property
     def routing_key(self) -> str:
         """The routing key that the message was published with."""
-        return self.address[2 + self.address[0] :].decode("utf-8", "surrogateescape")
+        key_start = 2 + self.address[0]  # after the exchange, and the lengths of both strings
+        return self.address[key_start:].decode("utf-8", "surrogateescape")
 
     @property
     def size(self) -> int:
@@ -57,5 +59,6 @@ class Message:
 
 def address_of(exchange: str, routing_key: str) -> bytes:
     """The exchange and the routing key as two short strings, as `Message.address` holds them."""
-    first, second = (name.encode("utf-8", "surrogateescape") for name in (exchange, routing_key))
-    return b"%c%b%c%b" % (len(first), first, len(second), second)
+    name = exchange.encode("utf-8", "surrogateescape")
+    key = routing_key.encode("utf-8", "surrogateescape")
+    return b"%c%b%c%b" % (len(name), name, len(key), key)

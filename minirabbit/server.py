@@ -124,9 +124,10 @@ class Server:
 
         # The engine and its files.
         try:
-            self._folder = folder = self._open_folder()
+            folder = self._open_folder()
         except CannotStart as error:
             raise StartError(str(error)) from error
+        self._folder = folder
         self.broker = self.broker_class(
             settings,
             clock=clock,
@@ -179,6 +180,8 @@ class Server:
         self.listener.stop_accepting()
         for site in self.sites:
             await site.stop()
+
+        # Send Connection.Close, and give the clients a moment to reply.
         if not self.over:
             self._close_sessions()
             self.broker.finish_work()
@@ -189,6 +192,8 @@ class Server:
         await self.connections.stop(self.settings.drain_seconds)
         if self._timer is not None:
             self._timer.cancel()
+
+        # Write what the end of the connections has changed, and close the log.
         if self.started and not self.over:
             self.broker.finish_work()
             self.end_turn()
@@ -196,7 +201,8 @@ class Server:
                 self.broker.end_turn()
             self.over = True
             self._progressed.set()
-            if self._folder is not None and (error := self._folder.close()):
+            error = None if self._folder is None else self._folder.close()
+            if error is not None:
                 logger.critical("The disk refused the last changes, so the next start will not know them: %s", error)
                 self.request_stop(1)
         if self._folder is not None:
@@ -232,14 +238,17 @@ class Server:
     # -- turns ------------------------------------------------------------------------------------------------------
 
     def begin_turn(self) -> None:
-        """Begin a turn, if none is running.  Call this before changing the broker: `end_turn` writes and sends the
-        results.
+        """Begin a turn, if none is running.
+
+        Call this before changing the broker: it arranges for `end_turn`, which writes and sends the results.
         """
         if not self.in_turn:
             self.in_turn = True
             broker = self.broker
             broker.begin_turn()
             self.loop.call_soon(self.end_turn)
+
+            # `now_ms` never jumps, and `now_us` follows the wall clock.  So they move apart if that clock is set.
             step_ms = broker.clock.now_us() // 1000 - broker.now_ms
             if abs(step_ms - broker.wall_step_ms) >= WALL_STEP_MIN_MS and self.started:
                 self._on_wall_step(step_ms)
@@ -257,6 +266,7 @@ class Server:
         self.in_turn = False
         broker = self.broker
         self._end_broker_turn()
+
         to_flush = broker.to_flush
         clients = self.clients
         while to_flush:
@@ -265,6 +275,7 @@ class Server:
             for session in sessions:
                 if session in clients:
                     self._flush(clients[session])
+
         if self.throttled or broker.busy:
             self.loop.call_soon(self._resume_work)
         if broker.dead_letters:  # a long chain of dead letters continues in the next turn
@@ -329,6 +340,7 @@ class Server:
             client.go_on()
 
     def _set_timer(self, when_ms: int) -> None:
+        """Let the event loop run the broker's timers at this time, instead of at the time that was set before."""
         if self._timer is not None:
             self._timer.cancel()
         delay_ms = max(0, when_ms - self.broker.clock.now_ms())
@@ -358,10 +370,13 @@ class Server:
         The stamps of the folder are brought up to date here too, which costs less than doing it after each fsync.
         """
         self.begin_turn()
+
+        # The running time leaves out the pauses of this process, so a new pause shows in the difference.
         self._checked_ms = self.broker.connection_clock.now_ms()
         pause_ms = self._checked_ms - int(self._running.read()) - self.broker.paused_ms
         if pause_ms > 0:
             self._after_pause(pause_ms)
+
         now = self.loop.time()
         self._checks += 1
         each_second = self._checks % 2 == 0
@@ -377,6 +392,7 @@ class Server:
                 client.abort("missed heartbeats")
             elif each_second:
                 session.tick()
+
         if each_second:
             self._check_resources()
             self._log_counts()
@@ -395,23 +411,36 @@ class Server:
 
     def _log_counts(self) -> None:
         """Log how many publishers an alarm holds, and from time to time how many messages were dead-lettered."""
-        blocked = sum(session.blocked for session in self.clients) if self.broker.alarms else 0
+        blocked = 0
+        if self.broker.alarms:
+            blocked = sum(1 for session in self.clients if session.blocked)
         if blocked > self._blocked:
             logger.warning("Connections that the alarm blocks: %d", blocked, extra={"event": "blocked"})
         self._blocked = blocked
         if self._checks % DEAD_LETTER_CHECKS == 0:
-            queues = (queue for queue in self.broker.real_queues() if queue.dead_lettered)
-            counts = Counter({(queue.host.name, queue.name, queue.kind): queue.dead_lettered for queue in queues})
-            news = counts - self._dead_letters
-            self._dead_letters = counts
-            if (member := self.broker.cluster) and member.leader != member.id:  # or each node would tell the same
-                news = Counter({key: count for key, count in news.items() if key[2] != QUORUM})
-            if news:
-                _, name, _ = news.most_common(1)[0][0]
-                text = "Messages dead-lettered: %d, most of them by the queue %r"
-                logger.info(text, news.total(), name, extra={"event": "dead-lettered"})
+            self._log_dead_letters()
+
+    def _log_dead_letters(self) -> None:
+        """Log how many messages were dead-lettered since the last call, and which queue has done most of that."""
+        queues = (queue for queue in self.broker.real_queues() if queue.dead_lettered)
+        counts = Counter({(queue.host.name, queue.name, queue.kind): queue.dead_lettered for queue in queues})
+        new_counts = counts - self._dead_letters
+        self._dead_letters = counts
+
+        # Every node of a cluster has the quorum queues, so only the leader reports them.
+        member = self.broker.cluster
+        if member is not None and member.leader != member.id:
+            for vhost, name, kind in list(new_counts):
+                if kind == QUORUM:
+                    del new_counts[vhost, name, kind]
+
+        if new_counts:
+            _, name, _ = max(new_counts, key=lambda queue: new_counts[queue])
+            text = "Messages dead-lettered: %d, most of them by the queue %r"
+            logger.info(text, new_counts.total(), name, extra={"event": "dead-lettered"})
 
     def _free_bytes(self) -> int | None:
+        """Return the free disk space that counts for the alarm, or None if it is unknown."""
         return self.disk_free()
 
     def _check_resources(self) -> None:
@@ -420,16 +449,19 @@ class Server:
         disk_free = self._free_bytes()
         refusing = self.broker.store.refusing
         if refusing is not None:
-            disk_free = min(disk_free or 0, 0)
+            disk_free = min(disk_free or 0, 0)  # a disk that refuses writes counts as full
             if not self._disk_refuses:
                 logger.error("The disk takes no messages, so they wait in memory: %s", refusing)
             self.begin_turn()
             self.broker.refuse_confirms()
         self._disk_refuses = refusing is not None
-        unread = sum(client.unread_bytes + session.held_bytes for session, client in self.clients.items())
+
+        buffered_bytes = sum(client.unread_bytes + session.held_bytes for session, client in self.clients.items())
         broker = self.broker
-        if not broker.look_at_alarms(broker.memory_bytes() + unread, disk_free):
+        have_alarms_changed = broker.look_at_alarms(broker.memory_bytes() + buffered_bytes, disk_free)
+        if not have_alarms_changed:
             return
+
         if self._folder is not None:
             self._folder.log.has_disk_alarm = DISK in broker.alarms
         if broker.alarms:

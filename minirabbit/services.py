@@ -102,7 +102,8 @@ class Services:
 
     def make_name(self, prefix: str) -> str:
         """Return a new unique name, such as `amq.gen-JzTY20BRgKO-HjmUJj0wLg`."""
-        return f"{prefix}-{urlsafe_b64encode(self.random.randbytes(16)).decode().rstrip('=')}"
+        suffix = urlsafe_b64encode(self.random.randbytes(16)).decode().rstrip("=")
+        return f"{prefix}-{suffix}"
 
     def publish_dead_letters(self) -> None:
         """Publish the waiting dead letters to their dead-letter exchanges.

@@ -84,7 +84,8 @@ class Site:
 
     def _first_connection(self) -> None:
         self._loop.remove_reader(self._socket)
-        self._background.start(self._open(), f"site on port {self.address[1]}")
+        _, port = self.address
+        self._background.start(self._open(), f"site on port {port}")
 
     async def _open(self) -> None:
         """Build the site and let it accept; the connection that woke us still waits in the kernel."""
@@ -117,9 +118,13 @@ def open_sites(server: object, background: Background, places: Sequence[Place]) 
     try:
         for place in places:
             sites.append(Site(server, place, background))
-        for site in [site for site in sites if site.place.host == LOOPBACK]:
+
+        # `localhost` also means ::1, which needs a socket of its own.
+        on_localhost = [site for site in sites if site.place.host == LOOPBACK]
+        for site in on_localhost:
+            _, port = site.address
             with suppress(ListenError):  # the machine has no IPv6, or another program has that address
-                sites.append(Site(server, site.place._replace(host="::1", port=site.address[1]), background))
+                sites.append(Site(server, site.place._replace(host="::1", port=port), background))
     except BaseException:
         for site in sites:
             site.give_up()

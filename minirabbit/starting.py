@@ -72,9 +72,11 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
         raise unusable(path, error) from error
     except BadDefinitions as error:
         raise CannotStart(f"{source}: {error}") from None
+
     warnings = [f"{source}: {line}" for line in left_out]
     if folder is not None:
-        if source and (refusal := folder.write_definitions()):
+        refusal = folder.write_definitions() if source else None
+        if refusal is not None:
             raise CannotStart(
                 f"cannot store the definitions of {source} in {path!r}: {refusal}.  "
                 "Free some space, or start without load_definitions and drain the queues"
@@ -85,6 +87,7 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
                 f"These users exist now: {', '.join(broker.users.by_name) or 'none'}"
             )
         folder.pair(broker.random)
+
     if folder is not None and folder.had_identity:
         queues = list(broker.all_queues())
         text = "Recovered from the disk: queues %d, messages %d"
@@ -104,15 +107,15 @@ def start_warnings(broker: Broker) -> Iterator[str]:
     holds = {"default_user": has_user, "default_pass": has_user, "default_vhost": has_vhost}
     unused = [f"{name} ({settings.where[name]})" for name in holds if name in settings.where and not holds[name]]
     if unused:
-        why = (
-            "load_definitions turns the defaults off"
-            if settings.load_definitions
-            else "the folder has its users already"
-        )
+        if settings.load_definitions:
+            why = "load_definitions turns the defaults off"
+        else:
+            why = "the folder has its users already"
         remedy = "Change users and virtual hosts in the management API or in a file of definitions"
         yield f"Not applied, because {why}: {', '.join(unused)}.  {remedy}"
         if users.log_in("guest", "guest", from_loopback=True) is not None:
             yield "The user guest can still log in with the password guest"
+
     if not any(user.password_hash and (user.permissions or user.tags) for user in users.by_name.values()):
         yield (
             "Nobody can use this server: no user has a password and a permission.  Declare users and permissions in "
@@ -120,10 +123,13 @@ def start_warnings(broker: Broker) -> Iterator[str]:
         )
     if names := not_enforced(settings):
         yield f"deprecated_features.permit has no effect for {', '.join(names)}.  It can deny {', '.join(INSTEAD)}"
+
     for name, where in settings.where.items():
         option = settings.table.find(name)
-        if option and option.effect and not option.secret and (reference := REFERENCE.search(settings.text(name))):
-            yield f"{where}: {reference[0]} in {name} was not replaced, and is used as it is written"
+        if option and option.effect and not option.secret:
+            reference = REFERENCE.search(settings.text(name))
+            if reference:
+                yield f"{where}: {reference[0]} in {name} was not replaced, and is used as it is written"
 
 
 def in_use(path: str) -> CannotStart:

@@ -122,19 +122,20 @@ class VirtualHost:
             return self.exchange(name)
         if kind not in KINDS:
             raise self.version.unknown_exchange_type(f"{'unknown' if kind else 'invalid'} exchange type '{kind}'")
-        wanted = Exchange(name, kind, durable, auto_delete, internal, arguments)
+
+        declared = Exchange(name, kind, durable, auto_delete, internal, arguments)
         existing = self.routing.exchanges.get(name)
         if existing is not None:
-            check_same(existing, wanted, self.name)
+            check_same(existing, declared, self.name)
             return existing
-        check_new(wanted, self.name)
+        check_new(declared, self.name)
         refuse_reserved("exchange", name)
         if durable:
-            value = {"kind": kind, "auto_delete": auto_delete, "internal": internal, "arguments": wanted.arguments}
+            value = {"kind": kind, "auto_delete": auto_delete, "internal": internal, "arguments": declared.arguments}
             self.broker.remember("exchange", (self.name, name), value)
-        self.routing.add_exchange(wanted)
-        self._apply_policy_to_exchange(wanted)
-        return wanted
+        self.routing.add_exchange(declared)
+        self._apply_policy_to_exchange(declared)
+        return declared
 
     def delete_exchange(self, name: str, *, if_unused: bool = False) -> None:
         """Delete an exchange with its bindings.  One that does not exist is no error.
@@ -220,6 +221,7 @@ class VirtualHost:
         if owner is not None:
             owner.exclusive_queues[name] = queue
         self.broker.counts.queues_created += 1
+
         log_without_effect(name, self.name, arguments)
         if queue.kind == QUORUM and not self._has_declared_quorum and self.version is DEFAULT_VERSION:
             self._has_declared_quorum = True
@@ -295,6 +297,7 @@ class VirtualHost:
             self.remove_queue(queue, "exclusive")
 
     def _drop(self, queue: Queue) -> int:
+        """Delete a queue with its bindings and its stored declaration.  Return how many messages were ready."""
         del self.queues[queue.name]
         self.broker.queue_count -= 1
         self._forget(self.routing.remove_queue(queue))
@@ -331,7 +334,7 @@ class VirtualHost:
         queue = without_line_ends(queue)
         exchange = without_line_ends(exchange)
         refuse_default_exchange(exchange)
-        self.exchange(exchange)
+        self.exchange(exchange)  # raises if it does not exist
         self._bind(exchange, self.queue(session, queue), key, arguments or {})
 
     def unbind_queue(
@@ -357,7 +360,7 @@ class VirtualHost:
         destination = without_line_ends(destination)
         refuse_default_exchange(source)
         refuse_default_exchange(destination)
-        self.exchange(source)
+        self.exchange(source)  # raises if it does not exist
         self._bind(source, self.exchange(destination), key, arguments or {})
 
     def unbind_exchange(
@@ -435,6 +438,7 @@ class VirtualHost:
             self._send_letter(target, letter, properties)
 
     def _send_letter(self, target: Queue, letter: Message, properties: Properties) -> None:
+        """Hand a dead letter to one queue, which may refuse it.  In a cluster, the way is longer (cluster/hosts.py)."""
         target.publish(letter, properties)
 
     def forward_letter(self, queue: Queue, letter: Message, reached: set[int]) -> str:
@@ -447,7 +451,8 @@ class VirtualHost:
             return "its dead-letter exchange does not exist"
         letter = addressed(letter, exchange.name, queue.dead_letter_routing_key)
         properties = properties_of(letter.header)
-        targets = self._targets_of(letter, properties, exchange, deaths_of(letter)[0]["reason"])
+        latest_death = deaths_of(letter)[0]
+        targets = self._targets_of(letter, properties, exchange, latest_death["reason"])
         if not targets and not reached:
             return f"exchange '{exchange.name}' routes '{letter.routing_key}' to no queue, or only into a cycle"
         obstacle = ""
@@ -483,8 +488,9 @@ class VirtualHost:
 
     def policy_definition(self, queue: Queue) -> dict[str, object]:
         """Return the settings that a queue gets from its policy and its operator policy together."""
-        wanted = self.name, queue.name, queue.kind
-        return merged(self.broker.policies.for_queue(*wanted), self.broker.operator_policies.for_queue(*wanted))
+        policy = self.broker.policies.for_queue(self.name, queue.name, queue.kind)
+        operator_policy = self.broker.operator_policies.for_queue(self.name, queue.name, queue.kind)
+        return merged(policy, operator_policy)
 
     def _apply_policy_to_queue(self, queue: Queue) -> None:
         queue.use_policy(self.policy_definition(queue))

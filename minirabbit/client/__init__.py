@@ -134,7 +134,8 @@ class Connection(Conversation):
     async def channel(self) -> Channel:
         """Opens a channel on which every publish is confirmed."""
         number = next(number for number in range(1, 65536) if number not in self._channels)
-        channel = self._channels[number] = Channel(self, number)
+        channel = Channel(self, number)
+        self._channels[number] = channel
         await channel.ask(m.ChannelOpen(), m.ChannelOpenOk)
         await channel.ask(m.ConfirmSelect(), m.ConfirmSelectOk)
         return channel
@@ -207,9 +208,10 @@ class Connection(Conversation):
             self._handle_reply(method)
 
     def _end(self, error: Exception) -> None:
+        """Fail all that waits on the connection and on its channels, and close the socket."""
         super()._end(error)
         for channel in list(self._channels.values()):
             channel._end(error)
-        for task in self._tasks[1:]:
+        for task in self._tasks[1:]:  # the first one is `_read_loop`
             task.cancel()
         self._output.close()  # which ends `_read_loop`, too

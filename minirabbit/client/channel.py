@@ -124,7 +124,14 @@ class Channel(Conversation):
         arguments: Table | None = None,
     ) -> m.QueueDeclareOk:
         """Create a queue, or with `passive` only ask for it; the reply has its name, `message_count`, `consumer_count`."""
-        method = m.QueueDeclare(0, name, passive, durable, exclusive, auto_delete, False, arguments or {})
+        method = m.QueueDeclare(
+            queue=name,
+            passive=passive,
+            durable=durable,
+            exclusive=exclusive,
+            auto_delete=auto_delete,
+            arguments=arguments or {},
+        )
         return await self.ask(method, m.QueueDeclareOk)
 
     async def declare_exchange(
@@ -136,7 +143,8 @@ class Channel(Conversation):
 
     async def bind(self, queue: str, exchange: str, routing_key: str = "", arguments: Table | None = None) -> None:
         """Lets messages of an exchange into a queue."""
-        await self.ask(m.QueueBind(0, queue, exchange, routing_key, False, arguments or {}), m.QueueBindOk)
+        method = m.QueueBind(queue=queue, exchange=exchange, routing_key=routing_key, arguments=arguments or {})
+        await self.ask(method, m.QueueBindOk)
 
     async def publish(
         self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
@@ -201,11 +209,12 @@ class Channel(Conversation):
             case m.BasicNack():
                 self._confirm(method.delivery_tag, method.multiple, "the broker refused the message")
             case m.BasicReturn():
+                # A returned message has no number, so it is taken for the oldest publish with the same content.
                 content = method.exchange, method.routing_key, header, body
-                waiting = (one for one in self._unconfirmed.values() if one.content == content and not one.returned)
-                for one in waiting:
-                    one.returned.append(f"{method.reply_text}: no queue takes the message")
-                    break
+                for publish in self._unconfirmed.values():
+                    if publish.content == content and not publish.returned:
+                        publish.returned.append(f"{method.reply_text}: no queue takes the message")
+                        break
             case m.BasicCancel():
                 if consumer := self._consumers.pop(method.consumer_tag, None):
                     consumer._arrived.put_nowait(QueueGone("the queue was deleted"))
@@ -221,20 +230,20 @@ class Channel(Conversation):
         """The broker has confirmed or refused one publish, or all up to this number."""
         first = next(iter(self._unconfirmed), 0) if multiple else number
         for each in range(first, number + 1):
-            if one := self._unconfirmed.pop(each, None):
-                why = refusal or "".join(one.returned)
-                if one.confirmed.done():
-                    continue
-                if why:
-                    fail(one.confirmed, PublishFailed(why))
-                else:
-                    one.confirmed.set_result(None)
+            publish = self._unconfirmed.pop(each, None)
+            if publish is None or publish.confirmed.done():
+                continue
+            reason = refusal or "".join(publish.returned)
+            if reason:
+                fail(publish.confirmed, PublishFailed(reason))
+            else:
+                publish.confirmed.set_result(None)
 
     def _end(self, error: Exception) -> None:
         if self.error is None:
             self.connection._channels.pop(self.number, None)
-            for one in self._unconfirmed.values():
-                fail(one.confirmed, error)
+            for publish in self._unconfirmed.values():
+                fail(publish.confirmed, error)
             for consumer in self._consumers.values():
                 consumer._arrived.put_nowait(error)
         super()._end(error)

@@ -67,6 +67,8 @@ class Alarms:
         if disk_free is not None and disk_free < self.disk_limit:
             low.append(DISK)
         self.local = tuple(low)
+
         before = self._low
-        self._low = (*low, *sorted(self.elsewhere.difference(low)))
+        only_elsewhere = sorted(self.elsewhere.difference(low))
+        self._low = (*low, *only_elsewhere)
         return before != self._low

@@ -47,6 +47,7 @@ def free_octets_at(folder: str) -> Callable[[], int | None]:
     """A function that says how much of the disk that holds `folder` is free, or None if nobody knows."""
 
     def free() -> int | None:
+        """Ask the operating system for the free bytes of the disk."""
         with suppress(OSError):
             disk = os.statvfs(folder)
             return disk.f_bavail * disk.f_frsize

@@ -42,6 +42,7 @@ def memory_of_messages(all_queues: Iterable[Queue], delivered: Iterable[Iterable
     size_bytes = sum(queue.memory_bytes for queue in queues)
     if size_bytes < paging_limit:
         return size_bytes
+
     # Large bodies matter most, so their queues are searched first.
     queues.sort(key=lambda queue: (queue.ready_bytes - queue.far_bytes) / (queue.ready or 1), reverse=True)
     waiting = (queue.in_memory() for queue in queues)
@@ -67,18 +68,20 @@ def page_out(queues: Iterable[Queue]) -> bool:
     The queues take turns, and each gives up its newest message.  Queues that share a message thus give it up in the same
     turn, so that the log writes it only once and its memory is really free.
     """
-    willing = list(queues)
+    candidates = list(queues)
     seen: dict[int, bytes] = {}  # this keeps the bodies alive, so that no other object gets the same id
     size_bytes = 0
-    while willing and size_bytes < PAGE_BYTES:
-        asked = willing
-        willing = []
-        for queue in asked:
+    while candidates and size_bytes < PAGE_BYTES:
+        this_round = candidates
+        candidates = []
+        for queue in this_round:
             message = queue.page_out()
             if message is not None:
-                willing.append(queue)
-                size_bytes += ENTRY_WORK + (0 if id(message.body) in seen else len(message.body))
-                seen[id(message.body)] = message.body
+                candidates.append(queue)
+                size_bytes += ENTRY_WORK
+                if id(message.body) not in seen:
+                    size_bytes += len(message.body)
+                    seen[id(message.body)] = message.body
                 if size_bytes > 4 * PAGE_BYTES:  # with very many queues, even one round would take too long
                     return True
-    return bool(willing)
+    return bool(candidates)

@@ -37,8 +37,10 @@ class MemberList(Kind):
     placeholder = "name=host:port,..."
 
     def read(self, text: str, option: Option) -> dict[str, Address]:
+        if not text:
+            return {}
         members: dict[str, Address] = {}
-        for member in text.split(",") if text else ():
+        for member in text.split(","):
             name, _, place = member.strip().partition("=")
             if not NAME.fullmatch(name) or ":" not in place:
                 raise ValueError(f"expected name=host:port, with letters, digits and _.@- in the name, not {member!r}")
@@ -50,7 +52,7 @@ class MemberList(Kind):
             if address in members.values():
                 raise ValueError(f"two members have the address {place}")
             members[name] = address
-        if len(members) not in (0, 3, 5):
+        if len(members) not in (3, 5):
             raise ValueError(f"a cluster has 3 or 5 members, not {len(members)}")
         return members
 
@@ -98,6 +100,7 @@ def reconcile_cluster(settings: RabbitSettings) -> None:
             if getattr(settings, name):
                 raise refusal(name, "a single node has no links to protect: set cluster too, or leave this out")
         return
+
     if settings.node_name not in settings.cluster:
         raise refusal("node-name", f"{settings.node_name} is not a member: choose from {', '.join(settings.cluster)}")
     if not settings.dir:
@@ -105,6 +108,7 @@ def reconcile_cluster(settings: RabbitSettings) -> None:
     for name, (host, _) in settings.cluster.items():
         if not settings.cluster_secret and not is_this_machine(host):
             raise refusal("cluster", f"{name} is beyond loopback, so give all members the same cluster_secret")
+
     missing = [name for name in TLS_FILES if not getattr(settings, name)]
     if 0 < len(missing) < len(TLS_FILES):
         raise refusal(missing[0], f"TLS between members needs all of {', '.join(TLS_FILES)}")

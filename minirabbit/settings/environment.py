@@ -68,7 +68,7 @@ def config_files(disk: Disk, path: str | None, environment: Mapping[str, str]) -
     paths = [*files_named_by(disk, CONFIG_FILE, environment), *files_named_by(disk, CONFIG_FILES, environment)]
     if path:
         paths += matching_files(disk, path, "*.conf") if is_folder(disk, path) else [path]
-    return list(dict.fromkeys(map(normpath, paths)))
+    return list(dict.fromkeys(map(normpath, paths)))  # each file only once
 
 
 def files_named_by(disk: Disk, variable: str, environment: Mapping[str, str]) -> list[str]:
@@ -76,8 +76,11 @@ def files_named_by(disk: Disk, variable: str, environment: Mapping[str, str]) ->
     value = environment.get(variable)
     if not value:
         return []
-    if variable == CONFIG_FILES:  # a folder, or a pattern
-        return matching_files(disk, value, "*") if is_folder(disk, value) else matching_files(disk, *split(value))
+    if variable == CONFIG_FILES:
+        if is_folder(disk, value):
+            return matching_files(disk, value, "*")
+        folder, pattern = split(value)
+        return matching_files(disk, folder, pattern)
     for path in (value, f"{value}.config", f"{value}.conf"):  # the ending may be left out
         if disk.exists(path) and not is_folder(disk, path):
             if path.endswith(".config"):
@@ -91,7 +94,8 @@ def matching_files(disk: Disk, folder: str, pattern: str) -> list[str]:
     folder = folder or "."
     if not is_folder(disk, folder):
         return []
-    paths = [f"{folder}/{name}" for name in disk.listdir(folder) if fnmatchcase(name, pattern) and name[0] != "."]
+    visible = [name for name in disk.listdir(folder) if not name.startswith(".")]
+    paths = [f"{folder}/{name}" for name in visible if fnmatchcase(name, pattern)]
     return [path for path in paths if not is_folder(disk, path)]
 
 
@@ -121,6 +125,7 @@ def with_variables(disk: Disk, from_files: Iterable[Given], environment: Mapping
             value = f"{environment[ADDRESS]}:{value}"  # a port alone would listen on every address
             used.add(ADDRESS)
         yield line._replace(words=[value])
+
     for variable, value in sorted(environment.items()):
         if variable in SETTINGS and value:
             yield Given(SETTINGS[variable], [value], variable)

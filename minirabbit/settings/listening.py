@@ -15,6 +15,7 @@ from serving.listener import TLS_VERSIONS, Endpoint, ListenError, Tcp, Unix, tls
 EVERYWHERE = ("*", "-::*")
 LOOPBACKS = ("127.0.0.1", "-::1")
 """A leading dash marks an address as optional, because not every machine has IPv6."""
+HOST_ALIASES = {"": EVERYWHERE, LOOPBACK: LOOPBACKS}
 
 CIPHERS_OF_TLS_1_3 = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"}
 """OpenSSL uses these for TLS 1.3, and Python cannot tell it otherwise."""
@@ -39,7 +40,7 @@ def listening_on(addresses: Iterable[Address], tls: ssl.SSLContext | None = None
         if kind in ("unix", "local"):
             endpoints.append(Unix(path))
             continue
-        hosts = EVERYWHERE if not address.host else LOOPBACKS if address.host == LOOPBACK else (address.host,)
+        hosts = HOST_ALIASES.get(address.host, (address.host,))
         endpoints += [Tcp(host, address.port, tls) for host in hosts]
     return endpoints
 
@@ -56,17 +57,19 @@ def tls_of(settings: RabbitSettings, group: str = "ssl_options") -> ssl.SSLConte
     listed = [version.lower() for version in setting("versions").values()]
     versions = [version for version in listed if version in TLS_VERSIONS] or listed
     ciphers = list(setting("ciphers").values())
-    newest = {cipher for cipher in ciphers if cipher.startswith("TLS_")}
-    if newest and not newest >= CIPHERS_OF_TLS_1_3 and versions != ["tlsv1.2"]:
+    of_tls_1_3 = {cipher for cipher in ciphers if cipher.startswith("TLS_")}
+    restricts_tls_1_3 = of_tls_1_3 and not of_tls_1_3.issuperset(CIPHERS_OF_TLS_1_3)
+    if restricts_tls_1_3 and versions != ["tlsv1.2"]:
         some = ", ".join(sorted(CIPHERS_OF_TLS_1_3))
         raise ListenError(f"TLS: the ciphers of TLS 1.3 cannot be chosen here: list {some}, or allow tlsv1.2 alone")
+
     context = tls_context(
         certificate=setting("certfile"),
         key=setting("keyfile"),
         key_password=setting("password"),
         authorities=setting("cacertfile"),
         clients=whose_certificates(setting("verify"), setting("fail_if_no_peer_cert")),
-        ciphers=":".join(cipher for cipher in ciphers if cipher not in newest),
+        ciphers=":".join(cipher for cipher in ciphers if cipher not in of_tls_1_3),
         protocols=" ".join(versions),
         prefer_server_ciphers=setting("honor_cipher_order"),
         dh_parameters=settings.ssl_options_dhfile if group == "ssl_options" else "",

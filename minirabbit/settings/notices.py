@@ -30,14 +30,17 @@ def raise_to_least(settings: RabbitSettings) -> None:
 def notices(settings: RabbitSettings) -> Iterator[str]:
     """Yield the warnings that follow from the settings alone."""
     for name in settings.raised:
-        yield f"{settings.where[name]}: {name} is raised to {getattr(settings, name)}, because {LEAST[name][1]}"
+        _, reason = LEAST[name]
+        yield f"{settings.where[name]}: {name} is raised to {getattr(settings, name)}, because {reason}"
     if settings.cluster and not (settings.cluster_secret or settings.cluster_cacertfile):
         yield (
             "Any user of this machine can pose as a member, and become an administrator without a password.  "
             "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read"
         )
+
     formation = settings.cluster_formation
-    names = list(dict.fromkeys(name for key, name in formation.items() if key.startswith("classic_config.nodes.")))
+    listed = [name for key, name in formation.items() if key.startswith("classic_config.nodes.")]
+    names = list(dict.fromkeys(listed))
     if not settings.cluster and (names or "peer_discovery_backend" in formation):
         yield f"cluster_formation has no effect, so this node is a broker of its own.  {_cluster_hint(names)}"
 
@@ -46,10 +49,14 @@ def _cluster_hint(names: list[str]) -> str:
     """Return how to start a cluster of the nodes that have these Erlang names, such as rabbit@host."""
     if len(names) not in (3, 5):
         return "A cluster has 3 or 5 fixed members: start each with --cluster NAME=HOST:PORT,... and its --node-name"
-    hosts = [name.rpartition("@")[2] for name in names]
-    ports = [DISTRIBUTION_PORT + hosts[:index].count(host) for index, host in enumerate(hosts)]
-    members = ",".join(f"{name}={host}:{port}" for name, host, port in zip(names, hosts, ports, strict=True))
+    members = []
+    hosts: list[str] = []
+    for name in names:
+        _, _, host = name.rpartition("@")
+        port = DISTRIBUTION_PORT + hosts.count(host)  # nodes on the same host need different ports
+        hosts.append(host)
+        members.append(f"{name}={host}:{port}")
     return (
-        f"For a cluster, start each node with `--cluster {members}`, "
+        f"For a cluster, start each node with `--cluster {','.join(members)}`, "
         "its own name from that list as --node-name, and the same cluster_secret"
     )

@@ -17,6 +17,7 @@ LOOPBACK = "localhost"
 SIZE = re.compile(r"([0-9]+) *([a-zA-Z]*)")
 UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40, "p": 2**50}
 """k, ki and kib are 1024; kb is 1000."""
+SIZE_FORMATS = "supported formats: 500MB, 500MiB, 10GB, 10GiB, 2TB, 2TiB, 10000000000"
 
 
 class Address(NamedTuple):
@@ -33,7 +34,8 @@ class AddressKind(Kind):
 
     def read(self, text: str, option: Option) -> Address:
         host, colon, port = text.rpartition(":")
-        if not port.isdecimal() or int(port) > 65535 or (colon and not host):
+        is_port = port.isdecimal() and int(port) <= 65535
+        if not is_port or (colon and not host):
             raise ValueError("expected a port, or an address and a port such as 127.0.0.1:5672")
         return Address("" if host == "::" else host.strip("[]"), int(port))
 
@@ -48,13 +50,19 @@ class Size(Kind):
 
     def read(self, text: str, option: Option) -> int:
         match = SIZE.fullmatch(text.strip())
-        unit = match[2].lower() if match else "?"
+        if not match:
+            raise ValueError(SIZE_FORMATS)
+        digits, unit = match.groups()
+        unit = unit.lower()
         letter = unit.removesuffix("b").removesuffix("i")
-        if not match or letter not in UNITS or unit in ("b", "i", "ib"):
-            raise ValueError("supported formats: 500MB, 500MiB, 10GB, 10GiB, 2TB, 2TiB, 10000000000")
-        if unit.endswith("b") and not unit.endswith("ib"):
-            return int(match[1]) * int(1000 ** ("kmgtp".index(letter) + 1))
-        return int(match[1]) * UNITS[letter]
+        if letter not in UNITS or unit in ("b", "i", "ib"):
+            raise ValueError(SIZE_FORMATS)
+
+        is_decimal = unit.endswith("b") and not unit.endswith("ib")
+        if is_decimal:
+            exponent = "kmgtp".index(letter) + 1
+            return int(digits) * int(1000**exponent)
+        return int(digits) * UNITS[letter]
 
 
 class OrWord(Kind):
