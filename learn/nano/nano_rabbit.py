@@ -86,6 +86,7 @@ class AmqpError(Exception):
 
 
 def require(condition: object, otherwise: Code, text: str) -> None:
+    """Refuse the client's request with this error, unless the condition holds."""
     if not condition:
         raise AmqpError(otherwise, text)
 
@@ -106,13 +107,19 @@ class Message:
 def topic_matches(pattern: str, routing_key: str) -> bool:
     """Match words that are separated by dots.  In the pattern, * stands for one word, and # for any number of words."""
     words = routing_key.split(".") if routing_key else []
-    matched = {0}  # how many words the pattern so far can have used up
-    for part in pattern.split(".") if pattern else []:
-        if part == "#":
-            matched = {more for count in matched for more in range(count, len(words) + 1)}
-        else:
-            matched = {count + 1 for count in matched if count < len(words) and part in ("*", words[count])}
-    return len(words) in matched
+    parts = pattern.split(".") if pattern else []
+
+    # We cannot know in advance how many words a # takes, so we keep all possibilities.
+    counts = {0}  # how many words the parts so far can have matched
+    for part in parts:
+        next_counts: set[int] = set()
+        for count in counts:
+            if part == "#":
+                next_counts.update(range(count, len(words) + 1))
+            elif count < len(words) and part in ("*", words[count]):
+                next_counts.add(count + 1)
+        counts = next_counts
+    return len(words) in counts
 
 
 EXCHANGE_TYPES: dict[str, Callable[[str, str], bool]] = {
@@ -159,12 +166,16 @@ class Queue:
 
     def dispatch(self) -> None:
         """Deliver to the consumers in turn, until no message is ready or no consumer has room."""
-        while self.ready and (consumer := next((each for each in self.consumers if each.has_room), None)):
+        while self.ready:
+            consumer = next((each for each in self.consumers if each.has_room), None)
+            if consumer is None:
+                return
             self.consumers.remove(consumer)
             self.consumers.append(consumer)
             consumer.channel.deliver(consumer, self.ready.popleft())
 
     def requeue(self, message_id: int) -> None:
+        """Make an unacknowledged message ready again."""
         say(f"message {message_id} returns to the front of {self.name!r}")
         self.messages[message_id].redelivered = True
         self.ready.appendleft(message_id)
@@ -188,11 +199,13 @@ class Broker:
                 message.redelivered = True  # deliveries are not in the journal, so any message may have had one
 
     def commit(self, event: list[Any], durable: bool) -> None:
+        """Make a change.  One that must survive a restart is written to the journal first."""
         if durable:
             self.journal.append(event)
         self.apply(event)
 
     def apply(self, event: list[Any]) -> None:
+        """Change the state in memory, for a new event or for one from the journal."""
         match event:
             case ["exchange", name, kind, durable]:
                 self.exchanges[name] = Exchange(kind, durable)
@@ -210,13 +223,16 @@ class Broker:
                 del self.queues[name].messages[message_id]
 
     def is_routed(self, message: Message, queue: Queue) -> bool:
+        """Return whether the message's exchange sends it to this queue."""
         if message.exchange == "":  # the default exchange needs no bindings: the routing key names the queue
             return message.routing_key == queue.name
-        return any(
-            EXCHANGE_TYPES[self.exchanges[exchange].type](binding_key, message.routing_key)
-            for exchange, binding_key in queue.bindings
-            if exchange == message.exchange
-        )
+        for exchange_name, binding_key in queue.bindings:
+            if exchange_name == message.exchange:
+                exchange = self.exchanges[exchange_name]
+                matches = EXCHANGE_TYPES[exchange.type]
+                if matches(binding_key, message.routing_key):
+                    return True
+        return False
 
     def publish(self, message: Message) -> bool:
         """Put a copy of the message into each queue that it is routed to.  Return whether there was any."""
@@ -232,7 +248,9 @@ class Broker:
         return bool(queues)
 
     def remove(self, queue: Queue, message_id: int) -> None:
-        self.commit(["remove", queue.name, message_id], durable=queue.durable and queue.messages[message_id].persistent)
+        """Delete a message for good."""
+        is_in_journal = queue.durable and queue.messages[message_id].persistent
+        self.commit(["remove", queue.name, message_id], durable=is_in_journal)
 
     def dead_letter(self, queue: Queue, message_id: int) -> None:
         """Publish a rejected message to the queue's dead-letter exchange, if it has one."""
@@ -244,6 +262,7 @@ class Broker:
         self.remove(queue, message_id)  # last, so that a crash in between duplicates the message and does not lose it
 
     def delete_queue(self, queue: Queue) -> None:
+        """Delete a queue with its messages, and tell its consumers."""
         self.commit(["delete queue", queue.name], queue.durable)
         queue.messages.clear()
         queue.ready.clear()
@@ -281,6 +300,7 @@ class Channel:
         self.connection.send(self.number, method, message, **fields)
 
     def reply(self, request: Fields, **fields: object) -> None:
+        """Answer a request, such as Queue.Bind with Queue.BindOk, unless the client wants no answer."""
         if not getattr(request, "no_wait", False):
             self.send(f"{request.method}_ok", None, **fields)
 
@@ -337,8 +357,10 @@ class Channel:
             self.send("basic_get_empty")
 
     def send_delivery(self, method: str, delivery: Delivery, auto_ack: bool, **fields: object) -> None:
+        """Send a message to the client.  Unless it is auto-acked, keep it until the client settles it."""
         tag = next(self.delivery_tags)
-        self.send(method, delivery.queue.messages[delivery.message_id], delivery_tag=tag, **fields)
+        message = delivery.queue.messages[delivery.message_id]
+        self.send(method, message, delivery_tag=tag, **fields)
         if auto_ack:
             self.broker.remove(delivery.queue, delivery.message_id)
         else:
@@ -405,6 +427,7 @@ class Channel:
             require(name, Code.ACCESS_REFUSED, "the default exchange cannot be declared")
             if name not in self.broker.exchanges:
                 self.broker.commit(["exchange", name, request.type, request.durable], request.durable)
+
         is_same = self.find_exchange(name) == Exchange(request.type, request.durable)
         require(request.passive or is_same, Code.PRECONDITION_FAILED, f"exchange {name!r} has other settings")
         self.reply(request)
@@ -419,10 +442,12 @@ class Channel:
                 is_lasting, Code.PRECONDITION_FAILED, "a quorum queue cannot be transient, exclusive or auto-delete"
             )
             say(f"{name!r} is a quorum queue, but there is only one node, so it has one replica")
+
         settings = [durable, request.auto_delete, arguments]
         if name not in self.broker.queues and not request.passive:
             self.broker.commit(["queue", name, *settings], durable)
             self.broker.queues[name].owner = self.connection if request.exclusive else None
+
         queue = self.find_queue(name)
         is_same = settings == [queue.durable, queue.auto_delete, queue.arguments]
         require(request.passive or is_same, Code.PRECONDITION_FAILED, f"queue {name!r} has other settings")
@@ -469,14 +494,17 @@ class Connection:
         """Handle frames until the client leaves, falls silent, or sends garbage."""
         with closing(self.writer), suppress(OSError, EOFError, TimeoutError, struct.error):
             if await self.reader.readexactly(len(PROTOCOL_HEADER)) != PROTOCOL_HEADER:
-                self.writer.write(PROTOCOL_HEADER)
+                self.writer.write(PROTOCOL_HEADER)  # tell the client which protocol we speak
                 return
             self.send(0, "connection_start", minor=9, properties=server_properties(), mechanisms=b"PLAIN")
+
             try:
                 while not self.writer.is_closing():
                     # A frozen consumer keeps its socket open.  Only its missing heartbeats free its messages.
-                    async with asyncio.timeout(2 * self.heartbeat or None):
-                        self.on_frame(*await read_frame(self.reader))
+                    timeout_s = 2 * self.heartbeat or None  # 0 means that heartbeats are off
+                    async with asyncio.timeout(timeout_s):
+                        kind, number, payload = await read_frame(self.reader)
+                    self.on_frame(kind, number, payload)
             except AmqpError as error:
                 self.send(0, "connection_close", code=error.code, text=error.text)
             finally:
@@ -484,6 +512,7 @@ class Connection:
             await asyncio.sleep(1)  # the client needs an open socket to answer our Connection.Close
 
     def release(self) -> None:
+        """Clean up after a client that is gone: requeue its messages, and delete its exclusive queues."""
         for channel in self.channels.values():  # first, or a requeued message could go to another of our own channels
             channel.cancel(list(channel.consumers))
         for channel in self.channels.values():
@@ -493,22 +522,26 @@ class Connection:
                 self.broker.delete_queue(queue)
 
     def on_frame(self, kind: int, number: int, payload: bytes) -> None:
+        """Handle one frame of the channel with this number."""
         channel = self.channels.get(number)  # None after we have closed it; its late frames are dropped
         try:
             if kind == METHOD_FRAME:
                 self.on_method(number, channel, decode_method(payload))
-            elif channel and channel.incoming and channel.incoming.add_frame(kind, payload):
+            elif channel and channel.incoming:
                 incoming = channel.incoming
-                channel.incoming = None
-                channel.publish(incoming.message, incoming.mandatory)
+                is_whole = incoming.add_frame(kind, payload)
+                if is_whole:
+                    channel.incoming = None
+                    channel.publish(incoming.message, incoming.mandatory)
         except AmqpError as error:
             say(error.text)
-            if error.code >= 500:
+            if error.code >= 500:  # `serve` closes the whole connection
                 raise
             self.channels.pop(number).close()
             self.send(number, "channel_close", code=error.code, text=error.text)
 
     def on_method(self, number: int, channel: Channel | None, request: Fields) -> None:
+        """Handle the handshake, and the opening and closing of channels.  Hand any other request to its channel."""
         match request.method:
             case "connection_start_ok":
                 self.send(0, "connection_tune", channel_max=2047, frame_max=MAX_FRAME_BYTES, heartbeat=HEARTBEAT)
@@ -535,7 +568,8 @@ class Connection:
     def send(self, number: int, method: str, message: Message | None = None, **fields: object) -> None:
         """Send a method.  If it carries a message, fields such as the routing key are taken from that."""
         if message:
-            self.writer.write(encode_method(number, method, vars(message) | fields) + encode_content(number, message))
+            method_frame = encode_method(number, method, vars(message) | fields)
+            self.writer.write(method_frame + encode_content(number, message))
         else:
             self.writer.write(encode_method(number, method, fields))
 
@@ -551,11 +585,15 @@ class Connection:
 # A message is a method frame, a header frame with the size and the properties, and any number of body frames.
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
+FRAME_START = struct.Struct(">BHI")  # kind, channel, size
 FRAME_END = b"\xce"
 METHOD_FRAME = 1
 HEADER_FRAME = 2
 BODY_FRAME = 3
 HEARTBEAT_FRAME = 8
+BODY_PIECE_BYTES = 4096 - FRAME_START.size - len(FRAME_END)  # every client must accept frames of 4096 bytes
+BASIC_CLASS = 60  # the class id of the methods that carry a message
+PERSISTENT = 2  # the delivery mode of a message that must survive a restart
 INTEGERS = {"u8": ">B", "u16": ">H", "u32": ">I", "u64": ">Q"}
 
 # Each method has a class id, a method id and fields.  A `str` has a length of one byte before it, and `bytes` one of four.
@@ -605,37 +643,51 @@ FIRST_PROPERTIES = "_:str _:str _:bytes delivery_mode:u8 _:u8 _:str _:str expira
 
 
 def fields_of(layout: str) -> list[list[str]]:
+    """Return the name and the kind of each field in a layout such as "code:u16 text:str"."""
     return [word.split(":") for word in layout.split()]
 
 
 def decode(kind: str, source: BytesIO) -> Any:
+    """Read one field."""
     if kind == "str":
-        return source.read(decode("u8", source)).decode("latin-1")
+        length = decode("u8", source)
+        return source.read(length).decode("latin-1")
     if kind == "bytes":
-        return source.read(decode("u32", source))
-    return struct.unpack(INTEGERS[kind], source.read(struct.calcsize(INTEGERS[kind])))[0]
+        length = decode("u32", source)
+        return source.read(length)
+    integer = struct.Struct(INTEGERS[kind])
+    (value,) = integer.unpack(source.read(integer.size))
+    return value
 
 
 def encode(kind: str, value: Any) -> bytes:
     """Encode one field.  None is sent as zero or empty."""
-    if kind in INTEGERS:
-        return struct.pack(INTEGERS[kind], value or 0)
-    data: bytes = (value or "").encode("latin-1") if kind == "str" else value or b""
-    return encode("u8" if kind == "str" else "u32", len(data)) + data
+    if kind == "str":
+        text: str = value or ""
+        return encode("u8", len(text)) + text.encode("latin-1")
+    if kind == "bytes":
+        data: bytes = value or b""
+        return encode("u32", len(data)) + data
+    return struct.pack(INTEGERS[kind], value or 0)
 
 
 def decode_method(payload: bytes) -> Fields:
+    """Decode the payload of a method frame: a class id, a method id, and the fields."""
     source = BytesIO(payload)
     ids = decode("u16", source), decode("u16", source)
     require(ids in METHOD_NAMES, Code.NOT_IMPLEMENTED, f"method {ids}")
+    method = METHOD_NAMES[ids]
+    _, _, layout = METHODS[method]
+
     fields = {}
-    for name, kind in fields_of(METHODS[METHOD_NAMES[ids]][2]):
+    for name, kind in fields_of(layout):
         if kind == "bits":
             bits = decode("u8", source)
-            fields.update({flag: bool(bits >> position & 1) for position, flag in enumerate(name.split(","))})
+            for position, flag in enumerate(name.split(",")):
+                fields[flag] = bool(bits & (1 << position))
         else:
             fields[name] = decode(kind, source)
-    return Fields(method=METHOD_NAMES[ids], **fields)
+    return Fields(method=method, **fields)
 
 
 def encode_method(channel: int, method: str, fields: dict[str, Any]) -> bytes:
@@ -657,6 +709,7 @@ def decode_arguments(table: bytes) -> dict[str, str]:
         require(is_known and is_string, Code.NOT_IMPLEMENTED, f"queue argument {name!r}")
         arguments[name] = decode("bytes", source).decode("latin-1")
         require(len(arguments[name]) < 256, Code.PRECONDITION_FAILED, f"{name} is too long")
+
     queue_type = arguments.setdefault("x-queue-type", "classic")
     require(queue_type in ("classic", "quorum"), Code.NOT_IMPLEMENTED, f"queue type {queue_type!r}")
     if queue_type == "classic":  # that is the default, so it equals a declaration without a type
@@ -671,43 +724,58 @@ def server_properties() -> bytes:
     return encode("str", "capabilities") + b"F" + encode("bytes", capabilities)
 
 
+def decode_properties(encoded: bytes) -> dict[str, Any]:
+    """Decode a message's FIRST_PROPERTIES.  The broker needs none of the later ones."""
+    source = BytesIO(encoded)
+    flags = decode("u16", source)  # one bit for each property that is present, from the highest bit down
+    properties = {}
+    for position, (name, kind) in enumerate(fields_of(FIRST_PROPERTIES)):
+        if flags & (0x8000 >> position):
+            properties[name] = decode(kind, source)
+    return properties
+
+
 @dataclass
 class Incoming:
+    """A published message whose frames are still arriving."""
+
     message: Message
     mandatory: bool
     size: int | None = None  # known from the header frame on
 
     def add_frame(self, kind: int, payload: bytes) -> bool:
         """Take the header frame or a body frame, and return whether the message is whole."""
-        require(kind == (HEADER_FRAME if self.size is None else BODY_FRAME), Code.UNEXPECTED_FRAME, f"kind {kind}")
+        expected = HEADER_FRAME if self.size is None else BODY_FRAME
+        require(kind == expected, Code.UNEXPECTED_FRAME, f"kind {kind}")
         if self.size is None:
-            self.size, self.message.properties = int.from_bytes(payload[4:12]), payload[12:]
+            # A header is:  class id (2 bytes), unused (2), size of the body (8), properties.
+            self.size = int.from_bytes(payload[4:12])
+            self.message.properties = payload[12:]
             require(self.size <= MAX_BODY_BYTES, Code.PRECONDITION_FAILED, "the message is too large")
-            source = BytesIO(self.message.properties)
-            flags = decode("u16", source)  # one bit for each property that is present, from the highest bit down
-            present = [each for bit, each in enumerate(fields_of(FIRST_PROPERTIES)) if flags & 0x8000 >> bit]
-            properties = {name: decode(its_kind, source) for name, its_kind in present}
+            properties = decode_properties(self.message.properties)
             require("expiration" not in properties, Code.NOT_IMPLEMENTED, "messages that expire")
-            self.message.persistent = properties.get("delivery_mode") == 2
+            self.message.persistent = properties.get("delivery_mode") == PERSISTENT
         else:
             self.message.body += payload
         return len(self.message.body) >= self.size
 
 
 def encode_content(channel: int, message: Message) -> bytes:
-    basic_class, step = 60, 4088  # every client must accept frames of 4096 bytes
-    header = struct.pack(">HxxQ", basic_class, len(message.body)) + message.properties
-    pieces = [message.body[start : start + step] for start in range(0, len(message.body), step)]
-    body = b"".join(encode_frame(BODY_FRAME, channel, piece) for piece in pieces)
-    return encode_frame(HEADER_FRAME, channel, header) + body
+    """Return the header frame and the body frames of a message."""
+    header = struct.pack(">HxxQ", BASIC_CLASS, len(message.body)) + message.properties
+    frames = [encode_frame(HEADER_FRAME, channel, header)]
+    for start in range(0, len(message.body), BODY_PIECE_BYTES):
+        piece = message.body[start : start + BODY_PIECE_BYTES]
+        frames.append(encode_frame(BODY_FRAME, channel, piece))
+    return b"".join(frames)
 
 
 def encode_frame(kind: int, channel: int, payload: bytes) -> bytes:
-    return struct.pack(">BHI", kind, channel, len(payload)) + payload + FRAME_END
+    return FRAME_START.pack(kind, channel, len(payload)) + payload + FRAME_END
 
 
 async def read_frame(reader: StreamReader) -> tuple[int, int, bytes]:
-    kind, channel, size = struct.unpack(">BHI", await reader.readexactly(7))
+    kind, channel, size = FRAME_START.unpack(await reader.readexactly(FRAME_START.size))
     require(size <= MAX_FRAME_BYTES, Code.FRAME_ERROR, "the frame is too large")
     payload = await reader.readexactly(size)
     require(await reader.readexactly(1) == FRAME_END, Code.FRAME_ERROR, "the frame has no end marker")
@@ -721,7 +789,8 @@ class Journal:
         self.path = path
         path.touch()
         if os.name == "posix":  # Windows cannot open a folder
-            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            folder = os.open(path.parent, os.O_RDONLY)
+            os.fsync(folder)  # a file's own fsync does not make its name durable
             os.close(folder)
 
     def recover(self) -> list[Any]:
