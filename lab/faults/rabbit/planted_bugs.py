@@ -110,7 +110,7 @@ BUGS = [
 
     # Operators and alarms
     Bug("alarm-blocks-consumers", "An alarm holds back all methods of a client, and not only its publishes.",
-        Change(Session._hold_publishes, "if item[2] is not None", "if item[0]"),
+        Change(Session._hold_publishes, "if header is not None", "if items[index][0]"),
         verdict="no progress during", needs=under("memory_alarm"), seed=1),
     Bug("removed-policy-stays", "A queue keeps the rules of a policy that was removed.",
         Change(Broker.delete_policy, "self._policies_changed(vhost)", "pass"),

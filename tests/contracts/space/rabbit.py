@@ -97,6 +97,6 @@ PLANTED_BUGS = {
     "SHRINKING": ("acknowledged deliveries", Change(Server._check_regularly, "self.broker.shrink_tables()", "pass")),
     "SHRINKING, cluster": (
         "a drained quorum queue on the disks",
-        Change(Consensus._snapshot_due, "max(replica.work, self._peak_bytes - size_bytes)", "replica.work"),
+        Change(Consensus._snapshot_due, "max(replica.work, drained_bytes)", "replica.work"),
     ),
 }
