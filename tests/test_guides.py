@@ -27,9 +27,8 @@ import pytest
 
 from lab.processes.redis import redis_server
 from lab.up import control
-from tests.learn.test_hands import Learner
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
-from tests.test_tours import DEADLINE_S, SHELL_LINE, pattern_of, steps_of
+from tests.test_tours import DEADLINE_S, SHELL_LINE, Learner, pattern_of, steps_of
 from tests.waiting import until
 
 GUIDES = sorted(path for path in ROOT.glob("docs/guides/*.md") if path.name != "README.md")

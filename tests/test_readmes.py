@@ -5,7 +5,7 @@ A snippet is run when the line above it is one of these comments, which no reade
     <!-- run -->         a python block: executed by itself, in a folder of its own
     <!-- prints -->      what the python block before it must print, exactly
     <!-- run: up -->     a console block that test_tours.py types beside a running `mini up`
-    <!-- run: own lab -->  a console block of a chapter, which learn/test_hands.py types
+    <!-- run: own lab -->  a console block of a tour or a chapter, which test_tours.py or learn/test_hands.py types
     <!-- from: PATH -->  lines of that file, which a test runs; indentation may differ, and a line `...` skips some
     <!-- not run: WHY -->  shell commands or Python that no test runs
     <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs

@@ -1,14 +1,20 @@
-"""Every tour, typed word by word beside one running `mini up`.
+"""The tours of the six servers, and the sessions of the other pages, typed word by word.
 
-Each block of shell commands in a tour has one of these comments above it:
+Each block of shell commands in these pages has one of these comments above it:
 
     <!-- run: up -->            every `$ ` line goes to a shell, and must print what follows it up to the next `$ `
+    <!-- run: own lab -->       the same, but the page starts its lab with `mini up -d`, and ends with `mini down`
     <!-- not run: REASON -->
 
 In the output that a tour shows, `...` stands for any text, and blanks and line ends are not compared.  In a command,
 `--context ...` stands for the context that was printed last.  The lab's ports are put in place of the default ones, so
 other programs may have those.  A command that only looks is repeated until it prints what is shown.  The lines of
 `mini events` may come in any order, because the nodes run at the same time.
+
+The pages with `run: up` share one running lab.  A page with its own lab may also have these:
+
+    $ COMMAND  # ... again ...  a command with the word "again" in its comment is repeated until it prints what is shown
+    $ python ...                the Python of the tests
 """
 
 import os
@@ -20,14 +26,26 @@ import time
 
 import pytest
 
+from lab.processes.child import free_port
 from lab.up import control
+from mini_infra.learn.trace.catalogue import TRACES
 from mini_infra.servers import FIXTURES, TABLE
-from tests.test_readmes import FENCE, PAGES, ROOT, name_of
+from tests.test_readmes import FENCE, PAGES, ROOT, name_of, prose
 
-PACKAGES = ("miniredis", "minikafka", "minirabbit", "kvstore", "lb", "ratelimit", "lab")
-TOURS = [ROOT / "README.md", *(ROOT / package / "README.md" for package in PACKAGES)]
+TOURS = {
+    "redis": ROOT / "miniredis/README.md",
+    "kafka": ROOT / "minikafka/README.md",
+    "rabbit": ROOT / "minirabbit/README.md",
+    "kv": ROOT / "kvstore/README.md",
+    "lb": ROOT / "lb/README.md",
+    "ratelimit": ROOT / "ratelimit/README.md",
+}
+REFERENCES = [ROOT / f"docs/{tour.parent.name}.md" for tour in TOURS.values()]
+ACTIVATE = "source .venv/bin/activate"
+FURTHER_PORTS = (8081, 9429)
+"""The ports that tours open beside those of the lab: a listener at layer 4, and a second limiter."""
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
-LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*")
+LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
 ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
 LAB_NAMED = re.compile(r"^Using \S+ of the lab in .*\n", re.M)
 DEADLINE_S = 60
@@ -57,19 +75,23 @@ class Reader:
         file.chmod(0o755)
 
     def start_lab(self):
-        """Start all servers on ports that the kernel chooses, and learn which default port each of them replaces."""
+        """Start all servers on ports that the kernel chooses."""
         said = self.shell(
             " ".join([".venv/bin/mini up -d", *(f"--port {row.name}=0" for row in TABLE if row.by_default)])
         )
         assert control.is_held(self.folder / "data"), said
+        self.learn_ports()
+        # These two print as they do on a terminal.  A later -p wins over the first.
+        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} -p {self.ports[6379]} --no-raw "$@"')
+        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
+
+    def learn_ports(self):
+        """Learn which default port each of the lab's ports replaces."""
         nodes = control.ask(self.folder / "data", "ps")["servers"]
         for row in TABLE:
             for index, node in enumerate(node for node in nodes if node["server"] == row.name):
                 self.ports[row.port + index * row.ports_each] = node["port"]
                 self.ports |= {first + index: node["other_ports"][name] for name, first in row.further}
-        # These two print as they do on a terminal.  A later -p wins over the first.
-        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} -p {self.ports[6379]} --no-raw "$@"')
-        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
 
     def shell(self, line):
         output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL, "text": True}
@@ -79,13 +101,18 @@ class Reader:
         text = text.replace("localhost", "127.0.0.1")
         return re.sub(r"\b\d{4,5}\b", lambda number: str(self.ports.get(int(number[0]), number[0])), text)
 
-    def follow(self, command, shown):
-        """Type a command, and check that it prints what is shown."""
+    def line_of(self, command):
+        """Return what is typed for a command of a page."""
         line = self.with_own_ports(command).replace("--context ...", f"--context {self.context}")
         for found in ADDRESS.finditer(line):
             assert int(found[1] or found[2] or 0) in self.ports.values(), (
                 f"`{command}` names a port that is not the lab's"
             )
+        return line
+
+    def follow(self, command, shown):
+        """Type a command, and check that it prints what is shown."""
+        line = self.line_of(command)
         wanted = [f"...{event}..." for event in shown.splitlines()] if "mini events" in command else [shown]
         patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
         deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
@@ -97,6 +124,73 @@ class Reader:
                 break
             assert time.monotonic() < deadline, f"$ {command}\nprinted:\n{printed}\nbut the tour shows:\n{shown}"
         self.context = [self.context, *re.findall(r"--context (\S+)", printed)][-1]
+
+
+class Learner(Reader):
+    """A reader who has activated the virtual environment."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.program("programs/mini", f'exec "{sys.executable}" -m cli.main "$@"')
+        self.program("programs/python", f'exec "{sys.executable}" "$@"')
+        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
+
+    def type(self, command, comment, shown):
+        if command.startswith("mini up "):
+            return self.start(command, shown)
+        assert not re.search(r"redis-cli(?!.* -p )", command), "without a port, it could reach the reader's own Redis"
+        deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
+        while True:
+            try:
+                return self.follow(command, shown)
+            except AssertionError:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(0.2)
+
+    def start(self, command, shown):
+        """Start servers on ports that the kernel chooses, and check what that prints."""
+        printed = self.shell(" ".join([command, "--port page=0", *(f"--port {row.name}=0" for row in TABLE)]))
+        assert control.is_held(self.folder / "data"), printed
+        self.learn_ports()
+        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} --no-raw "$@"')
+        assert re.fullmatch(pattern_of(self.with_own_ports(shown or "...")), "".join(printed.split())), printed
+
+
+class Tourist(Learner):
+    """A reader of a tour.  Each command gets a new shell, so this class keeps the PATH and the background jobs."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.put_mini_on_the_path(False)
+        self.jobs = []
+        self.environment["MINI_KAFKA_LOG_CLEANER_BACKOFF_MS"] = "500"  # by default, compaction waits for 15 s
+
+    def type(self, command, comment, shown):
+        for port in FURTHER_PORTS:
+            if str(port) in command and port not in self.ports:
+                self.ports[port] = free_port()
+
+        if command == ACTIVATE:
+            self.put_mini_on_the_path(True)
+        elif command.endswith(" &"):
+            self.start_job(command.removesuffix(" &"))
+        elif command.startswith("kill "):
+            assert len(command.split()[1:]) == len(self.jobs), "a `kill` names all jobs"
+            self.stop_jobs()
+        else:
+            super().type(command, comment, shown)
+
+    def start_job(self, command):
+        line = f"exec {self.line_of(command)}"
+        job = subprocess.Popen(line, shell=True, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL)
+        self.jobs.append(job)
+
+    def stop_jobs(self):
+        for job in self.jobs:
+            job.terminate()
+        while self.jobs:
+            self.jobs.pop().wait(DEADLINE_S)
 
 
 def pattern_of(shown):
@@ -121,38 +215,88 @@ def steps_of(session):
     for step in steps:
         line, _, shown = step.replace("\\\n", "").partition("\n")
         command, _, comment = line.partition("  # ")
+        if command.endswith("<<EOF"):
+            document, _, shown = shown.partition("\nEOF\n")
+            command = f"{command}\n{document}\nEOF"
         yield command.strip(), comment, shown
 
 
-def sessions_of(page):
-    return [fence["body"] for fence in FENCE.finditer(page.read_text()) if fence["mark"] == "run: up"]
+def sessions_of(page, mark="run: up"):
+    return [fence["body"] for fence in FENCE.finditer(page.read_text()) if fence["mark"] == mark]
 
 
-@pytest.mark.parametrize("page", [*TOURS[1:], ROOT / "docs/breaking.md"], ids=name_of)
-def test_a_tour_needs_no_clone(page):
+def steps_of_tour(server):
+    return list(steps_of("".join(sessions_of(TOURS[server], "run: own lab"))))
+
+
+@pytest.mark.parametrize("page", [*REFERENCES, ROOT / "lab/README.md", ROOT / "docs/breaking.md"], ids=name_of)
+def test_a_reference_needs_no_clone(page):
     assert not re.search(r"`make up`|\.venv/bin/mini", page.read_text())
 
 
-def test_each_server_has_a_tour_that_is_run():
-    assert len(PACKAGES) == len(FIXTURES) + 1  # one is the lab
-    assert all(map(sessions_of, TOURS))
+def test_each_server_has_a_tour():
+    assert len(TOURS) == len(FIXTURES)
 
 
-@pytest.mark.parametrize("page", TOURS, ids=name_of)
+@pytest.mark.parametrize("server", TOURS)
+def test_all_tours_have_one_shape(server):
+    tour = TOURS[server]
+    assert re.findall(r"(?m)^## (.*)", prose(tour)) == ["Try it", "Read the source", "Trace it", "Break it"]
+    introduction, trying, _, _, breaking = tour.read_text().split("\n## ")
+    assert f"](../docs/{tour.parent.name}.md)" in introduction
+    assert re.search(r"\]\(\.\./learn/\d-\w+\.md\)", introduction)
+
+    _, *mechanisms, _ = trying.split("\n### ")
+    assert mechanisms
+    for section in mechanisms:
+        assert re.search(r"\]\([\w/]+\.(py|lua)\)", section), "a mechanism links its file"
+        assert "<!-- run: own lab -->" in section
+    assert "<!-- not run" not in trying
+
+    first, second, *_, last = (command for command, _, _ in steps_of_tour(server))
+    assert (first, second, last) == (ACTIVATE, f"mini up -d {server}", "mini down")
+    assert re.search(rf"mini chaos {server}\nmini chaos {server} --bug \S+\nmini simulate {server} ", breaking)
+
+
+def test_the_tours_list_each_built_in_trace_once():
+    listed = [name for tour in TOURS.values() for name in re.findall(r"(?m)^mini trace (\S+)", tour.read_text())]
+    assert sorted(listed) == sorted(trace.name for trace in TRACES)
+
+
+@pytest.mark.parametrize(
+    "page", [ROOT / "README.md", ROOT / "lab/README.md", *TOURS.values(), *REFERENCES], ids=name_of
+)
 def test_each_block_of_commands_is_run_or_says_why_not(page):
+    run = "run: own lab" if page in TOURS.values() else "run: up"
     unmarked = [
         fence["body"].splitlines()[0]
         for fence in FENCE.finditer(page.read_text())
         if fence["language"] in ("console", "sh", "bash", "shell")
         or (not fence["language"] and SHELL_LINE.search(fence["body"]))
-        if not re.fullmatch(r"run: up|not run: .{10,}", fence["mark"] or "")
+        if not re.fullmatch(run + r"|not run: .{10,}", fence["mark"] or "")
     ]
     assert unmarked == []
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("server", TOURS)
+def test_a_tour_goes_as_shown(server, tmp_path):
+    tourist = Tourist(tmp_path)
+    files_before = set(os.listdir(tmp_path))
+    try:
+        for step in steps_of_tour(server):
+            tourist.type(*step)
+        assert tourist.jobs == [], "a tour stops what it has started"
+    finally:
+        tourist.stop_jobs()
+        if control.is_held(tmp_path / "data"):
+            tourist.shell("mini down")
+    assert set(os.listdir(tmp_path)) - files_before == {"data"}, "git ignores that folder"
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("page", list(filter(sessions_of, PAGES)), ids=name_of)
-def test_a_tour_goes_as_shown(page, reader):
+def test_the_sessions_of_a_page_go_as_shown(page, reader):
     reader.put_mini_on_the_path(page != ROOT / "README.md")  # only that page begins with a fresh clone
     for session in sessions_of(page):
         for command, _, shown in steps_of(session):

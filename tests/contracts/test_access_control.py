@@ -18,7 +18,6 @@ import pytest
 from lab.faults.planted import Change
 from lab.processes.rabbit_cluster import Cluster
 from lb import listening
-from mini_infra import PARTS
 from mini_infra.servers import TABLE
 from mini_infra.testing import Kafka, Rabbit, RateLimiter
 from mini_infra.testing.kafka_security import PASSWORD, USER, jaas
@@ -32,6 +31,7 @@ from tests.contracts.cases import Exempt
 from tests.contracts.each_server import REQUIRED, ROWS, each_server
 from tests.contracts.settings.tables import options_of
 from tests.lab.up.conftest import mini as mini
+from tests.test_readmes import ROOT
 
 ROW = {row.name: row for row in ROWS}
 OPENS_A_PORT = re.compile(r"(.*[.-])?port|listen|listeners(\..*)?|http|resp|peer")
@@ -136,9 +136,10 @@ def test_a_revoked_permission_is_gone_on_an_open_connection(row):
     with rights.fixture() as server:
         staying = set(rights_that_stay(rights, server))
         assert "Traceback" not in server.log
-    tour, told = " ".join((PARTS / row.fixture.package / "README.md").read_text().split()), set()
+    reference = " ".join((ROOT / f"docs/{row.fixture.package}.md").read_text().split())
+    told = set()
     for patterns, sentence in rights.kept.items():
-        assert sentence in tour
+        assert sentence in reference
         for pattern in patterns:
             names = {name for name in rights.grants if fnmatch(name, pattern)}
             assert names, f"{pattern} is not needed"

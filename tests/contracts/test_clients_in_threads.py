@@ -89,13 +89,13 @@ class WithoutFailover(Cluster):
 
 
 class Sentinels(Cluster):
-    """The user's own client, made by the code in the README."""
+    """The user's own client, made by the code in the reference."""
 
     def __init__(self):
         self.servers = RedisWithSentinels(3)
 
     def store(self):
-        blocks = (ROOT / "ratelimit/README.md").read_text().split("```")
+        blocks = (ROOT / "docs/ratelimit.md").read_text().split("```")
         [code] = [block.removeprefix("python") for block in blocks if "def store_behind" in block]
         names = {}
         exec(code, names)

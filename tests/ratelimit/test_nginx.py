@@ -1,4 +1,4 @@
-"""The README's nginx.conf in a real nginx: a denied client gets 429 and Retry-After."""
+"""The reference's nginx.conf in a real nginx: a denied client gets 429 and Retry-After."""
 
 import re
 import socket
@@ -11,7 +11,7 @@ from lab.processes.child import Child, free_port
 from lab.processes.lb import program
 from tests.ratelimit.test_server import live_service
 
-README = Path(__file__).parents[2] / "ratelimit/README.md"
+REFERENCE = Path(__file__).parents[2] / "docs/ratelimit.md"
 RULES = """
 [client]
 trusted_proxies = ["127.0.0.1"]
@@ -38,7 +38,7 @@ def listens(port):
 
 @pytest.mark.slow
 async def test_the_snippet_of_the_tour_lets_everybody_pass_without_the_limiter(tmp_path):
-    [snippet] = re.findall(r"```nginx\n(.*?)```", README.read_text(), re.DOTALL)
+    [snippet] = re.findall(r"```nginx\n(.*?)```", REFERENCE.read_text(), re.DOTALL)
     port = free_port()
     async with live_service(RULES) as live:
         snippet = snippet.replace(":8000", f":{live.server.addresses()[0][1]}").replace(":8429", f":{free_port()}")
@@ -56,7 +56,7 @@ async def test_the_snippet_of_the_tour_lets_everybody_pass_without_the_limiter(t
 
 @pytest.mark.slow
 async def test_the_snippet_of_the_tour_turns_a_denial_into_429(tmp_path):
-    [snippet] = re.findall(r"```nginx\n(.*?)```", README.read_text(), re.DOTALL)
+    [snippet] = re.findall(r"```nginx\n(.*?)```", REFERENCE.read_text(), re.DOTALL)
     port = free_port()
     async with live_service(RULES) as live:
         for asked in (":8429", ":8000"):  # the application is the service as well

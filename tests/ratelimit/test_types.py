@@ -58,8 +58,8 @@ async def use(request: Request, wsgi_app: wsgi.App) -> None:
 
 @pytest.mark.slow
 def test_mypy_accepts_the_documented_uses(tmp_path):
-    """The snippets of the README come first.  They have no annotations, and one of them defines `app`."""
-    snippets = re.findall(r"```python\n(.*?)```", (ROOT / "ratelimit/README.md").read_text(encoding="utf-8"), re.DOTALL)
+    """The snippets of the reference come first.  They have no annotations, and one of them defines `app`."""
+    snippets = re.findall(r"```python\n(.*?)```", (ROOT / "docs/ratelimit.md").read_text(encoding="utf-8"), re.DOTALL)
     (tmp_path / "readme.py").write_text("\n".join(snippets))
     (tmp_path / "user.py").write_text(f"import asyncio\nfrom readme import app\n{PROGRAM}")
     options = ["--config-file=", "--follow-imports=silent", "--check-untyped-defs", "--warn-unused-ignores"]

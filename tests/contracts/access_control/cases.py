@@ -34,7 +34,7 @@ class Rights:
 
     fixture   returns the server, which has not been started
     grants    {name: function}; the function gets the server, and returns a context manager for a `Use`
-    kept      {patterns for names: sentence} for the rights that stay; the sentence is in the server's README
+    kept      {patterns for names: sentence} for the rights that stay; the sentence is in the server's reference
     """
 
     fixture: object

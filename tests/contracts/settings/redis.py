@@ -27,7 +27,7 @@ HARMLESS = {
     "sanitize-dump-payload": "every payload is checked",
     "max-new-*": "these tune Redis's own event loop, and limit no client",
     "aof-load-corrupt-tail-max-size": "a corrupt log is always refused",
-    "hide-user-data-from-log": "Valkey ships it switched on; the README says what a warning may still quote",
+    "hide-user-data-from-log": "Valkey ships it switched on; the reference says what a warning may still quote",
 }
 VALUES = {
     "oom-score-adj-values": "1 2 3",

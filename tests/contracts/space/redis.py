@@ -1,4 +1,4 @@
-"""What miniredis frees later, and what shrinks.  Its README has the moments, in "When memory comes back"."""
+"""What miniredis frees later, and what shrinks.  Its reference has the moments, in "When memory comes back"."""
 
 import re
 

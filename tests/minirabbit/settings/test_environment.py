@@ -33,7 +33,7 @@ def test_the_variables_win_over_the_file_and_lose_to_our_own_and_to_arguments(se
 
 
 def test_the_file_in_the_readme_is_read_as_shown(settings_of):
-    (text,) = re.findall(r"```ini\n(.*?)```", (Path(__file__).parents[3] / "minirabbit/README.md").read_text(), re.S)
+    (text,) = re.findall(r"```ini\n(.*?)```", (Path(__file__).parents[3] / "docs/minirabbit.md").read_text(), re.S)
     settings = settings_of(text, SHOP_PASSWORD="secret")
     assert (settings.default_user, settings.default_pass, settings.management_tcp_port) == ("shop", "secret", 15673)
 

@@ -142,9 +142,9 @@ def test_a_wrong_address_refuses_the_start(line, reason):
         load(line)
 
 
-def test_the_readme_names_every_option_that_may_refuse_the_start():
-    readme = (ROOT / "miniredis" / "README.md").read_text()
-    assert [option.name for option in OPTIONS.options if option.lacking and f"`{option.name}" not in readme] == []
+def test_the_reference_names_every_option_that_may_refuse_the_start():
+    page = (ROOT / "docs/miniredis.md").read_text()
+    assert [option.name for option in OPTIONS.options if option.lacking and f"`{option.name}" not in page] == []
 
 
 @pytest.mark.parametrize(
