@@ -1,4 +1,4 @@
-"""A key-value store after Amazon's Dynamo.  learn/4-dynamo.md explains it, and README.md is the reference."""
+"""A key-value store after Amazon's Dynamo.  learn/4-dynamo.md explains it, and docs/kvstore.md is the reference."""
 
 from mini_former import keep_former_modules
 

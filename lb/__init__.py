@@ -1,4 +1,4 @@
-"""A load balancer for TCP, UDP and HTTP.  learn/3-lb.md explains it, and README.md is the reference."""
+"""A load balancer for TCP, UDP and HTTP.  learn/3-lb.md explains it, and docs/lb.md is the reference."""
 
 from mini_former import keep_former_modules, keep_former_names
 

@@ -1,6 +1,6 @@
 """A Kafka broker and controller: Apache Kafka 4.1's protocol and files, leaders, followers and groups.
 
-learn/7-kafka.md explains it, and README.md beside this file is the reference.  The process begins in main.py.
+learn/7-kafka.md explains it, and docs/minikafka.md is the reference.  The process begins in main.py.
 """
 
 from mini_former import keep_former_modules, keep_former_names

@@ -1,6 +1,6 @@
 """A RabbitMQ server: AMQP 0-9-1 with RabbitMQ's extensions, its management API, and a message log of our own.
 
-learn/5-rabbit.md explains it, and README.md beside this file is the reference.  The process begins in server.py.
+learn/5-rabbit.md explains it, and docs/minirabbit.md is the reference.  The process begins in server.py.
 """
 
 from mini_former import keep_former_modules, keep_former_names

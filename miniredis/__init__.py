@@ -1,6 +1,6 @@
 """A Redis server: RESP2 and RESP3, Redis 7.4's commands, RDB and AOF files that the real one reads.
 
-learn/1-redis.md explains it, and README.md beside this file is the reference.  The process begins in main.py.
+learn/1-redis.md explains it, and docs/miniredis.md is the reference.  The process begins in main.py.
 """
 
 from mini_former import keep_former_modules
