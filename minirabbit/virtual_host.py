@@ -35,7 +35,7 @@ from minirabbit.queues.arguments import (
     default_type_of,
     log_without_effect,
 )
-from minirabbit.queues.dead_letters import addressed, dead_letter_of, deaths_of, is_circle
+from minirabbit.queues.dead_letters import KEY_TOO_LONG, addressed, dead_letter_of, deaths_of, is_circle, is_too_long
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
 from minirabbit.routing.routes import KINDS, Removed, Routing, extra_keys
@@ -432,6 +432,9 @@ class VirtualHost:
         if queue.dead_letter_exchange is None or exchange is None:
             return
         key = queue.dead_letter_routing_key
+        if is_too_long(key):
+            logger.warning("A dead letter of queue %r in vhost %r is dropped: %s", queue.name, self.name, KEY_TOO_LONG)
+            return
         letter = dead_letter_of(message, queue.name, reason, self.wall_ms, exchange.name, key, self.version)
         properties = properties_of(letter.header)
         for target in self._targets_of(letter, properties, exchange, reason):
@@ -449,6 +452,8 @@ class VirtualHost:
         exchange = self.routing.exchanges.get(queue.dead_letter_exchange or "")
         if queue.dead_letter_exchange is None or exchange is None:
             return "its dead-letter exchange does not exist"
+        if is_too_long(queue.dead_letter_routing_key):
+            return KEY_TOO_LONG
         letter = addressed(letter, exchange.name, queue.dead_letter_routing_key)
         properties = properties_of(letter.header)
         latest_death = deaths_of(letter)[0]

@@ -37,6 +37,8 @@ FIELDS = {"count": int, "reason": str, "queue": str, "time": int, "exchange": st
 COUNT_MAX = 2**63 - 1
 """The largest count that a field table can hold.  A client may publish any count."""
 CACHED_HISTORIES_MAX = 64
+KEY_BYTES_MAX = 255
+KEY_TOO_LONG = f"its dead-letter routing key has more than {KEY_BYTES_MAX} bytes"
 
 
 def dead_letter_of(
@@ -93,6 +95,11 @@ def dead_letter_of(
     header = changed(message.header, expiration=None, headers=with_entries(properties.encoded_headers, changes))
     _cache_history(header, history)
     return _new_letter(message, header, exchange, routing_key)
+
+
+def is_too_long(routing_key: str | None) -> bool:
+    """Return whether no delivery can carry this key.  As in RabbitMQ, an argument or a policy may name such a key."""
+    return routing_key is not None and len(routing_key.encode("utf-8", "surrogateescape")) > KEY_BYTES_MAX
 
 
 def _find_death(deaths: list[dict[str, Any]], queue: str, reason: str) -> dict[str, Any] | None:

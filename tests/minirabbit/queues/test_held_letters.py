@@ -65,6 +65,19 @@ def test_letters_wait_for_their_exchange_and_for_a_route_and_die_only_once(host)
     assert (letter.exchange, letter.routing_key, history) == ("late", "work", [("expired", 1, "")])
 
 
+@pytest.mark.parametrize("strategy", [{}, SAFE], ids=["at most once", "at least once"])
+def test_a_routing_key_that_no_delivery_can_carry_counts_as_no_route(host, caplog, strategy):
+    declare(host, "dead")
+    host.bind_queue(None, "dead", "amq.fanout", "")
+    for name, key in {"fits": "k" * 255, "too long": "é" * 128}.items():
+        arguments = {"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-routing-key": key}
+        reject(declare(host, name, strategy | arguments), name.encode(), key=name)
+    assert collect(host, "dead") == [b"fits"]
+    assert caplog.text.count("its dead-letter routing key has more than 255 bytes") == 1
+    if strategy:
+        assert host.queues["too long"].held_letters.ready == 1
+
+
 def test_a_target_that_has_a_letter_does_not_get_it_again(host):
     work = declare(host, "work", SAFE | {"x-dead-letter-exchange": "amq.fanout"})
     declare(host, "dead")
