@@ -471,7 +471,7 @@ class Queue(DeclaredQueue):
         body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES
 
-    # -- deprecated aliases -------------------------------------------------------------------------------------------
+    # Former names
 
     def drop_expired(self) -> None:
         """Drop the messages that have expired."""

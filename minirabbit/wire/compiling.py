@@ -199,6 +199,6 @@ def _compiled(name: str, cls: type[Method], source: str, names: dict[str, Any]) 
 
 def _refuse(cls: type[Method], payload: bytes) -> None:
     """Raise FrameError for arguments that do not fit the method; the text shows them as RabbitMQ does."""
-    arguments = payload[4:]
-    shown = ",".join(map(str, arguments[:100]))
+    first_bytes = payload[4:104]  # after the id of the method
+    shown = ",".join(map(str, first_bytes))
     raise FrameError(f"cannot decode <<{shown}>>")
