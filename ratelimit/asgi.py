@@ -161,10 +161,11 @@ class RateLimitMiddleware:
         fields = rules.fields(verdict, self._now_ms)
         record(scope, self, self.store, asked.asks, verdict.decision, fields)
         answer_to = with_fields(send, fields) if fields else send
-        if self._charge is None or not (hits := _counted_hits(asked, verdict)):
-            await self.app(scope, receive, answer_to)
-        else:
+        hits = None if self._charge is None else _counted_hits(asked, verdict)
+        if hits:
             await self._run_and_charge(scope, receive, answer_to, hits, cost, began_ms)
+        else:
+            await self.app(scope, receive, answer_to)
 
     async def _run_and_charge(
         self, scope: Scope, receive: Receive, send: Send, hits: list[Hit], cost: int, began_ms: int
@@ -185,7 +186,8 @@ class RateLimitMiddleware:
             elapsed_ms = self._now_ms() - began_ms
             refunds = []
             for (limit, key, paid), (policy, decision) in hits:
-                if (owed := paid * extra // cost) > 0:
+                owed = paid * extra // cost  # `paid` is `cost` times the rule's own cost
+                if owed > 0:
                     await self._take_up_to(policy, key, min(owed, limit.capacity))
                 elif refund := limit.still_counted(-owed, decision.reset_ms - elapsed_ms):
                     refunds.append(Ask(limit, key, refund))
@@ -210,10 +212,11 @@ class RateLimitMiddleware:
 
 def _counted_hits(asked: Asked, verdict: Verdict) -> list[Hit]:
     """Return the hits that a store has counted for an admitted request, including those of shadow rules."""
-    asks = [*asked.asks, *(ask for _, its_asks in asked.shadows for ask in its_asks)]
+    asks = [*asked.asks, *(ask for _, shadow_asks in asked.shadows for ask in shadow_asks)]
     parts = [*verdict.parts, *verdict.shadows]
     uncounted = {policy.rule for policy, decision in parts if not decision.allowed or isinstance(decision, Blind)}
-    return [(ask, part) for ask, part in zip(asks, parts, strict=True) if part[0].rule not in uncounted]
+    hits = zip(asks, parts, strict=True)
+    return [(ask, (policy, decision)) for ask, (policy, decision) in hits if policy.rule not in uncounted]
 
 
 def with_fields(send: Send, fields: Sequence[Field]) -> Send:
@@ -247,17 +250,21 @@ def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request
     """Return the Request of a scope, with only the headers that the rules read."""
     client = scope.get("client")
     peer = client[0] if client else ""
-    method, root = scope.get("method", "GET"), scope.get("root_path", "")  # a handshake is a GET, and has no method
+    method = scope.get("method", "GET")  # a handshake is a GET, and has no method
+    root = scope.get("root_path", "")
     path = scope["path"]
-    sent = scope.get("raw_path")
-    target = if_ambiguous(sent.decode("utf-8", "replace")) if sent and PERCENT in sent else ""
-    if not (reads := rules.reads_raw):
+    raw_path = scope.get("raw_path")
+    target = if_ambiguous(raw_path.decode("utf-8", "replace")) if raw_path and PERCENT in raw_path else ""
+    reads = rules.reads_raw
+    if not reads:
         return Request(method, path, peer or UNIX_SOCKET, {}, user, root, target)
+
     headers: dict[str, str] = {}
     for name, value in scope["headers"]:
-        if (known := reads.get(name)) is not None:
+        header = reads.get(name)
+        if header is not None:
             text = value.decode("latin-1")
-            headers[known] = f"{headers[known]}, {text}" if known in headers else text
+            headers[header] = f"{headers[header]}, {text}" if header in headers else text
     if rules.proxies.trusted:
         peer = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
     return Request(method, path, peer or UNIX_SOCKET, headers, user, root, target)

@@ -1,7 +1,8 @@
-"""What the limiters of one request know of each other: a middleware, that of a mounted application, and each RouteLimit.
+"""The ledger of one request: what each of its limiters has already decided.
 
-They decide one after the other, and each leaves an entry in the request's scope or environment.  So a request pays only
-once for one store, limit and key, and its RateLimit fields list the policies of all limiters.
+A request may pass several limiters: a middleware, that of a mounted application, and each RouteLimit.  Each leaves an
+entry in the request's ASGI scope or WSGI environment.  So the request pays only once for one store, limit and key, and
+its RateLimit header fields list the policies of all limiters.
 
 A limiter never reads its own entry.  So one that is asked again, as for each message of a WebSocket, counts again.
 """
@@ -20,7 +21,14 @@ LISTS = (b"ratelimit-policy", b"ratelimit")
 
 Scope = MutableMapping[str, Any]
 Ledger = dict[object, tuple[object, Sequence[Ask], Decision | None, list[Field], list[Field]]]
-"""For each limiter in order: its store, its asks, its strictest decision, its own fields, and the fields that it sends."""
+"""The entry of each limiter, in the order of their decisions.  It is a plain tuple, because every request makes one.
+
+    store        where the limiter counts
+    asks         what it has asked that store
+    strictest    the strictest of the store's decisions
+    own_fields   the header fields with only its own policies
+    sent_fields  the list of fields that it will send; later limiters change this list in place
+"""
 
 
 def record(
@@ -28,43 +36,63 @@ def record(
 ) -> None:
     """Add a limiter's entry.  The list `fields` gets the policies of all other limiters, also of later ones."""
     ledger: Ledger = scope.setdefault(LEDGER_KEY, {})
-    ledger[limiter] = store, asks, strictest, fields[:], fields
-    if len(ledger) > 1:
-        joined = dict(all_policies(scope))
-        for *_, own, sent in ledger.values():
-            sent[:] = [(name, joined.get(name, value)) for name, value in own]
+    own_fields = fields[:]
+    ledger[limiter] = (store, asks, strictest, own_fields, fields)
+    if len(ledger) == 1:
+        return
+
+    joined = dict(all_policies(scope))
+    for *_, own_fields, sent_fields in ledger.values():
+        sent_fields[:] = [(name, joined.get(name, value)) for name, value in own_fields]
 
 
 def all_policies(scope: Scope) -> list[Field]:
     """Return the fields of LISTS with the policies of all limiters."""
     joined: dict[bytes, bytes] = {}
-    for *_, own, _ in scope[LEDGER_KEY].values():
-        for name, value in own:
-            if name in LISTS:
-                joined[name] = joined[name] + b", " + value if name in joined else value
+    for *_, own_fields, _sent_fields in scope[LEDGER_KEY].values():
+        for name, value in own_fields:
+            if name in joined:
+                joined[name] += b", " + value
+            elif name in LISTS:
+                joined[name] = value
     return list(joined.items())
 
 
 def unpaid(scope: Scope, limiter: object, store: object, ask: Ask) -> Ask | None:
-    """Return `ask` with its cost less what other limiters have paid for its limit and key, or None if nothing is left."""
+    """Return the part of `ask` that no other limiter has paid for, or None if all is paid."""
     paid = 0
-    for other, (its_store, asks, strictest, _, _) in scope.get(LEDGER_KEY, {}).items():
-        has_counted = asks and strictest.allowed and not isinstance(strictest, Blind)
-        if has_counted and other is not limiter and location_of(its_store) == location_of(store):
-            paid += sum(cost for limit, key, cost in asks if key == ask.key and limit == ask.limit)
-    if not paid or ask.cost > ask.limit.capacity:  # the store refuses such a cost
+    for other_limiter, entry in scope.get(LEDGER_KEY, {}).items():
+        other_store, other_asks, strictest, _own_fields, _sent_fields = entry
+        if other_limiter is limiter or not other_asks:
+            continue
+        if not strictest.allowed or isinstance(strictest, Blind):
+            continue  # a store counts nothing if it denies, or if it is down
+        if location_of(other_store) == location_of(store):
+            paid += sum(cost for limit, key, cost in other_asks if key == ask.key and limit == ask.limit)
+
+    if not paid:
         return ask
-    return ask._replace(cost=ask.cost - paid) if ask.cost > paid else None
+    if ask.cost > ask.limit.capacity:
+        return ask  # unchanged, so that the store refuses it
+    if paid >= ask.cost:
+        return None
+    return ask._replace(cost=ask.cost - paid)
 
 
 def unpaid_rules(scope: Scope, limiter: object, store: object, asked: Asked) -> Asked:
-    """Return what is left of the asks of a middleware's rules."""
-    left = [unpaid(scope, limiter, store, ask) for ask in asked.asks]
-    policies = [policy for policy, ask in zip(asked.policies, left, strict=True) if ask]
-    return asked._replace(policies=policies, asks=[ask for ask in left if ask])
+    """Return the unpaid part of each of a middleware's asks, with its policy."""
+    policies = []
+    asks = []
+    for policy, ask in zip(asked.policies, asked.asks, strict=True):
+        rest = unpaid(scope, limiter, store, ask)
+        if rest is not None:
+            policies.append(policy)
+            asks.append(rest)
+    return asked._replace(policies=policies, asks=asks)
 
 
 def location_of(store: object) -> object:
     """Return a value that is equal for stores with the same keys, such as two clients of one Redis."""
-    inner = getattr(store, "store", store) if isinstance(store, Guard) else store
-    return getattr(inner, "location", None) or id(inner)
+    if isinstance(store, Guard):
+        store = getattr(store, "store", store)
+    return getattr(store, "location", None) or id(store)

@@ -51,6 +51,9 @@ A forgotten bucket starts empty again.  If it were forgotten at once, a slow cal
 EXACT = 2**53
 """Doubles hold every integer up to here."""
 
+_FIRST_OPTION = 4
+"""The fields of a Limit from this position on are options.  They follow `rate`, `per_ms`, `burst` and `algorithm`."""
+
 TEXT = re.compile(
     r"\s*(?P<rate>\d+)\s*(?:/|per)\s*(?P<count>\d+)?\s*(?P<unit>[a-z]+)(?:\s+burst\s+(?P<burst>\d+))?\s*",
     re.IGNORECASE,
@@ -97,7 +100,7 @@ class Limit:
             raise LimitError(f"a burst of {self.burst}: expected 1 or more")
         if self.rounding not in ("ceil", "floor"):
             raise LimitError(f"rounding {self.rounding!r}: expected ceil or floor")
-        for field in fields(self)[4:]:
+        for field in fields(self)[_FIRST_OPTION:]:
             self._check_option_applies(field.name, field.default)
         self._check_option_applies("burst", None)
         rate, per_ms = self.pace
@@ -146,7 +149,7 @@ class Limit:
         """
         options = [
             f",{field.name}={getattr(self, field.name)}"
-            for field in fields(self)[4:]
+            for field in fields(self)[_FIRST_OPTION:]
             if getattr(self, field.name) != field.default
         ]
         return f"{self.algorithm}:{self.rate}/{self.per_ms}:{self.capacity}{''.join(options)}"
@@ -163,13 +166,15 @@ class Limit:
         if self.algorithm in ONLY_COUNT:
             return cost
         restored_per_period = self.rate if self.algorithm in BUCKETS else cost  # a sliding counter's window fades
-        return min(cost, -(-reset_ms * restored_per_period // self.per_ms))
+        not_restored = -(-reset_ms * restored_per_period // self.per_ms)  # rounded up
+        return min(cost, not_restored)
 
     @classmethod
     def parse(cls, text: str, **options: object) -> "Limit":
         """Parse `3 per minute`, `10/s` or `100 per 15 minutes burst 20`.  The options are this class's fields."""
         match = TEXT.fullmatch(text)
-        if match is None or (unit_ms := in_ms(match["unit"].lower())) is None:
+        unit_ms = in_ms(match["unit"].lower()) if match else None
+        if match is None or unit_ms is None:
             if ";" in text:
                 raise LimitError(f"{text!r} has several limits, but only one is allowed here")
             raise LimitError(f"{text!r} is not a limit: write `3 per minute`, `10/s`, `100 per 15 minutes burst 20`")
@@ -177,7 +182,8 @@ class Limit:
             if options.get("burst") is not None:
                 raise LimitError(f"{text!r} has a burst, and `burst` is given as well")
             options["burst"] = int(match["burst"])
-        return cls(int(match["rate"]), int(match["count"] or 1) * unit_ms, **options)  # type: ignore[arg-type]
+        per_ms = int(match["count"] or 1) * unit_ms
+        return cls(int(match["rate"]), per_ms, **options)  # type: ignore[arg-type]
 
     @classmethod
     def parse_all(cls, text: str, **options: object) -> "tuple[Limit, ...]":
@@ -185,17 +191,14 @@ class Limit:
         return tuple(cls.parse(one, **dict(options)) for one in text.rstrip("; ").split(";"))
 
     def __str__(self) -> str:
-        name, unit_ms = next(
-            (name, size)
-            for name, size in (
-                ("day", DAY_MS),
-                ("hour", HOUR_MS),
-                ("minute", MINUTE_MS),
-                ("second", SECOND_MS),
-                ("ms", 1),
-            )
-            if self.per_ms % size == 0
-        )
-        count = self.per_ms // unit_ms
-        per = name if count == 1 else f"{count} {name}" + ("" if name == "ms" else "s")
-        return f"{self.rate} per {per}" + (f" burst {self.burst}" if self.burst is not None else "")
+        """Return the limit as `parse` reads it, in the largest unit that divides the period."""
+        unit = next(name for name in ("day", "hour", "minute", "second", "ms") if self.per_ms % UNITS[name] == 0)
+        count = self.per_ms // UNITS[unit]
+        if count == 1:
+            period = unit
+        elif unit == "ms":
+            period = f"{count} ms"
+        else:
+            period = f"{count} {unit}s"
+        burst = "" if self.burst is None else f" burst {self.burst}"
+        return f"{self.rate} per {period}{burst}"

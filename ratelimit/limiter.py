@@ -148,18 +148,20 @@ def key_of_call(key: str | Callable[..., Any], function: Callable[..., Any]) -> 
     if not callable(key):
         raise TypeError(f"a key is a text, or a function that makes one, not {key!r}")
     try:
-        wanted = inspect.signature(key).parameters
-        known = inspect.signature(function)
+        key_parameters = inspect.signature(key).parameters
+        signature = inspect.signature(function)
     except (TypeError, ValueError):  # a built-in function may have no signature
         return key
-    names = list(known.parameters)
-    if not set(wanted) < set(names) or any(one.kind in VARIADIC for one in wanted.values()):
+
+    # A key function that names only some of the parameters gets those by name.  Any other one gets all arguments.
+    names_a_subset = set(key_parameters) < set(signature.parameters)
+    if not names_a_subset or any(parameter.kind in VARIADIC for parameter in key_parameters.values()):
         return key
 
     def name_of(*args: Any, **kwargs: Any) -> Any:
-        call = known.bind(*args, **kwargs)
+        call = signature.bind(*args, **kwargs)
         call.apply_defaults()
-        return key(**{name: call.arguments[name] for name in wanted})
+        return key(**{name: call.arguments[name] for name in key_parameters})
 
     return name_of
 
@@ -182,7 +184,9 @@ class Limiter:
         if isinstance(self.store, MemoryStore):
             # The fast path: calling the table directly saves the lists of one ask and one decision.
             table = self.store.table(self.limit)
-            self.hit, self.peek, self.reset = table.hit, table.peek, table.reset  # type: ignore[method-assign]
+            self.hit = table.hit  # type: ignore[method-assign]
+            self.peek = table.peek  # type: ignore[method-assign]
+            self.reset = table.reset  # type: ignore[method-assign]
 
     def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
@@ -214,7 +218,8 @@ class Limiter:
                 if decision.delay_ms:
                     self._sleep(decision.delay_ms / 1000)
                 return decision
-            if passes_deadline(decision, None if timeout_s is None else timeout_s - waited_s):
+            left_s = None if timeout_s is None else timeout_s - waited_s
+            if passes_deadline(decision, left_s):
                 raise RateLimited(key, self.limit, decision)
             self._sleep(decision.retry_after_ms / 1000)
             waited_s += decision.retry_after_ms / 1000
@@ -251,7 +256,8 @@ class Limiter:
             @functools.wraps(function)
             def limited(*args: P.args, **kwargs: P.kwargs) -> R:
                 name = name_of(*args, **kwargs)
-                with self.waiting(name, cost) if wait else self.at_once(name, cost):
+                admitted = self.waiting(name, cost) if wait else self.at_once(name, cost)
+                with admitted:
                     return function(*args, **kwargs)
 
             return limited
@@ -266,17 +272,19 @@ class AsyncLimiter:
         """Check the limit and the store.  Raises LimitError, TypeError."""
         self.limit = read_limit(limit)
         self.store = MemoryStore() if store is None else store
-        awaits(self.store)
+        awaits(self.store)  # this raises TypeError for what is not a store
 
     async def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
         result: Any = self.store.hit([Ask(self.limit, key, cost)], now_ms)
-        return (result if isinstance(result, list) else await result)[0]  # type: ignore[no-any-return]
+        decisions: list[Decision] = result if isinstance(result, list) else await result
+        return decisions[0]
 
     async def peek(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Return what `hit` would decide, without changing anything."""
         result: Any = self.store.peek([Ask(self.limit, key, cost)], now_ms)
-        return (result if isinstance(result, list) else await result)[0]  # type: ignore[no-any-return]
+        decisions: list[Decision] = result if isinstance(result, list) else await result
+        return decisions[0]
 
     async def reset(self, key: str) -> bool:
         """Forget what `key` has spent, and return whether it was known."""
@@ -299,7 +307,8 @@ class AsyncLimiter:
                 if decision.delay_ms:
                     await asyncio.sleep(decision.delay_ms / 1000)
                 return decision
-            if passes_deadline(decision, None if deadline is None else deadline - loop.time()):
+            left_s = None if deadline is None else deadline - loop.time()
+            if passes_deadline(decision, left_s):
                 raise RateLimited(key, self.limit, decision)
             await asyncio.sleep(decision.retry_after_ms / 1000)
 
@@ -341,7 +350,8 @@ class AsyncLimiter:
             @functools.wraps(function)
             async def limited(*args: P.args, **kwargs: P.kwargs) -> R:
                 name = await awaited(name_of(*args, **kwargs))
-                async with self.waiting(name, cost) if wait else self.at_once(name, cost):
+                admitted = self.waiting(name, cost) if wait else self.at_once(name, cost)
+                async with admitted:
                     return await awaited(function(*args, **kwargs))
 
             return limited_items if inspect.isasyncgenfunction(function) else limited

@@ -71,7 +71,8 @@ def warn_of_new_options(rules: RulesFile) -> None:
 
     def compare(*_: object) -> None:
         with suppress(SettingError, OSError, ValueError):  # the file has changed again, so another reload follows
-            if names := sorted({name for name, *_ in options() ^ at_start}):
+            changed = options() ^ at_start
+            if names := sorted({name for name, *_ in changed}):
                 logger.warning("Without effect until a restart: %s", ", ".join(names))
 
     at_start = options()

@@ -86,13 +86,25 @@ def limits_of(limit: HowMuch) -> tuple[Limit, ...]:
     """Return `limit` as a tuple of Limits.  Raises LimitError, TypeError."""
     if isinstance(limit, str):
         limits = Limit.parse_all(limit)
+    elif isinstance(limit, Limit):
+        limits = (limit,)
     else:
-        limits = (limit,) if isinstance(limit, Limit) else tuple(limit or ())
+        limits = tuple(limit or ())
     if not all(isinstance(one, Limit) for one in limits):
         raise TypeError(f"a limit is a text like '3 per minute', or a Limit, not {limit!r}")
     if len(set(limits)) < len(limits):
         raise LimitError(f"{limit!r} has the same limit twice")
     return limits
+
+
+def _warn_of_impossible_cost(limit: HowMuch, cost: int) -> None:
+    """Log a warning for each limit that can never admit `cost`.  Raises LimitError, TypeError."""
+    if not isinstance(limit, str | Limit):
+        limit = tuple(limit or ())  # the cache of `limits_of` cannot hash a list
+    for one in limits_of(limit):
+        can_pass = isinstance(cost, int | float) and 0 < cost <= one.capacity
+        if one.rate and not can_pass:
+            logger.warning("RouteLimit: a cost of %r can never pass %s", cost, one)
 
 
 class RouteLimit:
@@ -121,15 +133,18 @@ class RouteLimit:
         check_functions(key=key)
         self._how_much: Callable[[Request], MaybeAwaitable[HowMuch]] = limit if callable(limit) else lambda _: limit
         if not callable(limit):
-            for one in limits_of(limit if isinstance(limit, str | Limit) else tuple(limit or ())):
-                if one.rate and not (isinstance(cost, int | float) and 0 < cost <= one.capacity):
-                    logger.warning("RouteLimit: a cost of %r can never pass %s", cost, one)
-        if name and store is None and _named_without_store.setdefault(name, self) is not self:
-            logger.warning("RouteLimit: the limits with the name %r count separately unless they share a store", name)
+            _warn_of_impossible_cost(limit, cost)
+        if name and store is None:
+            first_with_name = _named_without_store.setdefault(name, self)
+            if first_with_name is not self:
+                logger.warning(
+                    "RouteLimit: the limits with the name %r count separately unless they share a store", name
+                )
         if on_failure not in (None, *get_args(OnFailure)):
             logger.warning("RouteLimit: on_failure is open, closed or local, so %r has no effect", on_failure)
             if store is None or isinstance(store, Guard) or not awaits(store):  # a new GuardedStore raises ValueError
                 on_failure = None
+
         self._key = key
         self._name = name
         self._cost = cost
@@ -148,16 +163,20 @@ class RouteLimit:
     async def count(self, request: Request) -> dict[str, str]:
         """Count the request, and return the header fields that say what is left.  Raises TooManyRequests."""
         how_much: HowMuch = await awaited(self._how_much(request))
-        limits = limits_of(how_much if how_much is None or isinstance(how_much, str | Limit) else tuple(how_much))
+        if how_much is not None and not isinstance(how_much, str | Limit):
+            how_much = tuple(how_much)  # the cache of `limits_of` cannot hash a list
+        limits = limits_of(how_much)
         if not limits:
             return {}
 
         # Ask the store about the limits that no other limiter has counted for this request.
         caller = key_text(await awaited(self._key(request)))
-        key = f"{{{short(caller)}}}:{self._name or route_of(request)}"
-        asks = [
-            ask for limit in limits if (ask := unpaid(request.scope, self, self.store, Ask(limit, key, self._cost)))
-        ]
+        key = f"{{{short(caller)}}}:{self._name or route_of(request)}"  # the braces are a hash tag for Redis Cluster
+        asks = []
+        for limit in limits:
+            ask = unpaid(request.scope, self, self.store, Ask(limit, key, self._cost))
+            if ask is not None:
+                asks.append(ask)
         if not asks:
             return _as_text(all_policies(request.scope))
         try:
@@ -166,17 +185,18 @@ class RouteLimit:
             raise HTTPException(400, str(error)) from None
 
         # The strictest decision counts, and the fields list all policies.
-        spoken = [
+        policies = [
             Spoken(policy_item(str(limit), limit), limit_prefix(str(limit)), limit, decision)
             for (limit, _, _), decision in zip(asks, decisions, strict=True)
         ]
-        strictest = min(spoken, key=lambda one: strictness(one.decision))
+        strictest = min(policies, key=lambda one: strictness(one.decision))
         is_blind = isinstance(strictest.decision, Blind)
         if is_blind and strictest.decision.allowed:
-            return {}
-        raw_fields = self._headers.fields(spoken, strictest)
+            return {}  # the store is down, so the remaining quota is unknown
+        raw_fields = self._headers.fields(policies, strictest)
         record(request.scope, self, self.store, asks, strictest.decision, raw_fields)
         fields = _as_text(raw_fields)
+
         if not strictest.decision.allowed:
             raise TooManyRequests(503 if is_blind else 429, strictest.limit, strictest.decision, fields)
         if delay_ms := max(decision.delay_ms for decision in decisions):  # a leaking bucket that is used as a queue
@@ -199,45 +219,55 @@ class RouteLimit:
 
         An endpoint of FastAPI may yield, and its `request` may be the body.  It then gets this limit as a dependency.
         """
-        name, signature = getattr(endpoint, "__qualname__", endpoint), inspect.signature(endpoint)
-        requests = [one for one in signature.parameters.values() if _is_request(one)]
-        if not requests and "request" not in signature.parameters:
+        name = getattr(endpoint, "__qualname__", endpoint)
+        signature = inspect.signature(endpoint)
+        takes_request = any(map(_is_request, signature.parameters.values()))
+        if not takes_request and "request" not in signature.parameters:
             raise TypeError(f"{name} has no parameter `request`: add one, or let the route depend on the limit")
-        runs: Any = (
-            endpoint if inspect.iscoroutinefunction(endpoint) else functools.partial(run_in_threadpool, endpoint)
-        )
-        dependency = f"_route_limit_{len(signature.parameters)}"  # FastAPI passes this argument when it has counted
+        run_endpoint: Any = endpoint
+        if not inspect.iscoroutinefunction(endpoint):
+            run_endpoint = functools.partial(run_in_threadpool, endpoint)
+
+        # If the limit becomes a dependency, FastAPI counts the request, and then passes None in this argument.
+        dependency = f"_route_limit_{len(signature.parameters)}"
 
         @functools.wraps(endpoint)
         async def limited(*args: Any, **kwargs: Any) -> Any:
-            if kwargs.pop(dependency, True) is None:
-                return await awaited(await runs(*args, **kwargs))
-            request: Any = next((one for one in (*args, *kwargs.values()) if isinstance(one, HTTPConnection)), None)
+            is_counted = kwargs.pop(dependency, True) is None
+            if is_counted:
+                return await awaited(await run_endpoint(*args, **kwargs))
+
+            arguments = (*args, *kwargs.values())
+            request: Any = next((one for one in arguments if isinstance(one, HTTPConnection)), None)
             if request is None:
                 raise TypeError(f"{name} was not given a Request: use Depends(limit)")
             fields = await self._count_beside_dependencies(request)
-            result = await awaited(await runs(*args, **kwargs))
+            result = await awaited(await run_endpoint(*args, **kwargs))
             if isinstance(result, Response):
                 result.headers.update({name: value for name, value in fields.items() if name not in result.headers})
             return result
 
         @functools.wraps(endpoint)
         def limited_stream(*args: Any, **kwargs: Any) -> Any:
-            return (endpoint if kwargs.pop(dependency, True) is None else limited)(*args, **kwargs)
+            is_counted = kwargs.pop(dependency, True) is None
+            if is_counted:
+                return endpoint(*args, **kwargs)
+            return limited(*args, **kwargs)
 
         # FastAPI sends the head of a stream before it runs the generator.  Only a dependency is early enough for a 429.
         if is_generator(endpoint) or (inspect.isfunction(endpoint) and endpoint in _limited_streams):
             _limited_streams.add(limited_stream)
             return self._with_dependency(limited_stream, dependency)
         warn_of_stream(endpoint)  # another decorator may hide a generator
-        return limited if requests else self._with_dependency(limited, dependency)
+        return limited if takes_request else self._with_dependency(limited, dependency)
 
     async def _count_beside_dependencies(self, request: Request) -> dict[str, str]:
         """Count the request unless its route also depends on this limit, and update the fields of all dependencies."""
         scope = request.scope
         if RESPONSE_KEY not in scope:
             return await self.count(request)
-        fields = _as_text(all_policies(scope)) if self in scope.get(LEDGER_KEY, ()) else await self.count(request)
+        is_counted = self in scope.get(LEDGER_KEY, ())
+        fields = _as_text(all_policies(scope)) if is_counted else await self.count(request)
         scope[RESPONSE_KEY].headers.update(fields)
         return fields
 
@@ -259,10 +289,12 @@ def _as_text(fields: Sequence[Field]) -> dict[str, str]:
 
 def _is_request(parameter: inspect.Parameter) -> bool:
     """Return whether an endpoint gets the request in this parameter.  An annotation may be a text."""
-    kind = parameter.annotation
-    if kind is parameter.empty:
+    annotation = parameter.annotation
+    if annotation is parameter.empty:
         return parameter.name == "request"
-    return kind.rpartition(".")[2] == "Request" if isinstance(kind, str) else kind is Request
+    if isinstance(annotation, str):
+        return annotation == "Request" or annotation.endswith(".Request")
+    return annotation is Request
 
 
 class RouteLimitHeaders:
@@ -294,12 +326,16 @@ def route_of(request: Request) -> str:
 
     # Mounts are known only by the text that they matched, so they are left out if they have parameters.
     mounts = ""
-    if "app_root_path" in scope and set(request.path_params) <= set(getattr(route, "param_convertors", ())):
+    route_parameters = getattr(route, "param_convertors", ())
+    if "app_root_path" in scope and set(request.path_params) <= set(route_parameters):
         mounts = scope["root_path"].removeprefix(scope["app_root_path"])
-        if request.path_params and _matches_parameters(scope.get("router"), mounts):  # they have the route's names
+        # A mount may still have a parameter with the same name as one of the route.
+        if request.path_params and _matches_parameters(scope.get("router"), mounts):
             mounts = ""
+
     if isinstance(endpoint, type):  # an HTTPEndpoint has a function for each method
-        endpoint = getattr(endpoint, scope.get("method", "").lower().replace("head", "get"), endpoint)
+        function_name = scope.get("method", "").lower().replace("head", "get")
+        endpoint = getattr(endpoint, function_name, endpoint)
     methods = ",".join(sorted(getattr(route, "methods", None) or ()))
     function = f"{getattr(endpoint, '__module__', '')}.{getattr(endpoint, '__qualname__', '')}"
     return f"{methods}:{mounts}{getattr(route, 'path', '')}:{function}"
@@ -309,11 +345,15 @@ def _matches_parameters(app: Any, path: str) -> bool:
     """Return whether one of the nested mounts of `app` that match `path` has a parameter."""
     while app is not None and not hasattr(app, "routes"):  # a middleware around the application
         app = getattr(app, "app", None)
-    for route in getattr(app, "routes", ()) if path else ():
+    if not path:
+        return False
+
+    for route in getattr(app, "routes", ()):
         if isinstance(route, Host) and _matches_parameters(route.app, path):
             return True
         included = getattr(route, "effective_route_contexts", None)  # of a router that FastAPI has included
-        for mount in [one.starlette_route for one in included()] if included else [route]:
+        candidates = [context.starlette_route for context in included()] if included else [route]
+        for mount in candidates:
             if isinstance(mount, Mount) and mount.path_regex.match(f"{path}/"):
                 return "{" in mount.path or _matches_parameters(mount.app, path.removeprefix(mount.path))
     return False

@@ -28,7 +28,8 @@ class PauseAwareTimeout:
         if self._seconds is not None:
             task = asyncio.current_task()
             assert task is not None
-            self._task, self._cancelling = task, task.cancelling()
+            self._task = task
+            self._cancelling = task.cancelling()
             self._begin_step(max(self._seconds / STEPS, STEP_S_MIN))
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:

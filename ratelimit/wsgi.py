@@ -114,7 +114,8 @@ def with_fields(start_response: StartResponse, fields: Sequence[Field]) -> Start
 
     def start_with_fields(status: str, headers: list[tuple[str, str]], *rest: Any) -> Any:
         theirs = {name.lower() for name, _ in headers}
-        return start_response(status, [*headers, *[field for field in ours if field[0] not in theirs]], *rest)
+        missing = [(name, value) for name, value in ours if name not in theirs]
+        return start_response(status, [*headers, *missing], *rest)
 
     return start_with_fields
 

@@ -37,8 +37,11 @@ class Algorithm(ABC):
 
     def peek(self, state: Any, now_ms: int, cost: int = 1) -> Decision:
         """Return the decision of `take`, but with `remaining` and `reset_ms` as they are before the hit."""
-        reset_ms = 0 if state is None else max(0, self.expires_ms(state) - self.remembered_ms - now_ms)
-        decision = self.take(state, now_ms, cost)[1]
+        reset_ms = 0
+        if state is not None:
+            restored_at_ms = self.expires_ms(state) - self.remembered_ms
+            reset_ms = max(0, restored_at_ms - now_ms)
+        _, decision = self.take(state, now_ms, cost)
         if not decision.allowed:
             return decision
         return Decision(True, decision.remaining + cost, 0, reset_ms, decision.delay_ms)

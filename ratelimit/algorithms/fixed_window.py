@@ -13,7 +13,7 @@ from ..decision import CostTooHigh, Decision
 from ..limit import Limit
 from .base import Algorithm
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class FixedWindow(Algorithm):
@@ -24,19 +24,23 @@ class FixedWindow(Algorithm):
         self.capacity = limit.rate
         self._per = limit.per_ms
         self._aligned = limit.aligned
-        self._bits = limit.rate.bit_length()
-        self._mask = (1 << self._bits) - 1
+        self._count_bits = limit.rate.bit_length()
+        self._count_mask = (1 << self._count_bits) - 1
         self.horizon_ms = limit.per_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
+        """Count a hit if its window has room for `cost`.  Return the new state and the decision."""
         capacity = self.capacity
         per = self._per
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
+
         if state is not None:
-            ends_in = (state >> self._bits) + per - now_ms
+            window_start = state >> self._count_bits
+            ends_in = window_start + per - now_ms
             if 0 < ends_in <= 2 * per:  # the stored window is still open
-                left = capacity - (state & self._mask) - cost
+                count = state & self._count_mask
+                left = capacity - count - cost
                 if ends_in > per:  # the clock was set back: hold it
                     ends_in = per
                 if left >= 0:
@@ -45,11 +49,14 @@ class FixedWindow(Algorithm):
 
         # Open a new window, whose count is only this hit's cost.  The old count is forgotten.
         elapsed = now_ms % per if self._aligned else 0
-        state = now_ms - elapsed << self._bits | cost
+        window_start = now_ms - elapsed
+        state = (window_start << self._count_bits) | cost
         return state, make(Decision, (True, capacity - cost, 0, per - elapsed, 0))
 
     def give_back(self, state: int, cost: int) -> int:
-        return state - min(state & self._mask, cost)
+        count = state & self._count_mask
+        return state - min(count, cost)
 
     def expires_ms(self, state: int) -> int:
-        return (state >> self._bits) + self._per
+        window_start = state >> self._count_bits
+        return window_start + self._per

@@ -1,6 +1,7 @@
 """GCRA, the generic cell rate algorithm: a whole bucket in one moment of time.
 
 This is the fast twin of `GCRA` in plain.py.  Read the rule there; you may skip this file.
+R, P and B are its `rate`, `per_ms` and `burst`.
 
 GCRA counts no tokens.  It remembers when the bucket would be full again if no more hits came.  That moment is the
 *theoretical arrival time* (TAT): a caller who keeps exactly to the rate arrives just then.  Each hit moves it on by
@@ -24,11 +25,11 @@ from ..decision import CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class GCRA(Algorithm):
-    """State: TAT in units of 1/R ms since 1970."""
+    """The state is TAT, in units of 1/R ms since 1970."""
 
     keeps_denied = True
 
@@ -36,36 +37,48 @@ class GCRA(Algorithm):
         self.limit = limit
         self.capacity = limit.capacity
         self._rate, self._per = limit.pace
-        self._full = limit.capacity * self._per
-        self._forgotten = self._full + self._per * self._rate
-        self._at_first = 0 if limit.start_full else self._full
+        self._burst_span = limit.capacity * self._per  # B·T: how far TAT may be ahead of now
+        self._forgotten_beyond = self._burst_span + self._per * self._rate  # one period more
+        self._initially_spent = 0 if limit.start_full else self._burst_span
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS
-        self.horizon_ms = -(-self._full // self._rate) + self.remembered_ms
+        self.horizon_ms = -(-self._burst_span // self._rate) + self.remembered_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
+        """Admit a hit unless it would move TAT too far ahead.  Return the new state and the decision."""
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
         rate = self._rate
         per = self._per
         now = now_ms * rate
+
+        # `spent` is how far TAT is ahead of now.
         if state is None:
-            spent = self._at_first
+            spent = self._initially_spent
             state = now + spent
         else:
             spent = state - now
-            if spent < 0:
+            if spent < 0:  # TAT has passed, so the bucket is full
                 spent = 0
-            elif spent > self._full:
-                spent = self._full if spent <= self._forgotten else self._at_first
+            elif spent > self._burst_span:  # the clock went back
+                spent = self._burst_span if spent <= self._forgotten_beyond else self._initially_spent
                 state = now + spent
-        after = spent + cost * per
-        left = self._full - after
+
+        # Dividing by `per` gives hits, and dividing by `rate` gives milliseconds.  `-(-a // b)` rounds up.
+        spent_after = spent + cost * per
+        left = self._burst_span - spent_after
         if left >= 0:
-            return now + after, make(Decision, (True, left // per, 0, -(-after // rate), 0))
-        return state, make(Decision, (False, (self._full - spent) // per, -(left // rate), -(-spent // rate), 0))
+            remaining = left // per
+            reset_ms = -(-spent_after // rate)
+            return now + spent_after, make(Decision, (True, remaining, 0, reset_ms, 0))
+
+        remaining = (self._burst_span - spent) // per
+        retry_after_ms = -(left // rate)  # `left` is negative, so this rounds up too
+        reset_ms = -(-spent // rate)
+        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         return state - cost * self._per
 
     def expires_ms(self, state: int) -> int:
-        return -(-state // self._rate) + self.remembered_ms
+        full_at_ms = -(-state // self._rate)
+        return full_at_ms + self.remembered_ms

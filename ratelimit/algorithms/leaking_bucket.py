@@ -18,7 +18,7 @@ from ..decision import CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class LeakingBucket(Algorithm):
@@ -31,47 +31,59 @@ class LeakingBucket(Algorithm):
         self.capacity = limit.capacity
         self._rate, self._per = limit.pace
         self._full = limit.capacity * self._per
-        self._at_first = 0 if limit.start_full else self._full
+        self._initial_level = 0 if limit.start_full else self._full
         self._queue = limit.queue
-        self._bits = self._full.bit_length()
-        self._mask = (1 << self._bits) - 1
+        self._level_bits = self._full.bit_length()
+        self._level_mask = (1 << self._level_bits) - 1
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS
         self.horizon_ms = -(-self._full // self._rate) + self.remembered_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
+        """Let the bucket leak, and pour the hit in if it fits.  Return the new state and the decision."""
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
         rate = self._rate
         per = self._per
         full = self._full
+
         if state is None:
-            level = self._at_first
-            state = now_ms << self._bits | level if level else None
+            level = self._initial_level
+            # A bucket that starts with a level is stored even after a denial, so that it begins to leak.
+            state = ((now_ms << self._level_bits) | level) if level else None
         else:
-            # Leak for the time since the last hit.  A clock that went back is held, or the state is forgotten.
-            level = state & self._mask
-            elapsed = now_ms - (state >> self._bits)
+            level = state & self._level_mask
+            last_ms = state >> self._level_bits
+            elapsed = now_ms - last_ms
             if elapsed > 0:
                 level -= elapsed * rate
                 if level < 0:
                     level = 0
-            elif elapsed < 0:
-                if elapsed < -per:
-                    level = self._at_first
-                    state = now_ms << self._bits | level if level else None
+            elif elapsed < 0:  # the clock went back
+                if elapsed < -per:  # by more than a period: treat the key as new
+                    level = self._initial_level
+                    state = ((now_ms << self._level_bits) | level) if level else None
                 else:
-                    now_ms -= elapsed
+                    now_ms = last_ms
 
-        # Pour the hit in if it fits.  `-(-a // b)` divides and rounds up.
-        after = level + cost * per
-        if after <= full:
-            delay = -(-level // rate) if self._queue else 0
-            decision = make(Decision, (True, (full - after) // per, 0, -(-after // rate), delay))
-            return now_ms << self._bits | after, decision
-        return state, make(Decision, (False, (full - level) // per, -((full - after) // rate), -(-level // rate), 0))
+        # Dividing by `per` gives hits, and dividing by `rate` gives milliseconds.  `-(-a // b)` rounds up.
+        new_level = level + cost * per
+        if new_level <= full:
+            remaining = (full - new_level) // per
+            reset_ms = -(-new_level // rate)
+            delay_ms = -(-level // rate) if self._queue else 0
+            return (now_ms << self._level_bits) | new_level, make(Decision, (True, remaining, 0, reset_ms, delay_ms))
+
+        remaining = (full - level) // per
+        retry_after_ms = -((full - new_level) // rate)  # until the excess has leaked out, rounded up
+        reset_ms = -(-level // rate)
+        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
-        return state - min(state & self._mask, cost * self._per)
+        level = state & self._level_mask
+        return state - min(level, cost * self._per)
 
     def expires_ms(self, state: int) -> int:
-        return (state >> self._bits) - (-(state & self._mask) // self._rate) + self.remembered_ms
+        last_ms = state >> self._level_bits
+        level = state & self._level_mask
+        empty_at_ms = last_ms - (-level // self._rate)  # rounded up
+        return empty_at_ms + self.remembered_ms

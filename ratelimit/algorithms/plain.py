@@ -39,7 +39,8 @@ class FixedWindow:
     def __init__(self, rate: int, per_ms: int) -> None:
         self.rate = rate
         self.per_ms = per_ms
-        self.window = self.count = 0
+        self.window = 0  # the number of the window that `count` belongs to
+        self.count = 0
 
     def admits(self, now_ms: int) -> bool:
         window = now_ms // self.per_ms
@@ -74,7 +75,8 @@ def count_hit(previous: int, current: int, last_ms: int, now_ms: int, rate: int,
     if windows_passed:
         previous = current if windows_passed == 1 else 0
         current = 0
-    weighted = previous * (per_ms - now_ms % per_ms) / per_ms
+    overlap_ms = per_ms - now_ms % per_ms  # the part of the last period that lies in the previous window
+    weighted = previous * overlap_ms / per_ms
     if weighted + current + 1 > rate:
         return False, previous, current
     return True, previous, current + 1
@@ -86,7 +88,9 @@ class SlidingWindowCounter:
     def __init__(self, rate: int, per_ms: int) -> None:
         self.rate = rate
         self.per_ms = per_ms
-        self.previous = self.current = self.last_ms = 0
+        self.previous = 0
+        self.current = 0
+        self.last_ms = 0
 
     def admits(self, now_ms: int) -> bool:
         admitted, self.previous, self.current = count_hit(
@@ -118,7 +122,7 @@ class LeakingBucket:
 
 
 class GCRA:
-    """A token bucket in one number: the time at which the bucket will be full again."""
+    """The generic cell rate algorithm is a token bucket in one number: the time at which it will be full again."""
 
     def __init__(self, rate: int, per_ms: int, burst: int) -> None:
         self.ms_per_token = Fraction(per_ms, rate)
@@ -127,7 +131,8 @@ class GCRA:
 
     def admits(self, now_ms: int) -> bool:
         full_at_ms = max(self.full_at_ms, Fraction(now_ms)) + self.ms_per_token
-        if full_at_ms - now_ms > self.burst * self.ms_per_token:
+        fill_ms = self.burst * self.ms_per_token  # how long an empty bucket takes to fill
+        if full_at_ms - now_ms > fill_ms:
             return False
         self.full_at_ms = full_at_ms
         return True

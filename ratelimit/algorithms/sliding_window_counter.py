@@ -1,6 +1,7 @@
 """The sliding window counter: two fixed windows, the older one fading away.
 
 This is the fast twin of `SlidingWindowCounter` in plain.py.  Read the rule there; you may skip this file.
+R and P are its `rate` and `per_ms`.
 
 A part of the last P lies in the previous window.  The hits in that part are estimated as prev·(1 − f), as if they had
 come evenly; f is the fraction of the current window that is over.  This needs two numbers per key instead of R
@@ -8,8 +9,8 @@ timestamps, and in practice it removes the burst at the edge.
 It is an estimate: a burst at the end of one window followed by a trickle may admit up to 2·R − 1 in some P (Cloudflare
 reports 0.003 % of requests decided wrong on its traffic).
 
-`ceil` admits when prev·(1 − f) + cur + 1 ≤ R and never goes over R by its own estimate; `floor` rounds the fraction
-away first, as many implementations do, and lets one more in.  Both are decided without a division:
+With `rounding="ceil"`, a hit is admitted if prev·(1 − f) + cur + 1 ≤ R, so the estimate never exceeds R.  "floor" drops
+the fraction first, as many implementations do, and lets one more in.  Multiplied by P, the rule needs no fractions:
 
     prev·(P − elapsed) + (cur + cost)·P  ≤  R·P
 """
@@ -18,7 +19,7 @@ from ..decision import CostTooHigh, Decision
 from ..limit import Limit
 from .base import Algorithm
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class SlidingWindowCounter(Algorithm):
@@ -29,55 +30,79 @@ class SlidingWindowCounter(Algorithm):
         self.capacity = limit.rate
         self._per = limit.per_ms
         self._aligned = limit.aligned
-        self._spare = 0 if limit.rounding == "ceil" else limit.per_ms - 1
-        self._bits = limit.rate.bit_length()
-        self._mask = (1 << self._bits) - 1
+        # Rounding the estimate down is the same as tolerating an excess of just under one hit.
+        self._tolerance = 0 if limit.rounding == "ceil" else limit.per_ms - 1
+        self._count_bits = limit.rate.bit_length()
+        self._count_mask = (1 << self._count_bits) - 1
+        self._start_shift = 2 * self._count_bits
         self.horizon_ms = 2 * limit.per_ms
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
+        """Count a hit if the estimate for the last period leaves room for it.  Return the new state and the decision."""
         capacity = self.capacity
         per = self._per
-        bits = self._bits
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
 
-        # Find the current window and both counts.  A clock that went back a little is held at the window's start.
-        elapsed = 2 * per if state is None else now_ms - (state >> 2 * bits)
-        if -per <= elapsed < 2 * per:
+        # The stored counts matter for two periods.  They are also forgotten if the clock went back by more than one.
+        has_counts = False
+        if state is not None:
+            window_start = state >> self._start_shift
+            elapsed = now_ms - window_start
+            has_counts = -per <= elapsed < 2 * per
+
+        # Find the current window and both counts.
+        if has_counts:
             assert state is not None
-            current = state & self._mask
-            previous = state >> bits & self._mask
-            if elapsed >= per:
-                current, previous, elapsed = 0, current, elapsed - per
-            elif elapsed < 0:
-                now_ms = now_ms - elapsed
+            previous = (state >> self._count_bits) & self._count_mask
+            current = state & self._count_mask
+            if elapsed >= per:  # the next window has begun
+                previous = current
+                current = 0
+                elapsed -= per
+            elif elapsed < 0:  # the clock went back a little, and is held at the window's start
+                now_ms = window_start
                 elapsed = 0
         else:
-            current = previous = 0
+            previous = current = 0
             elapsed = now_ms % per if self._aligned else 0
 
-        # The room that is left, in units of 1/`per` of a hit.  `_spare` is 0 unless the limit rounds down.
-        room = (capacity - current) * per + self._spare - previous * (per - elapsed)
+        # Apply the formula above.  One hit is `per` units of room.
+        weighted_previous = previous * (per - elapsed)
+        room = (capacity - current) * per + self._tolerance - weighted_previous
         left = room - cost * per
         if left >= 0:
             current += cost
-            decision = make(Decision, (True, left // per, 0, 2 * per - elapsed, 0))
-            return (now_ms - elapsed << bits | previous) << bits | current, decision
-        reset = (2 * per if current else per) - elapsed
-        return state, make(
-            Decision, (False, max(0, room // per), self._wait(current, previous, elapsed, cost), reset, 0)
-        )
+            window_start = now_ms - elapsed
+            state = (window_start << self._start_shift) | (previous << self._count_bits) | current
+            remaining = left // per
+            reset_ms = 2 * per - elapsed  # this hit counts until the end of the next window
+            return state, make(Decision, (True, remaining, 0, reset_ms, 0))
 
-    def _wait(self, current: int, previous: int, elapsed: int, cost: int) -> int:
-        """Return the ms until `cost` fits: in this window as `previous` fades, or in the next one as `current` fades."""
+        remaining = max(0, room // per)
+        retry_after_ms = self._retry_after_ms(current, previous, elapsed, cost)
+        reset_ms = per - elapsed
+        if current:
+            reset_ms += per
+        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
+
+    def _retry_after_ms(self, current: int, previous: int, elapsed: int, cost: int) -> int:
+        """Return the time until `cost` fits.  This solves the formula above for the overlap with the older window."""
+        per = self._per
         free = self.capacity - cost - current
-        if free >= 0:
-            return self._per - elapsed - (free * self._per + self._spare) // previous
-        free += current
-        return 2 * self._per - elapsed - (free * self._per + self._spare) // current
+        if free >= 0:  # it fits in this window, once `previous` has faded enough
+            overlap_ms = (free * per + self._tolerance) // previous
+            return per - elapsed - overlap_ms
+
+        # It fits only in the next window, where `current` is the count that fades.
+        free = self.capacity - cost
+        overlap_ms = (free * per + self._tolerance) // current
+        return 2 * per - elapsed - overlap_ms
 
     def give_back(self, state: int, cost: int) -> int:
-        return state - min(state & self._mask, cost)
+        current = state & self._count_mask
+        return state - min(current, cost)
 
     def expires_ms(self, state: int) -> int:
-        return (state >> 2 * self._bits) + 2 * self._per
+        window_start = state >> self._start_shift
+        return window_start + 2 * self._per

@@ -1,6 +1,7 @@
 """The sliding window log: remember the moment of every hit, admit while fewer than R lie in the last P.
 
 This is the fast twin of `SlidingWindowLog` in plain.py.  Read the rule there; you may skip this file.
+R and P are its `rate` and `per_ms`.
 
 Only this algorithm is exact: it never admits more than R in any window of P, wherever that begins.  The price is R
 timestamps per key, 8 bytes each.
@@ -20,28 +21,31 @@ from ..decision import CostTooHigh, Decision
 from ..limit import Limit
 from .base import Algorithm
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 SMALL = 16
+"""Up to this many expired entries are not worth cutting off."""
 
 
 class SlidingWindowLog(Algorithm):
-    """State: the moments (ms) in order, in an array that is changed in place."""
+    """The state is an array with the times of the hits (ms), the oldest first.  It is changed in place."""
 
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.rate
         self._per = limit.per_ms
-        self._log_denied = self.keeps_denied = limit.log_denied
+        self._log_denied = limit.log_denied
+        self.keeps_denied = limit.log_denied
         self.horizon_ms = limit.per_ms
 
     def take(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> "tuple[array[int] | None, Decision]":
+        """Log a hit if the last period has room for `cost`.  Return the log and the decision."""
         capacity = self.capacity
         per = self._per
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
-        log = array("q") if state is None else state
+        log = array("q") if state is None else state  # "q" means integers of 8 bytes
 
-        # A clock that went back is held at the newest entry, or the log is forgotten.
+        # A clock that went back is held at the newest entry.  After a jump of more than a period, the log is forgotten.
         if log and now_ms < log[-1]:
             if log[-1] - now_ms > per:
                 del log[:]
@@ -50,32 +54,40 @@ class SlidingWindowLog(Algorithm):
 
         # Entries that have left the window no longer count.
         free = capacity - len(log)
-        since = now_ms - per
-        if log and log[0] <= since:
-            old = bisect_right(log, since)
-            free += old
-            if old > SMALL and 2 * old > len(log):
-                del log[:old]
+        window_start = now_ms - per
+        if log and log[0] <= window_start:
+            expired = bisect_right(log, window_start)
+            free += expired
+            if expired > SMALL and 2 * expired > len(log):
+                del log[:expired]
+
         if cost <= free:
             log.append(now_ms)
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
-            return log, make(Decision, (True, free - cost, 0, per, 0))
+            remaining = free - cost
+            return log, make(Decision, (True, remaining, 0, per, 0))
 
-        # The hit is denied.  It can pass once the entry `in_the_way` has left the window.
+        # The hit is denied.
         if self._log_denied:
             log.extend([now_ms] * cost)
-            del log[: max(0, len(log) - capacity)]
+            del log[:-capacity]
             free = 0
-        in_the_way = log[len(log) - capacity + cost - 1]
-        return log, make(Decision, (False, free, in_the_way - since, log[-1] - since, 0))
+
+        # It can pass when only the newest `capacity - cost` entries are in the window.  The one before those must leave.
+        last_to_leave = log[-(capacity - cost) - 1]
+        retry_after_ms = last_to_leave - window_start
+        reset_ms = log[-1] - window_start
+        return log, make(Decision, (False, free, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: "array[int]", cost: int) -> "array[int] | None":
         del state[-cost:]
         return state or None
 
     def peek(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> Decision:
-        return super().peek(state and state[:], now_ms, cost)
+        """Decide on a copy of the log, because `take` changes it."""
+        copy = state[:] if state else state
+        return super().peek(copy, now_ms, cost)
 
     def expires_ms(self, state: "array[int]") -> int:
         return state[-1] + self._per

@@ -13,9 +13,9 @@ reason, and this twin counts *credit* in units of 1/P of a token:
 
     plain.py                       here
     tokens                         credit / P
-    gained                         elapsed * R
-    tokens -= 1                    credit - P
-    last_ms and tokens             one integer: last_ms << bits | credit
+    elapsed_ms * tokens_per_ms     elapsed * R
+    tokens - 1                     credit - P
+    last_ms and tokens             one integer: (last_ms << bits) | credit
 
 A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
 to fill when it is first asked for, and is kept for a day after it is full.
@@ -25,7 +25,7 @@ from ..decision import CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
 
-make = tuple.__new__  # makes a Decision from its fields in their order, without a call in Python
+make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class TokenBucket(Algorithm):
@@ -37,51 +37,65 @@ class TokenBucket(Algorithm):
         self.limit = limit
         self.capacity = limit.capacity
         self._rate, self._per = limit.pace
-        self._full = limit.capacity * self._per
-        self._at_first = self._full if limit.start_full else 0
-        self._bits = self._full.bit_length()
-        self._mask = (1 << self._bits) - 1
+        self._full = limit.capacity * self._per  # the credit of a full bucket
+        self._initial_credit = self._full if limit.start_full else 0
+        self._credit_bits = self._full.bit_length()
+        self._credit_mask = (1 << self._credit_bits) - 1
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS
-        self.horizon_ms = -(-self._full // self._rate) + self.remembered_ms  # the longest life of a state
+        fill_ms = -(-self._full // self._rate)  # rounded up
+        self.horizon_ms = fill_ms + self.remembered_ms  # the longest life of a state
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
+        """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
         rate = self._rate
         per = self._per
         full = self._full
+
+        # Find the credit at this moment.  `state` becomes what is stored if the hit is denied.
         if state is None:
-            credit = self._at_first
-            state = None if credit else now_ms << self._bits
+            credit = self._initial_credit
+            if not credit:
+                state = now_ms << self._credit_bits  # the empty bucket begins to fill now
         else:
-            # Refill for the time since the last hit.  One token is `per` units of credit.
-            credit = state & self._mask
-            elapsed = now_ms - (state >> self._bits)
+            credit = state & self._credit_mask
+            last_ms = state >> self._credit_bits
+            elapsed = now_ms - last_ms
             if elapsed > 0:
                 credit += elapsed * rate
                 if credit > full:
                     credit = full
-            elif elapsed < 0:  # the clock went back: forget the state if that was far, or else hold the clock
-                if elapsed < -per:
-                    credit = self._at_first
-                    state = None if credit else now_ms << self._bits
-                else:
-                    now_ms -= elapsed
+            elif elapsed < 0:  # the clock went back
+                if elapsed < -per:  # by more than a period: treat the key as new
+                    credit = self._initial_credit
+                    state = None if credit else now_ms << self._credit_bits
+                else:  # hold the clock, so that no time refills the bucket twice
+                    now_ms = last_ms
 
-        # Take the cost if there is enough credit.  `-(-a // b)` divides and rounds up.
+        # Credit divided by `per` is tokens.  Missing credit divided by `rate` is a wait in ms, which must be rounded up.
+        # `//` rounds down, so the missing credit is divided as a negative number, and the result is negated.
         left = credit - cost * per
         if left >= 0:
             remaining = left // per
             reset_ms = -((left - full) // rate)
-            return now_ms << self._bits | left, make(Decision, (True, remaining, 0, reset_ms, 0))
+            state = (now_ms << self._credit_bits) | left
+            return state, make(Decision, (True, remaining, 0, reset_ms, 0))
+
         remaining = credit // per
         retry_after_ms = -(left // rate)
         reset_ms = -((credit - full) // rate)
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
-        credit = state & self._mask
-        return state - credit + min(self._full, credit + cost * self._per)
+        """Return the state with `cost` tokens put back, as far as they fit."""
+        credit = state & self._credit_mask
+        new_credit = min(self._full, credit + cost * self._per)
+        return state - credit + new_credit  # the time in the high bits stays
 
     def expires_ms(self, state: int) -> int:
-        return (state >> self._bits) - ((state & self._mask) - self._full) // self._rate + self.remembered_ms
+        """Return the moment from which the bucket is full and may be forgotten."""
+        last_ms = state >> self._credit_bits
+        credit = state & self._credit_mask
+        full_at_ms = last_ms - (credit - self._full) // self._rate  # rounded up, as in `take`
+        return full_at_ms + self.remembered_ms

@@ -29,5 +29,8 @@ class LiteralIndex:
 
     def find(self, text: str) -> list[int]:
         """Return the sorted numbers of the items that are listed under a part of `text`."""
-        parts = {text[at : at + length] for length in self._lengths for at in range(len(text) - length + 1)}
-        return sorted({number for part in parts & self._numbers.keys() for number in self._numbers[part]})
+        substrings = {
+            text[start : start + length] for length in self._lengths for start in range(len(text) - length + 1)
+        }
+        literals = substrings & self._numbers.keys()
+        return sorted({number for literal in literals for number in self._numbers[literal]})

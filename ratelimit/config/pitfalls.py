@@ -7,7 +7,6 @@ patterns for paths, and share these checks.
 import re
 from collections.abc import Iterator
 from functools import lru_cache
-from itertools import product
 
 from ..matching.paths import PART, Where, normal_path, path_of
 from ..matching.rules import Rule, RuleSet
@@ -26,41 +25,59 @@ PATH_HABITS = (
     (r"/\*$", False, "the * is one segment, and nothing below it; end the path with /**, or with /{name} for one segment"),
 )  # fmt: skip
 
+_UNNAMED = "\0"
+"""A segment or a method that no rule names, so that only a wildcard matches it."""
+
 
 def path_habit(path: str) -> tuple[bool, str] | None:
     """Return whether `path` certainly misses what was meant, and advice.  Return None if it looks right."""
-    habits = ((certain, f"{path}: {advice}") for pattern, certain, advice in PATH_HABITS if re.search(pattern, path))
-    return next(habits, None)
+    for pattern, is_certain, advice in PATH_HABITS:
+        if re.search(pattern, path):
+            return is_certain, f"{path}: {advice}"
+    return None
 
 
 def sample(pattern: str, depth: int) -> str:
     """Return a path that `pattern` matches, with `depth` segments for each `**`."""
-    return normal_path(PART.sub(lambda part: "\0" if part[3] else "/\0" * depth, pattern))
+
+    def fill(wildcard: re.Match[str]) -> str:
+        return f"/{_UNNAMED}" * depth if wildcard.group().endswith("**") else _UNNAMED
+
+    return normal_path(PART.sub(fill, pattern))
 
 
 def samples(where: Where) -> list[str]:
     """Return a short and a deep path for each pattern.  They stand for all, since no pattern names their character."""
-    return [sample(path, depth) for path in where.paths or ("/**",) for depth in (0, 9)]
+    patterns = where.paths or ("/**",)
+    return [sample(pattern, depth) for pattern in patterns for depth in (0, 9)]
 
 
 def covers(first: Where, second: Where) -> bool:
     """Return whether `first` matches every request that `second` matches."""
-    return all(first.matches(method, path) for method in second.methods or ("\0",) for path in samples(second))
+    methods = second.methods or (_UNNAMED,)
+    return all(first.matches(method, path) for method in methods for path in samples(second))
 
 
 def may_overlap(first: Where, second: Where) -> bool:
     """Return whether a request may match both.  Paths are compared only up to their first wildcard."""
     if first.methods and second.methods and not first.methods & second.methods:
         return False
-    (starts, beginnings), (other_starts, other_beginnings) = _starts_of(first), _starts_of(second)
-    return bool(starts & other_beginnings or other_starts & beginnings)
+
+    # Two patterns may overlap if the start of one is a prefix of the start of the other.
+    first_starts, first_prefixes = _starts_of(first)
+    second_starts, second_prefixes = _starts_of(second)
+    return bool(first_starts & second_prefixes or second_starts & first_prefixes)
 
 
 @lru_cache(maxsize=2)  # one rule is compared with each of its routes
 def _starts_of(where: Where) -> tuple[set[str], set[str]]:
     """Return each pattern up to its first wildcard, and all texts with which one of those begins."""
-    starts = {normal_path(path_of(PART.split(path)[0])) for path in where.paths or ("/",)}
-    return starts, {start[:end] for start in starts for end in range(len(start) + 1)}
+    starts = set()
+    for pattern in where.paths or ("/",):
+        before_wildcard = PART.split(pattern)[0]
+        starts.add(normal_path(path_of(before_wildcard)))
+    prefixes = {start[:end] for start in starts for end in range(len(start) + 1)}
+    return starts, prefixes
 
 
 def ineffective_keys(rule: Rule) -> Iterator[tuple[str, str]]:
@@ -69,10 +86,16 @@ def ineffective_keys(rule: Rule) -> Iterator[tuple[str, str]]:
     may_be_absent = bool(set(who.names) - {"method", "path"})
     if not may_be_absent:
         yield "absent", "no request lacks what the rule counts by"
-    if "ip" not in who.names and not who.reads & ADDRESS_HEADERS and not (may_be_absent and who.absent == "ip"):
-        yield from product(("ipv4_prefix", "ipv6_prefix"), ["the rule counts no addresses"])
+
+    counts_addresses = "ip" in who.names or who.reads & ADDRESS_HEADERS
+    falls_back_to_address = may_be_absent and who.absent == "ip"
+    if not counts_addresses and not falls_back_to_address:
+        for key in ("ipv4_prefix", "ipv6_prefix"):
+            yield key, "the rule counts no addresses"
+
     if rule.shadow:
-        yield from product(("on_failure", "queue"), ["a shadow rule denies and delays nobody"])
+        for key in ("on_failure", "queue"):
+            yield key, "a shadow rule denies and delays nobody"
 
 
 def outside_the_service(rules: RuleSet, knows_users: bool) -> Iterator[str]:

@@ -93,11 +93,14 @@ class _Reading(Reading):
     # From the top to the bottom of a file
 
     def file(self, document: Mapping[str, Any]) -> RuleSet | None:
+        """Return the rules of a whole document, or None if it has mistakes."""
         sections = self.section((), document, FILE)
         self.client = self.section(("client",), sections.get("client", {}), CLIENT)
         self.defaults = self.section(("defaults",), sections.get("defaults", {}), DEFAULTS)
         headers = self.section(("headers",), sections.get("headers", {}), HEADERS)
         allow = self.allow(("allow",), sections["allow"]) if "allow" in sections else None
+
+        # Messages call a rule by its name, if it has one.
         raw = self.tables(("rules",), sections.get("rules", []))
         for index, value in enumerate(raw):
             if isinstance(value, dict) and isinstance(value.get("name"), str):
@@ -106,6 +109,7 @@ class _Reading(Reading):
         self.unique(rules)
         if self.errors:
             return None
+
         proxies = Proxies((), self.client.get("forwarded", "x-forwarded-for"))
         proxies.trusted = self.client.get("trusted_proxies", ())
         rule_set = RuleSet(
@@ -123,7 +127,8 @@ class _Reading(Reading):
     def check_headers(self, rules: RuleSet, headers: Mapping[str, Any]) -> None:
         """Warn of header fields that are configured, but never read or never sent."""
         for kind in ("user", "api_key"):
-            if name := self.client.get(key := f"{kind}_header"):
+            key = f"{kind}_header"
+            if name := self.client.get(key):
                 if not HEADER.fullmatch(f"header:{name}"):
                     self.no_effect(("client", key), f"{name!r} is not the name of a header")
                 elif not names_a_caller(rules, kind):
@@ -137,7 +142,10 @@ class _Reading(Reading):
     def paths_and_methods(self, place: Place, found: Mapping[str, Any]) -> Where:
         """Return where a table applies, and warn of paths and methods that miss the requests that they mean."""
         where = Where(found.get("path", ()), found.get("method", ()))
-        self.warnings += [((*place, "path"), habit[1]) for path in where.paths if (habit := path_habit(path))]
+        for path in where.paths:
+            if habit := path_habit(path):
+                _, advice = habit
+                self.warnings.append(((*place, "path"), advice))
         for method in sorted(where.methods - METHODS):
             self.warnings.append(((*place, "method"), f"{method} is not a known method; omit the key to match all"))
         return where
@@ -148,13 +156,14 @@ class _Reading(Reading):
         for index, rule in enumerate(rules):
             if rule is None:
                 continue
-            for key_path, its_name in (
-                (("rules", index), rule.name),
-                *((("rules", index, "routes", i), route.name) for i, route in enumerate(rule.routes) if route.policies),
-            ):
-                if its_name in taken:
-                    self.error((*key_path, "name"), f"the name {its_name!r} is taken; give another one")
-                taken.add(its_name)
+            names: dict[Place, str] = {("rules", index): rule.name}
+            for route_index, route in enumerate(rule.routes):
+                if route.policies:  # any other route counts under the name of its rule
+                    names["rules", index, "routes", route_index] = route.name
+            for key_path, name in names.items():
+                if name in taken:
+                    self.error((*key_path, "name"), f"the name {name!r} is taken; give another one")
+                taken.add(name)
 
     def allow(self, place: Place, value: Any) -> AllowList:
         found = self.section(place, value, ALLOW)
@@ -174,6 +183,7 @@ class _Reading(Reading):
         return field if self.client.get("trusted_proxies") and field != "none" else ""
 
     def rule(self, place: Place, value: Any) -> Rule | None:
+        """Return one rule with its policies and routes, or None if it is not a table with a valid name."""
         found = self.section(place, value, RULE)
         if not isinstance(value, dict):
             return None
@@ -183,6 +193,8 @@ class _Reading(Reading):
                 self.error(place, f"has no {needed}")
         if "name" not in found:
             return None
+
+        # Whom the rule counts.
         counted = WhoIsCounted(
             values.get("who", ()),
             Prefixes(values.get("ipv4_prefix", 32), values.get("ipv6_prefix", 64)),
@@ -191,9 +203,12 @@ class _Reading(Reading):
             api_key_header=self.client.get("api_key_header", "x-api-key"),
             address_header=self.address_header(),
         )
-        for claimed in sorted(ADDRESS_HEADERS.intersection(map(header_of, counted.names)) - {self.address_header()}):
+        address_headers = ADDRESS_HEADERS.intersection(map(header_of, counted.names))
+        for claimed in sorted(address_headers - {self.address_header()}):
             reason = f"counts by the field {claimed}, which any client can write unless a proxy replaces it"
             self.warnings.append(((*place, "who"), f'{reason}: use who = "ip" with trusted_proxies'))
+
+        # The rule comes first, because its policies refer to it.
         rule = Rule(
             values["name"],
             counted,
@@ -217,11 +232,12 @@ class _Reading(Reading):
         for key, reason in ineffective_keys(rule):
             if key in found:
                 self.no_effect((*place, key), reason)
+
         earlier = LiteralIndex()
         for index, route in enumerate(rule.routes):
-            is_covered = any(
-                covers(rule.routes[each].where, route.where) for each in earlier.find(samples(route.where)[0])
-            )
+            sample_path = samples(route.where)[0]
+            candidates = [rule.routes[number] for number in earlier.find(sample_path)]
+            is_covered = any(covers(candidate.where, route.where) for candidate in candidates)
             if not is_covered:
                 earlier.add(index, route.where.literals())
             if not may_overlap(rule.where, route.where):
@@ -230,6 +246,7 @@ class _Reading(Reading):
                 self.no_effect((*place, "routes", index), "an earlier route takes all its requests")
 
     def route(self, place: Place, value: Any, rule: Rule, of_rule: Mapping[str, Any]) -> Route | None:
+        """Return one route of `rule`, or None if it is not a table.  Its limit inherits options from `of_rule`."""
         found = self.section(place, value, ROUTE)
         if not isinstance(value, dict):
             return None
@@ -240,7 +257,8 @@ class _Reading(Reading):
         if found.get("exempt") and {"limit", "cost"} & set(found):
             self.error(place, "an exempt route has neither limit nor cost")
         where = self.paths_and_methods(place, found)
-        route_name = found.get("name") or f"{rule.name}.{_slug((*found.get('method', ()), *where.paths))}"
+        methods_and_paths = (*found.get("method", ()), *where.paths)
+        route_name = found.get("name") or f"{rule.name}.{_slug(methods_and_paths)}"
         policies: tuple[Policy, ...] = ()
         if "limit" in found:
             inherited = {key: value for key, value in of_rule.items() if key in HOW_MUCH and key != "burst"}
@@ -250,62 +268,64 @@ class _Reading(Reading):
                 self.no_effect((*place, key), "the route has no limit")
         return Route(where, route_name, policies, found.get("cost"), found.get("exempt", False))
 
-    def policies(self, place: Place, base: str, rule: Rule, said: Mapping[str, Any]) -> tuple[Policy, ...]:
+    def policies(self, place: Place, base: str, rule: Rule, values: Mapping[str, Any]) -> tuple[Policy, ...]:
         """Return a policy for each limit.  Its default name is `base`, followed by a number if there are several."""
         # `limit` may be a text, several texts joined by `;`, a table, or a list of texts and tables.
-        raw = said["limit"]
+        raw = values["limit"]
         if isinstance(raw, str) and ";" in raw:
             raw = [one.strip() for one in raw.rstrip("; ").split(";")]
-        several = isinstance(raw, list) and len(raw) > 1
-        options = {key: said[key] for key in HOW_MUCH if key in said}
+        entries = raw if isinstance(raw, list) else [raw]
+        several = len(entries) > 1
+        options = {key: values[key] for key in HOW_MUCH if key in values}
+
         found: list[Policy] = []
-        for index, value in enumerate(raw if isinstance(raw, list) else [raw]):
-            its_key_path = (*place, "limit", index) if several else (*place, "limit")
-            its = self.section(its_key_path, value if isinstance(value, dict) else {"limit": value}, LIMIT)
-            if "limit" not in its:
-                if isinstance(value, dict) and "limit" not in value:
-                    self.error(its_key_path, "has no limit")
+        for index, value in enumerate(entries):
+            key_path = (*place, "limit", index) if several else (*place, "limit")
+            table = value if isinstance(value, dict) else {"limit": value}
+            own = self.section(key_path, table, LIMIT)
+            if "limit" not in own:
+                if "limit" not in table:  # an invalid limit has been reported already
+                    self.error(key_path, "has no limit")
                 continue
-            its_name = its.pop("name", None) or (f"{base}.{index + 1}" if several else base)
+            default_name = f"{base}.{index + 1}" if several else base
+            name = own.pop("name", None) or default_name
             try:
-                policy = self.policy(its_name, its, options, rule)
+                policy = self.policy(name, own, options, rule)
             except ValueError as error:
-                self.error(its_key_path, reason_in(error))
+                self.error(key_path, reason_in(error))
                 continue
             if any(policy.limit == other.limit for other in found):
-                self.error(its_key_path, f"{policy.limit} is listed twice")
+                self.error(key_path, f"{policy.limit} is listed twice")
             elif any(policy.name == other.name for other in found):
-                self.error(its_key_path, f"the name {policy.name!r} is listed twice")
+                self.error(key_path, f"the name {policy.name!r} is listed twice")
             found.append(policy)
-        if raw == []:
+        if not entries:
             self.error((*place, "limit"), "is empty")
         return tuple(found)
 
-    def policy(self, its_name: str, its: Mapping[str, Any], options: Mapping[str, Any], rule: Rule) -> Policy:
+    def policy(self, name: str, own: Mapping[str, Any], options: Mapping[str, Any], rule: Rule) -> Policy:
         """Return the policy for one limit, whose own options override the rule's.  Raises LimitError."""
-        options = {**options, **{key: value for key, value in its.items() if key != "limit"}}
-        if "burst" in options and "burst" not in its and re.search(r"\bburst\b", its["limit"], re.IGNORECASE):
-            raise LimitError(f"{its['limit']!r} has a burst, and `burst` is given as well")
-        return Policy(its_name, Limit.parse(its["limit"], **options), rule)
+        options = {**options, **own}
+        text = options.pop("limit")
+        inherits_burst = "burst" in options and "burst" not in own
+        if inherits_burst and re.search(r"\bburst\b", text, re.IGNORECASE):
+            raise LimitError(f"{text!r} has a burst, and `burst` is given as well")
+        return Policy(name, Limit.parse(text, **options), rule)
 
     def costs(self, place: Place, rule: Rule) -> None:
         """Report each cost that exceeds a policy's capacity, since such a request could never pass."""
-        for at, cost, policies in [
-            (place, rule.cost, rule.policies),
-            *(
-                (
-                    (*place, "routes", index),
-                    rule.cost if route.cost is None else route.cost,
-                    route.policies or rule.policies,
-                )
-                for index, route in enumerate(rule.routes)
-            ),
-        ]:
-            for policy in policies:
-                if policy.limit.rate and cost > policy.limit.capacity:
-                    reason = f"{cost} can never pass: {policy.name} admits {policy.limit.capacity} at most"
-                    self.error((*at, "cost"), reason)
+        self.check_cost(place, rule.cost, rule.policies)
+        for index, route in enumerate(rule.routes):
+            cost = rule.cost if route.cost is None else route.cost
+            self.check_cost((*place, "routes", index), cost, route.policies or rule.policies)
+
+    def check_cost(self, place: Place, cost: int, policies: Sequence[Policy]) -> None:
+        for policy in policies:
+            if policy.limit.rate and cost > policy.limit.capacity:
+                reason = f"{cost} can never pass: {policy.name} admits {policy.limit.capacity} at most"
+                self.error((*place, "cost"), reason)
 
 
 def _slug(words: Iterable[str]) -> str:
+    """Return a short name for a route, made from its methods and paths."""
     return re.sub(r"[^A-Za-z0-9_.*]+", "-", " ".join(words)).strip("-")[:40] or "all"

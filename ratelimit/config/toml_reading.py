@@ -14,7 +14,6 @@ import unicodedata
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
-from itertools import chain
 from typing import Any
 
 Reader = Callable[[Any], Any]
@@ -63,7 +62,8 @@ def one_or_more(read: Reader) -> Reader:
     """Return a reader that accepts one value or a list of values, and gives a tuple."""
 
     def read_all(value: Any) -> tuple[Any, ...]:
-        return tuple(read(one) for one in (value if isinstance(value, list) else [value]))
+        values = value if isinstance(value, list) else [value]
+        return tuple(read(one) for one in values)
 
     return read_all
 
@@ -73,13 +73,19 @@ def anything(value: Any) -> Any:
 
 
 def _shown(value: Any) -> str:
-    if isinstance(value, dict | list):
-        return "a table" if isinstance(value, dict) else "a list"
-    return str(value).lower() if isinstance(value, bool) else repr(value)
+    """Return a value as an error message names it."""
+    if isinstance(value, dict):
+        return "a table"
+    if isinstance(value, list):
+        return "a list"
+    if isinstance(value, bool):
+        return str(value).lower()
+    return repr(value)
 
 
 def meant(word: str, known: Iterable[str]) -> str:
-    near = get_close_matches(str(word), list(known), 1)
+    """Return the end of a message that suggests the known word most like `word`, or "" if none is close."""
+    near = get_close_matches(str(word), list(known), n=1)
     return f"; do you mean {near[0]}?" if near else ""
 
 
@@ -92,15 +98,29 @@ def parse_toml(content: str) -> dict[str, Any]:
         document = tomllib.loads(content)
     except tomllib.TOMLDecodeError as error:
         raise ValueError(syntax_error(content, error)) from None
-    except (RecursionError, ValueError) as error:
-        raise ValueError(reason_in(error) if isinstance(error, ValueError) else TOO_DEEP) from None
-    values: list[Any] = [document]
-    for _ in range(DEPTH_MAX):  # one level after the other
-        if any(isinstance(each, int) and abs(each) >= 10**DIGITS_MAX for each in values):
-            raise ValueError(TOO_LONG)
-        inner = (each.values() if isinstance(each, dict) else each for each in values if isinstance(each, dict | list))
-        if not (values := list(chain.from_iterable(inner))):
-            return document
+    except RecursionError:
+        raise ValueError(TOO_DEEP) from None
+    except ValueError as error:
+        raise ValueError(reason_in(error)) from None
+    _check_sizes(document)
+    return document
+
+
+def _check_sizes(document: dict[str, Any]) -> None:
+    """Raise ValueError if a document is nested too deeply, or has too long a number."""
+    level: list[Any] = [document]
+    for _ in range(DEPTH_MAX):
+        next_level: list[Any] = []
+        for value in level:
+            if isinstance(value, dict):
+                next_level += value.values()
+            elif isinstance(value, list):
+                next_level += value
+            elif isinstance(value, int) and abs(value) >= 10**DIGITS_MAX:
+                raise ValueError(TOO_LONG)
+        if not next_level:
+            return
+        level = next_level
     raise ValueError(TOO_DEEP)
 
 
@@ -111,13 +131,18 @@ def reason_in(error: ValueError) -> str:
 
 def syntax_error(content: str, error: Exception) -> str:
     """Return the text of tomllib's error.  If it points at a fence, or at a character that only looks right, say so."""
-    if (at := re.search(r"line (\d+), column (\d+)\)$", str(error))) is None:
+    position = re.search(r"line (\d+), column (\d+)\)$", str(error))
+    if position is None:
         return str(error)
-    line = content.split("\n")[int(at[1]) - 1]
+    line_number, column = map(int, position.groups())
+
+    line = content.split("\n")[line_number - 1]
     if line.lstrip().startswith(("```", "~~~")):
         return f"{error}: {FENCE}"
-    found = line[int(at[2]) - 1 : int(at[2])]
-    return str(error) if found.isascii() else f"{error}: the character there is {unicodedata.name(found, ascii(found))}"
+    character = line[column - 1 : column]  # empty at the end of the line
+    if character.isascii():
+        return str(error)
+    return f"{error}: the character there is {unicodedata.name(character, ascii(character))}"
 
 
 Place = tuple[str | int, ...]
@@ -134,25 +159,31 @@ def lines_of(content: str) -> dict[Place, int]:
     contain what looks like a key.  That adds an entry, but never removes one.
     """
     lines: dict[Place, int] = {}
-    counts: dict[Place, int] = {}
+    last_indexes: dict[Place, int] = {}  # for each array of tables, the index of its latest table
     table: Place = ()
     for line_number, line in enumerate(content.splitlines(), start=1):
         if heading := HEADING.match(line):
+            brackets, dotted_key = heading.groups()
+            keys = _split_key(dotted_key)
             table = ()
-            keys = [key.strip().strip("\"'") for key in heading[2].split(".")]
             for position, key in enumerate(keys):
                 table = (*table, key)
-                last = position == len(keys) - 1
-                if last and heading[1] == "[[":
-                    counts[table] = counts.get(table, -1) + 1
-                if table in counts:
-                    table = (*table, counts[table])
+                is_last = position == len(keys) - 1
+                if is_last and brackets == "[[":  # the heading adds a table to this array
+                    last_indexes[table] = last_indexes.get(table, -1) + 1
+                if table in last_indexes:
+                    table = (*table, last_indexes[table])
             lines.setdefault(table, line_number)
         elif match := KEY.match(line):
-            keys = [key.strip().strip("\"'") for key in match[1].split(".")]
+            keys = _split_key(match[1])
             for end in range(1, len(keys) + 1):
                 lines.setdefault((*table, *keys[:end]), line_number)
     return lines
+
+
+def _split_key(dotted_key: str) -> list[str]:
+    """Return the parts of a key such as `a."b"`, without their quotes."""
+    return [key.strip().strip("\"'") for key in dotted_key.split(".")]
 
 
 @dataclass
@@ -177,10 +208,15 @@ class Reading:
 
     def where(self, place: Place) -> str:
         """Return the file, the line and the key path of a value, as a message about it begins."""
-        where = f"{self.name}, line {line}" if (line := self._line(place)) else self.name
-        return f"{where}: {title}" if (title := self.title(place)) else where
+        where = self.name
+        if line := self._line(place):
+            where += f", line {line}"
+        if title := self.title(place):
+            where += f": {title}"
+        return where
 
     def _line(self, place: Place) -> int:
+        """Return the line of a value, or else that of the nearest table around it, or else 0."""
         while place and place not in self.lines:
             place = place[:-1]
         return self.lines.get(place, 0)
@@ -190,7 +226,9 @@ class Reading:
         words: list[str] = []
         for end in range(1, len(place) + 1):
             part = self.titles.get(place[:end], place[end - 1])
-            words.append(str(part + 1 if isinstance(part, int) else part))
+            if isinstance(part, int):
+                part += 1  # messages count from 1
+            words.append(str(part))
         return ".".join(words)
 
     def section(self, place: Place, value: Any, keys: Mapping[str, Reader]) -> dict[str, Any]:
@@ -210,7 +248,9 @@ class Reading:
         return found
 
     def tables(self, place: Place, value: Any) -> list[Any]:
+        """Return an array of tables.  For any other value, record an error and return an empty list."""
         if isinstance(value, list):
             return value
-        self.error(place, f"expected tables, [[{'.'.join(str(part) for part in place if isinstance(part, str))}]]")
+        heading = ".".join(part for part in place if isinstance(part, str))
+        self.error(place, f"expected tables, [[{heading}]]")
         return []

@@ -69,7 +69,8 @@ class WatchedFile(ABC):
         if found == self._signature and not self._unread:
             return False
         if found != self._seen:
-            self._seen, self._check_at_ms = found, now_ms + SETTLE_MS
+            self._seen = found
+            self._check_at_ms = now_ms + SETTLE_MS
             return False
         return self.reload()
 

@@ -96,10 +96,15 @@ Content = Callable[[Request], MaybeAwaitable[bytes]]
 
 def content_of(request: Request) -> bytes:
     """Return the body, without the boundary if it is multipart.  Source: RFC 2046 §5.1.1."""
-    kind = next((value for name, value in request.headers if name == b"content-type"), b"")
-    if kind[:10].lower() != b"multipart/" or (boundary := BOUNDARY.search(kind)) is None:
+    content_type = next((value for name, value in request.headers if name == b"content-type"), b"")
+    if not content_type.lower().startswith(b"multipart/"):
         return request.body
-    delimiter = b"--" + (boundary[1] or boundary[2])
+    boundary = BOUNDARY.search(content_type)
+    if boundary is None:
+        return request.body
+
+    quoted, bare = boundary.groups()
+    delimiter = b"--" + (quoted or bare)
     start = request.body.removeprefix(delimiter)
     return start.replace(b"\r\n" + delimiter, b"\r\n--")
 
@@ -113,18 +118,24 @@ def fingerprint_of(request: Request, content: Callable[[Request], bytes] = conte
 
 def header(name: str) -> Callable[[Request], bytes]:
     """Identify users by the header `name`."""
-    wanted = name.lower().encode()
-    return lambda request: b"\n".join(value for field, value in request.headers if field == wanted and value)
+    encoded_name = name.lower().encode()
+    return lambda request: b"\n".join(value for field, value in request.headers if field == encoded_name and value)
 
 
 def cookie(name: str) -> Callable[[Request], bytes]:
     """Identify users by the cookie `name`.  If it comes twice, both count, as frameworks disagree which one they take."""
-    wanted = name.encode()
+    encoded_name = name.encode()
 
     def who(request: Request) -> bytes:
-        pairs = (pair for field, value in request.headers if field == b"cookie" for pair in value.split(b";"))
-        split = (pair.strip().partition(b"=") for pair in pairs)
-        return b";".join(value for cookie_name, _, value in split if cookie_name == wanted and value)
+        values = []
+        for field, line in request.headers:
+            if field != b"cookie":
+                continue
+            for pair in line.split(b";"):
+                cookie_name, _, value = pair.strip().partition(b"=")
+                if cookie_name == encoded_name and value:
+                    values.append(value)
+        return b";".join(values)
 
     return who
 

@@ -44,6 +44,7 @@ RENEWALS_PER_LEASE = 3
 DRIFT_MAX = 0.05
 """A holder ends its lease early by this share, so its clock may run that much slower than the store's."""
 LOOK_S = 0.01
+"""How often `Handler.finish` checks whether all outcomes are stored."""
 
 
 class Handler:
@@ -115,6 +116,8 @@ class Handler:
             fingerprint=field.fingerprint_of(request, lambda _: content),
             lease_ms=self.policy.lease_ms,
         )
+
+        # Ask the store for the key.
         execution = Execution(self, field.name_of(owner, key), key, claim, request.target)
         self._unrecorded.add(execution)
         answers_before = self.outage.answers
@@ -137,6 +140,8 @@ class Handler:
         self.outage.answers += 1
         if self.outage.lasts:
             self.outage.answered()
+
+        # Only the holder of a running lease may execute.
         if outcome.verdict == Verdict.ACQUIRED and execution.lost:  # the reply took as long as the lease
             await execution.fail()
             return self.problem(answers.UNAVAILABLE, retry_after_s=1)
@@ -175,7 +180,7 @@ class Handler:
         if outcome.verdict == Verdict.ABANDONED:
             return self.problem(answers.ABANDONED)
         wait_ms = min(max(outcome.wait_ms, 1), self.policy.poll_ms)
-        return self.problem(answers.IN_PROGRESS, retry_after_s=-(-wait_ms // 1000))
+        return self.problem(answers.IN_PROGRESS, retry_after_s=-(-wait_ms // 1000))  # rounded up
 
     def replay(self, stored: bytes) -> Answer:
         """Return the stored response, or a problem that says why it cannot be repeated."""
@@ -210,10 +215,11 @@ class Execution:
         self._claim = claim
         self._target = target
         self._loop = asyncio.get_running_loop()
-        self._asked, now = uptime_s(), self._loop.time()
-        self._held_until = now + handler.policy.hold_ms / 1000
+        self._lease_began_at = uptime_s()
+        now = self._loop.time()
+        self._held_until = now + handler.policy.hold_ms / 1000  # after this, the lease is not renewed
         self._lease_s = claim.lease_ms / 1000
-        self._owed_until = max(self._held_until, now + self._lease_s)
+        self._owed_until = max(self._held_until, now + self._lease_s)  # after this, the backlog gives up
         self._timer: asyncio.TimerHandle | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._taken_over = False
@@ -221,7 +227,8 @@ class Execution:
     @property
     def lost(self) -> bool:
         """Whether another worker may be executing, because the lease ran out or was taken over.  The store is not asked."""
-        return self._taken_over or uptime_s() >= self._asked + self._lease_s * (1 - DRIFT_MAX)
+        lease_ends_at = self._lease_began_at + self._lease_s * (1 - DRIFT_MAX)
+        return self._taken_over or uptime_s() >= lease_ends_at
 
     async def still_holds(self) -> bool:
         """Renew the lease, and return whether that was granted.  Return False if the store does not answer."""
@@ -231,7 +238,7 @@ class Execution:
         except StoreUnavailable:
             return False
         if outcome.verdict == Verdict.KEPT:
-            self._asked = asked
+            self._lease_began_at = asked
             return not self.lost  # if the process was paused, the reply may be old by now
         self._taken_over = True
         return False
@@ -291,7 +298,8 @@ class Execution:
 
     def acquired(self, outcome: Outcome) -> None:
         """Note that the store has granted the claim, and start renewing the lease."""
-        self.fence, self.attempt = outcome.fence, outcome.attempt
+        self.fence = outcome.fence
+        self.attempt = outcome.attempt
         self._claim = self._claim._replace(fence=outcome.fence, attempt=outcome.attempt)
         self._renew_later()
 

@@ -82,12 +82,14 @@ class MemoryStore:
         for records in (self._held, self._finished):
             entry = records.get(name)
             if entry is not None:
-                if entry[1] > now_ms:
-                    return entry[0]
+                record, expires_ms = entry
+                if expires_ms > now_ms:
+                    return record
                 self._drop(name)
         return None
 
     def _save(self, name: str, before: Record | None, record: Record | None, outcome: Outcome, now_ms: int) -> Outcome:
+        """Store `record` if an operation has changed it, and return that operation's `outcome`."""
         if record is not None and record is not before:
             self._drop(name)
             records = self._held if record.state == State.ACQUIRED else self._finished
@@ -98,6 +100,7 @@ class MemoryStore:
         return outcome
 
     def _refuse_when_full(self, takeover: bool, now_ms: int) -> None:
+        """Make sure that a new key fits, if need be by dropping an abandoned one.  Raises StoreUnavailable."""
         if len(self) < self.keys_max or self._finished:
             return
         oldest = next(iter(self._held))
@@ -110,11 +113,16 @@ class MemoryStore:
         self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 
     def _sweep(self, now_ms: int) -> None:
+        """Drop some of the records that have expired."""
         for records in (self._held, self._finished):
             for _ in range(SWEPT_AT_ONCE):
-                if not records or next(iter(records.values()))[1] > now_ms:
+                if not records:
                     break
-                self._drop(next(iter(records)))
+                oldest = next(iter(records))
+                _, expires_ms = records[oldest]
+                if expires_ms > now_ms:
+                    break
+                self._drop(oldest)
 
     def _make_room(self) -> None:
         while self._finished and (len(self) > self.keys_max or self.bytes_held > self.bytes_max):
@@ -123,4 +131,5 @@ class MemoryStore:
     def _drop(self, name: str) -> None:
         entry = self._held.pop(name, None) or self._finished.pop(name, None)
         if entry is not None:
-            self.bytes_held -= len(entry[0].answer)
+            record, _ = entry
+            self.bytes_held -= len(record.answer)

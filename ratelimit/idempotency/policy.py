@@ -64,15 +64,19 @@ class Policy:
             raise PolicyError("answer_bytes and request_bytes must be 0 or more")
         if self.replay_status is not None and not 200 <= self.replay_status < 300:
             raise PolicyError(f"replay_status {self.replay_status} must be 2xx, since it applies to successes")
+
+        # The class is frozen, so its fields are normalised through `object.__setattr__`.
         for name in ("methods", "required"):
-            if isinstance(one := getattr(self, name), str):  # a bare string would be iterated letter by letter
-                object.__setattr__(self, name, (one,))
+            value = getattr(self, name)
+            if isinstance(value, str):  # a bare string would be iterated letter by letter
+                object.__setattr__(self, name, (value,))
         if wrong := [path for path in self.required if path and not path.startswith("/")]:
             raise PolicyError(f"required {wrong[0]!r}: a path begins with a slash")
         object.__setattr__(self, "methods", frozenset(method.upper() for method in self.methods))
         if not callable(self.fingerprint):
             raise PolicyError(f"fingerprint {self.fingerprint!r} is not a function of a request")
         object.__setattr__(self, "released", frozenset(statuses(self.release)))
+
         if unknown := sorted(self.methods - METHODS):
             logger.warning("Policy: methods has %s, which no usual request has; list each method by its name", unknown)
         if patterns := [path for path in self.required if re.search(r"[*{<?]|/:", path)]:
@@ -80,7 +84,11 @@ class Policy:
 
     def requires(self, path: str) -> bool:
         """Return whether a request for `path` must bring a key."""
-        return any(path == prefix.rstrip("/") or path.startswith(prefix.rstrip("/") + "/") for prefix in self.required)
+        for required in self.required:
+            prefix = required.rstrip("/")
+            if path == prefix or path.startswith(prefix + "/"):
+                return True
+        return False
 
 
 def statuses(text: str) -> list[int]:

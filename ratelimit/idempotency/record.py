@@ -90,7 +90,7 @@ ABANDONED = Outcome(Verdict.ABANDONED)
 def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> tuple[Record | None, Outcome]:
     """Acquire the key for `claim`, or say why not.  Return the record to store, and the outcome."""
     if record is None:
-        return _acquired(claim, 0, 0, now_ms)
+        return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if record.fingerprint != claim.fingerprint:
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
@@ -109,7 +109,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
 
 def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> tuple[Record, Outcome]:
     """Return the record of a new holder, with a new lease and a higher fence, and the outcome that tells it so."""
-    fence = max(last_fence + 1, now_ms)
+    fence = max(last_fence + 1, now_ms)  # the clock makes it grow even if the store has lost the last fence
     attempt = last_attempt + 1
     until_ms = now_ms + claim.lease_ms
     record = Record(State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms)
@@ -127,21 +127,33 @@ def renew(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | No
 def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) -> tuple[Record | None, Outcome]:
     """Store the response, or learn what became of the key.
 
-    KEPT         stored: also where the store has forgotten the key, since nobody else holds it then
+    KEPT         it is stored.  That also happens if the store has forgotten the key, since nobody else holds it then
+    MISMATCH     the key now belongs to another request
     CONSUMED     a successor was faster, and this is its response
     IN_PROGRESS  a successor executes
     LOST         a successor has failed and released the key: it may be tried again
     """
     if record is None or _holds(record, claim):
+        until_ms = now_ms  # the lease ends now
         consumed = Record(
-            State.CONSUMED, claim.holder, claim.fence, claim.attempt, claim.fingerprint, claim.lease_ms, now_ms, answer
+            State.CONSUMED,
+            claim.holder,
+            claim.fence,
+            claim.attempt,
+            claim.fingerprint,
+            claim.lease_ms,
+            until_ms,
+            answer,
         )
         return consumed, KEPT
+
+    # The worker does not hold the key any more.
     if record.fingerprint != claim.fingerprint:
         return record, MISMATCH
     if record.state == State.CONSUMED:
-        own = record.holder == claim.holder  # a repeated call, since the reply to the first was lost
-        return record, KEPT if own else Outcome(Verdict.CONSUMED, answer=record.answer)
+        if record.holder == claim.holder:  # a repeated call, since the reply to the first was lost
+            return record, KEPT
+        return record, Outcome(Verdict.CONSUMED, answer=record.answer)
     if record.state == State.ACQUIRED:
         return record, Outcome(Verdict.IN_PROGRESS, wait_ms=max(0, record.until_ms - now_ms))
     return record, LOST
@@ -156,4 +168,5 @@ def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:
+    """Return whether the worker of `claim` still holds the key, even if its lease has run out."""
     return record is not None and record.state == State.ACQUIRED and record.holder == claim.holder

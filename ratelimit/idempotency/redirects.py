@@ -30,7 +30,11 @@ def is_redirect(stored: bytes) -> bool:
 
 def keeps_target(answer: Answer, target: bytes) -> bool:
     """Return whether `answer` redirects a request for `target` to the same path and query."""
-    return answer.status in STATUSES and any(
-        name.lower() == b"location" and unquote_to_bytes(ORIGIN.sub(b"", value) or b"/") == unquote_to_bytes(target)
-        for name, value in answer.headers
-    )
+    if answer.status not in STATUSES:
+        return False
+    for name, value in answer.headers:
+        if name.lower() == b"location":
+            new_target = ORIGIN.sub(b"", value) or b"/"
+            if unquote_to_bytes(new_target) == unquote_to_bytes(target):
+                return True
+    return False

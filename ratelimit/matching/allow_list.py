@@ -43,8 +43,9 @@ class AllowList:
         if len(self._addresses) >= ADDRESSES_MOST:
             self._addresses.clear()
         packed = pack(address)
-        result = self._addresses[address] = packed is not None and any(packed in one for one in self.networks)
-        return result
+        is_listed = packed is not None and any(packed in network for network in self.networks)
+        self._addresses[address] = is_listed
+        return is_listed
 
     @property
     def reads(self) -> frozenset[str]:

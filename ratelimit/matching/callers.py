@@ -82,11 +82,9 @@ class WhoIsCounted:
         self.names = tuple(names)
         self.absent = absent
         self.prefixes = prefixes
-        self.reads = frozenset(
-            header
-            for name in names
-            if (header := {"user": user_header, "api_key": api_key_header}.get(name, header_of(name)))
-        )
+        configured_headers = {"user": user_header, "api_key": api_key_header}
+        headers = [configured_headers.get(name, header_of(name)) for name in names]
+        self.reads = frozenset(header for header in headers if header)
         self._parts = [self._reader(name, user_header, api_key_header, address_header) for name in names]
 
     def _reader(
@@ -94,12 +92,17 @@ class WhoIsCounted:
     ) -> Callable[[Request], str]:
         """Return a function that reads the part `name` from a request, or gives "" if the request lacks it."""
         prefixes = self.prefixes
+
+        def hashed_api_key(request: Request) -> str:
+            key = request.headers.get(api_key_header, "")
+            return hashed(key) if key else ""
+
         if name == "ip":
             return lambda request: prefixes.of(request.client)
         if name == "user":
             return lambda request: short(request.user or (user_header and request.headers.get(user_header, "")))
         if name == "api_key":
-            return lambda request: (key := request.headers.get(api_key_header, "")) and hashed(key)
+            return hashed_api_key
         if name == "method":
             return lambda request: short(request.method)
         if name == "path":
@@ -122,6 +125,8 @@ class WhoIsCounted:
             values = [part(request) for part in self._parts]
             if all(values):
                 return "&".join([f"{name}={value}" for name, value in zip(self.names, values, strict=True)])
+
+        # The request lacks one of the parts.
         if self.absent == "together":
             return f"{self.names[0]}="
         if self.absent == "skip" or not request.client:
@@ -135,9 +140,11 @@ class WhoIsCounted:
             return who == EVERYONE
         if self.absent == "ip" and names == ["ip"]:
             return True
-        return names == list(self.names) or (self.absent == "together" and who == f"{self.names[0]}=")
+        if self.absent == "together" and who == f"{self.names[0]}=":
+            return True
+        return names == list(self.names)
 
 
 def header_of(name: str) -> str:
     """Return "x-tenant" for `header:X-Tenant`, or "" if `name` does not name a header."""
-    return name[7:].lower() if name.startswith("header:") else ""
+    return name.removeprefix("header:").lower() if name.startswith("header:") else ""

@@ -91,7 +91,10 @@ class Network:
         self.text = f"{unpack(packed)}/{bits - self._shift}"
 
     def __contains__(self, packed: Packed) -> bool:
-        return len(packed) == self._size and int.from_bytes(packed, "big") >> self._shift == self._prefix
+        if len(packed) != self._size:  # one is IPv4, and the other IPv6
+            return False
+        prefix = int.from_bytes(packed, "big") >> self._shift
+        return prefix == self._prefix
 
     def __repr__(self) -> str:
         return f"Network({self.text!r})"

@@ -29,6 +29,7 @@ from urllib.parse import unquote
 from .wildcards import EXPRESSIONS, fits
 
 PART = re.compile(r"(/\*\*)|(\*\*)|(\*|\{\w+\})")
+"""The wildcards of a pattern."""
 WHOLE_SEGMENT = re.compile(r"(?<=/)\*(?=/|$)")
 STEPS_MAX = 100_000
 """`re` is quicker than wildcards.py, and gets each path on which it cannot take more than about this many steps."""
@@ -52,7 +53,8 @@ class Where:
         self._groups = []  # the patterns with equally many choices, their expression, and the longest path for it
         for choices, group in groupby(sorted(self._patterns, key=_choices_in), key=_choices_in):
             patterns = list(group)
-            self._groups.append((patterns, _expression_of(patterns), int(STEPS_MAX ** (1 / max(choices, 1)))))
+            longest = int(STEPS_MAX ** (1 / max(choices, 1)))  # so that longest**choices is at most STEPS_MAX
+            self._groups.append((patterns, _expression_of(patterns), longest))
         if "GET" in self.methods:
             self.methods |= {"HEAD"}
 
@@ -73,8 +75,11 @@ class Where:
 
     def literals(self) -> list[list[str]]:
         """Return the texts around the wildcards of each pattern.  A path that matches a pattern contains all of them."""
-        starred = ("".join("*" if part in EXPRESSIONS else part for part in parts) for parts in self._patterns)
-        return [pattern.split("*") for pattern in starred] or [[""]]
+        literals = []
+        for parts in self._patterns:
+            with_single_stars = "".join("*" if part in EXPRESSIONS else part for part in parts)
+            literals.append(with_single_stars.split("*"))
+        return literals or [[""]]  # without patterns all paths match, and each contains the empty text
 
     def prefixes(self) -> list[str]:
         """Return each pattern up to its first wildcard.  A path that matches begins with one of these."""
@@ -86,12 +91,17 @@ def _parts_of(path: str) -> list[str]:
     if not path.startswith(("/", "**")):
         raise ValueError(f"a path begins with a slash, {path!r} does not")
     path = normalize("NFC", unquote(path)).removesuffix("/") or "/"
-    return ["*" if found[3] else found[0] for found in re.finditer(f"{PART.pattern}|.", path, re.DOTALL)]
+    parts = [match.group() for match in re.finditer(f"{PART.pattern}|.", path, re.DOTALL)]
+    return ["*" if part.startswith("{") and part.endswith("}") else part for part in parts]
 
 
 def _expression_of(patterns: Iterable[Iterable[str]]) -> re.Pattern[str]:
-    texts = ("".join(EXPRESSIONS.get(part) or re.escape(part) for part in parts) for parts in patterns)
-    return re.compile("|".join(texts), re.DOTALL)
+    """Return one regular expression that matches what any of the `patterns` matches."""
+    alternatives = []
+    for parts in patterns:
+        pieces = [EXPRESSIONS.get(part) or re.escape(part) for part in parts]
+        alternatives.append("".join(pieces))
+    return re.compile("|".join(alternatives), re.DOTALL)
 
 
 def _choices_in(parts: Sequence[str]) -> int:
@@ -138,7 +148,8 @@ def path_of(target: str) -> str:
 def if_ambiguous(target: str) -> str:
     """Return a request target without its query if it may have several readings, and otherwise ""."""
     path = target.partition("?")[0]
-    return path if ("%" in path or "/." in path or "#" in path) and AMBIGUOUS.search(path) else ""
+    may_be_ambiguous = "%" in path or "/." in path or "#" in path  # this spares most paths the regular expression
+    return path if may_be_ambiguous and AMBIGUOUS.search(path) else ""
 
 
 def readings(path: str, root: str = "", target: str = "") -> list[Sequence[str]]:

@@ -59,7 +59,8 @@ class Policy:
     def table(self, store: MemoryStore) -> Table:
         """Return this limit's table in `store`.  It is cached, which saves a lookup for every request."""
         if store is not self._store:
-            self._store, self._table = store, store.table(self.limit)
+            self._table = store.table(self.limit)
+            self._store = store
         return self._table
 
     def __repr__(self) -> str:
@@ -97,7 +98,10 @@ class Rule:
 
 
 class Row(NamedTuple):
-    """A rule as it applies to one method and path: worked out once, and remembered."""
+    """A rule as it applies to one method and path.  It is worked out once, and cached.
+
+    key_end   what follows the caller in the store's key, which is `{caller}:rule` (see `key_of`)
+    """
 
     rule: Rule
     policies: tuple[Policy, ...]
@@ -148,8 +152,12 @@ class RuleSet:
         self.allow = allow
         self.proxies = proxies or Proxies()
         self.headers = headers or HeaderWriter()
-        allows = [one for one in (allow, *(rule.allow for rule in rules)) if one is not None]
-        reads = frozenset[str]().union(*(rule.who.reads for rule in rules), *(one.reads for one in allows))
+
+        reads = frozenset[str]() if allow is None else frozenset(allow.reads)
+        for rule in rules:
+            reads |= rule.who.reads
+            if rule.allow is not None:
+                reads |= rule.allow.reads
         if self.proxies.trusted and self.proxies.field != "none":
             reads |= {self.proxies.field}
         self.reads = reads
@@ -157,16 +165,18 @@ class RuleSet:
         self.reads_raw = {name.encode("latin-1"): name for name in reads}
         """Maps each name in `reads` from bytes, as ASGI has it, to text."""
         self._rows: dict[tuple[str, str, str, str], tuple[Row, ...]] = {}
+        """The cache of matching rules, by the request's method, path, root and target."""
         self._rule_index = PrefixIndex(rule.where.prefixes() for rule in rules)
         self._route_indexes = [PrefixIndex(route.where.prefixes() for route in rule.routes) for rule in rules]
 
     def policies(self) -> list[Policy]:
         """Return every policy of every rule and route."""
-        return [
-            policy
-            for rule in self.rules
-            for policy in (*rule.policies, *(policy for route in rule.routes for policy in route.policies))
-        ]
+        policies: list[Policy] = []
+        for rule in self.rules:
+            policies += rule.policies
+            for route in rule.routes:
+                policies += route.policies
+        return policies
 
     # From a request to what is asked
 
@@ -177,11 +187,12 @@ class RuleSet:
         rows = self._rows.get((request.method, request.path, request.root, request.target))
         if rows is None:
             rows = self._rows_of(request.method, request.path, request.root, request.target)
+
         policies: list[Policy] = []
         asks: list[Ask] = []
         shadows: list[tuple[Sequence[Policy], list[Ask]]] = []
         not_counted: tuple[str, ...] = ()
-        for rule, its_policies, key_end, its_cost in rows:
+        for rule, rule_policies, key_end, rule_cost in rows:
             if rule.allow is not None and rule.allow.lets(request):
                 continue
             who = rule.who.of(request)
@@ -189,16 +200,15 @@ class RuleSet:
                 if rule.who.absent != "skip":
                     not_counted = (*not_counted, rule.name)
                 continue
-            key = (
-                "{" + who + key_end
-            )  # "{caller}:rule": the hash tag keeps a caller's keys in one slot of Redis Cluster
-            its_asks = [Ask(policy.limit, key, its_cost * cost) for policy in its_policies]
+
+            key = "{" + who + key_end  # the same as `key_of` returns
+            rule_asks = [Ask(policy.limit, key, rule_cost * cost) for policy in rule_policies]
             if rule.shadow:  # it must not refuse a request with CostTooHigh either
-                its_asks = [Ask(limit, key, min(spent, limit.capacity or spent)) for limit, _, spent in its_asks]
-                shadows.append((its_policies, its_asks))
+                rule_asks = [Ask(limit, key, min(spent, limit.capacity or spent)) for limit, _, spent in rule_asks]
+                shadows.append((rule_policies, rule_asks))
                 continue
-            policies += its_policies
-            asks += its_asks
+            policies += rule_policies
+            asks += rule_asks
         return Asked(policies, asks, shadows, not_counted)
 
     def _rows_of(self, method: str, path: str, root: str, target: str) -> tuple[Row, ...]:
@@ -238,10 +248,9 @@ class RuleSet:
         for rule in self.rules:
             if not rule.who.could_be(who):
                 continue
-            for name, policies in (
-                (rule.name, rule.policies),
-                *((route.name, route.policies) for route in rule.routes),
-            ):
+            named_policies = [(rule.name, rule.policies)]
+            named_policies += [(route.name, route.policies) for route in rule.routes]
+            for name, policies in named_policies:
                 if rule_name in ("", name):
                     found += [(policy, Ask(policy.limit, key_of(who, name), 1)) for policy in policies]
         return found
@@ -315,7 +324,7 @@ class RuleSet:
         strictest = Spoken(policy.item, policy.prefix, policy.limit, decision)
         if len(verdict.parts) == 1:
             return self.headers.fields((strictest,), strictest, epoch_ms)
-        spoken = [Spoken(one.item, one.prefix, one.limit, its) for one, its in verdict.parts]
+        spoken = [Spoken(one.item, one.prefix, one.limit, decided) for one, decided in verdict.parts]
         return self.headers.fields(spoken, strictest, epoch_ms)
 
 

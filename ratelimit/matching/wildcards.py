@@ -17,14 +17,19 @@ EXPRESSIONS = {"*": "[^/]+", "**": ".*", "/**": "(?:/.*)?"}
 
 def fits(parts: Iterable[str], path: str) -> bool:
     """Return whether the whole of `path` matches a pattern.  Each of its `parts` is a wildcard or one character."""
-    end = 1 << len(path)
+    end = 1 << len(path)  # the position after the last character
     slashes = _positions_of("/", path)
-    in_segment = end - 1 - slashes
+    characters = end - 1
+    in_segment = characters - slashes
 
     def from_the_first(positions: int) -> int:
-        return positions and 2 * end - (positions & -positions)  # `x & -x` is the lowest bit of x
+        """Return all positions from the first of `positions` to the end."""
+        if not positions:
+            return 0
+        first = positions & -positions  # `x & -x` is the lowest bit of x
+        return 2 * end - first  # 0b100000 - 0b000100 = 0b011100
 
-    reached = 1
+    reached = 1  # only position 0; a shift to the left moves all positions on by one character
     for part in parts:
         if part == "**":
             reached = from_the_first(reached)
@@ -44,4 +49,7 @@ def fits(parts: Iterable[str], path: str) -> bool:
 @lru_cache(maxsize=128)  # a request tries many patterns on the same path
 def _positions_of(character: str, path: str) -> int:
     """Return the set of the positions at which `path` has `character`."""
-    return int("0" + "1".join(["0" * len(between) for between in reversed(path.split(character))]), 2)
+    # Write a binary digit for each character.  Position 0 is the lowest bit, so the path is read backwards.
+    zeros = ["0" * len(between) for between in reversed(path.split(character))]
+    digits = "1".join(zeros)
+    return int(digits or "0", 2)

@@ -104,7 +104,10 @@ def window_ms(limit: Limit, decision: Decision) -> int:
         return reset_ms
     if remaining:
         return (remaining * limit.per_ms + limit.rate - 1) // limit.rate  # rounded up
-    return max(0, reset_ms - (limit.capacity - 1) * limit.per_ms // limit.rate)
+
+    # An empty bucket has its first token when only the others are still missing.
+    other_tokens_ms = (limit.capacity - 1) * limit.per_ms // limit.rate
+    return max(0, reset_ms - other_tokens_ms)
 
 
 class HeaderWriter:
@@ -156,7 +159,7 @@ class HeaderWriter:
         seconds = (window_ms(limit, decision) + 999) // 1000  # rounded up
         window = min(seconds, LARGEST_INTEGER)
         if self.draft == 12:
-            return f"{prefix[:-2]}a={available};w={window}"
+            return f"{prefix[:-2]}a={available};w={window}"  # `a=` replaces the `r=` that ends the prefix
         return f"{prefix}{available};t={window}"
 
     def _legacy_fields(self, strictest: Spoken, epoch_ms: int) -> list[Field]:
@@ -178,5 +181,6 @@ def added(own: Sequence[Field], fields: Sequence[Field]) -> list[Field]:
     """Return the application's fields followed by ours.  If both have a field, the application's wins."""
     if not fields:
         return list(own)
-    theirs = {name.lower() for name, _ in own}
-    return [*own, *[field for field in fields if field[0] not in theirs]]
+    own_names = {name.lower() for name, _ in own}
+    missing = [field for field in fields if field[0] not in own_names]
+    return [*own, *missing]

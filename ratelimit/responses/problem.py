@@ -99,4 +99,5 @@ def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **member
 def answer(content: Mapping[str, Any], fields: Sequence[Field] = ()) -> Denial:
     """Return a whole response with the problem document `content` and the extra header `fields`."""
     written = body(content)
-    return Denial(content["status"], [*FIELDS, (b"content-length", b"%d" % len(written)), *fields], written)
+    content_length = (b"content-length", b"%d" % len(written))
+    return Denial(content["status"], [*FIELDS, content_length, *fields], written)

@@ -49,7 +49,9 @@ class Counters:
             counter[1] += 1
 
     def _lower(self) -> None:
-        median = sorted(map(sum, self.hits.values()))[len(self.hits) // 2]
+        """Lower all counters by their median, and free those that reach zero."""
+        totals = sorted(map(sum, self.hits.values()))
+        median = totals[len(totals) // 2]
         for key, (passed, denied) in list(self.hits.items()):
             if passed + denied <= median:
                 del self.hits[key]
@@ -70,33 +72,40 @@ class Busiest:
         self.most = most
         self.interval_ms = interval_ms
         self._began_ms = now_ms
-        self._now = Counters(most)
-        self._before = Counters(most)
-        self._whole_before = False
+        self._current = Counters(most)
+        self._previous = Counters(most)
+        self._has_previous = False
 
     def count(self, key: str, allowed: bool, now_ms: int) -> None:
         """Count a hit for the list of the busiest keys.  This is only for reports, and decides nothing."""
         if now_ms - self._began_ms >= self.interval_ms:
             self._rotate_interval(now_ms)
-        self._now.count(key, allowed)
+        self._current.count(key, allowed)
 
     def _rotate_interval(self, now_ms: int) -> None:
         """Begin a new interval, and keep the counts of the one just before it."""
         silent = now_ms - self._began_ms >= 2 * self.interval_ms
-        self._before = Counters(self.most) if silent else self._now
-        self._now = Counters(self.most)
-        self._whole_before = True
+        self._previous = Counters(self.most) if silent else self._current
+        self._current = Counters(self.most)
+        self._has_previous = True
         self._began_ms = now_ms - (now_ms - self._began_ms) % self.interval_ms
 
     def top(self, count: int, now_ms: int) -> list[Busy]:
         """Return the `count` keys with the most hits a second, the busiest first."""
         if now_ms - self._began_ms >= self.interval_ms:
             self._rotate_interval(now_ms)
-        seconds = max(1, now_ms - self._began_ms + self._whole_before * self.interval_ms) / 1000
-        sums = {key: list(counter) for key, counter in self._before.hits.items()}
-        for key, (passed, denied) in self._now.hits.items():
-            before = sums.setdefault(key, [0, 0])
-            before[0] += passed
-            before[1] += denied
-        chosen = nlargest(count, sums.items(), key=lambda item: sum(item[1]))
-        return [Busy(key, passed / seconds, denied / seconds) for key, (passed, denied) in chosen]
+        span_ms = now_ms - self._began_ms
+        if self._has_previous:
+            span_ms += self.interval_ms
+        seconds = max(1, span_ms) / 1000
+
+        sums = dict(self._previous.hits)
+        for key, (passed, denied) in self._current.hits.items():
+            passed_before, denied_before = sums.get(key, (0, 0))
+            sums[key] = [passed_before + passed, denied_before + denied]
+
+        busiest = []
+        for key in nlargest(count, sums, key=lambda key: sum(sums[key])):
+            passed, denied = sums[key]
+            busiest.append(Busy(key, passed / seconds, denied / seconds))
+        return busiest

@@ -199,16 +199,20 @@ def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], co
 
 def together(askeds: Sequence[Asked]) -> Asked:
     """Merge the asks of several descriptors.  If two have the same limit and key, the higher cost counts."""
-    asks: dict[tuple[Limit, str], tuple[Policy, Ask]] = {}
+    asks: dict[tuple[Limit, str], Ask] = {}
+    policies: dict[tuple[Limit, str], Policy] = {}
     shadows: dict[str, tuple[Sequence[Policy], list[Ask]]] = {}
     for asked in askeds:
         for policy, ask in zip(asked.policies, asked.asks, strict=True):
-            known = asks.get(ask[:2])
-            if known is None or known[1].cost < ask.cost:
-                asks[ask[:2]] = policy, ask
-        for policies, its_asks in asked.shadows:
-            shadows.setdefault(its_asks[0].key, (policies, its_asks))
-    return Asked([policy for policy, _ in asks.values()], [ask for _, ask in asks.values()], list(shadows.values()))
+            counter = (ask.limit, ask.key)
+            known = asks.get(counter)
+            if known is None or known.cost < ask.cost:
+                asks[counter] = ask
+                policies[counter] = policy
+        for shadow_policies, shadow_asks in asked.shadows:
+            key = shadow_asks[0].key  # all asks of one rule have the same key
+            shadows.setdefault(key, (shadow_policies, shadow_asks))
+    return Asked(list(policies.values()), list(asks.values()), list(shadows.values()))
 
 
 def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:

@@ -153,7 +153,12 @@ class HttpApi:
             except CostTooHigh as error:
                 results.append({"status": 400, "detail": str(error)})
             else:
-                status = 200 if verdict.allowed else 503 if verdict.blind else 429
+                if verdict.allowed:
+                    status = 200
+                elif verdict.blind:
+                    status = 503
+                else:
+                    status = 429
                 results.append({"status": status, **described(verdict, asked.silent)})
         return json_response({"results": results})
 

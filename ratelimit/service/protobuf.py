@@ -25,6 +25,11 @@ LENGTH = 2
 FOUR_BYTES = 5
 DEPTH_MOST = 16
 
+_WIRE_TYPE_BITS = 3
+_WIRE_TYPE_MASK = 0b111
+_MORE_FOLLOWS = 0x80  # the high bit of a varint's byte
+_SEVEN_BITS = 0x7F
+
 
 class DecodeError(ValueError):
     """The bytes are not a valid message of this kind."""
@@ -59,14 +64,17 @@ class Message(Kind):
         position = 0
         while position < len(data):
             tag, position = read_varint(data, position)
-            raw, position = _read_value(data, position, tag & 7)
-            if tag >> 3 not in fields:
+            number = tag >> _WIRE_TYPE_BITS
+            wire = tag & _WIRE_TYPE_MASK
+            raw, position = _read_value(data, position, wire)
+            if number not in fields:
                 continue
-            name, kind = fields[tag >> 3]
-            one = kind[0] if isinstance(kind, list) else kind
-            if tag & 7 != one.wire:
-                raise DecodeError(f"{name} has wire type {tag & 7}, expected {one.wire}")
-            value = _value_of(raw, one, depth)
+
+            name, kind = fields[number]
+            item_kind = kind[0] if isinstance(kind, list) else kind
+            if wire != item_kind.wire:
+                raise DecodeError(f"{name} has wire type {wire}, expected {item_kind.wire}")
+            value = _value_of(raw, item_kind, depth)
             if isinstance(kind, list):
                 found[name].append(value)
             else:
@@ -80,8 +88,11 @@ class Message(Kind):
             value = values.get(name)
             if not value:
                 continue
-            for item in value if isinstance(kind, list) else (value,):
-                pieces.append(_encode_field(number, kind[0] if isinstance(kind, list) else kind, item))
+            if isinstance(kind, list):
+                for item in value:
+                    pieces.append(_encode_field(number, kind[0], item))
+            else:
+                pieces.append(_encode_field(number, kind, value))
         return b"".join(pieces)
 
 
@@ -111,18 +122,23 @@ def _value_of(raw: Any, kind: Kind, depth: int) -> Any:
 
 
 def _encode_field(number: int, kind: Kind, value: Any) -> bytes:
-    tag = varint(number << 3 | kind.wire)
+    tag = varint((number << _WIRE_TYPE_BITS) | kind.wire)
     if kind is Integer:
         return tag + varint(value)
-    data = kind.encode(value) if isinstance(kind, Message) else value.encode() if kind is Text else value
+    if isinstance(kind, Message):
+        data = kind.encode(value)
+    elif kind is Text:
+        data = value.encode()
+    else:
+        data = value
     return tag + varint(len(data)) + data
 
 
 def varint(number: int) -> bytes:
     """Encode a non-negative number in seven bits a byte, the low ones first.  The high bit says that more follow."""
     pieces = bytearray()
-    while number > 0x7F:
-        pieces.append(number & 0x7F | 0x80)
+    while number > _SEVEN_BITS:
+        pieces.append((number & _SEVEN_BITS) | _MORE_FOLLOWS)
         number >>= 7
     pieces.append(number)
     return bytes(pieces)
@@ -131,13 +147,13 @@ def varint(number: int) -> bytes:
 def read_varint(data: bytes, position: int) -> tuple[int, int]:
     """Return the number at `position`, and where it ends.  Raises DecodeError if it is truncated or exceeds ten bytes."""
     number = shift = 0
-    while shift < 70:
+    while shift < 10 * 7:  # ten bytes of seven bits hold any number of 64 bits
         if position >= len(data):
             raise DecodeError("ends in the middle of a number")
         byte = data[position]
         position += 1
-        number |= (byte & 0x7F) << shift
-        if byte < 0x80:
+        number |= (byte & _SEVEN_BITS) << shift
+        if byte < _MORE_FOLLOWS:
             return number & 0xFFFF_FFFF_FFFF_FFFF, position
         shift += 7
     raise DecodeError("a number of more than ten bytes")

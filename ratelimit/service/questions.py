@@ -165,9 +165,12 @@ def who_of(rule: Rule, key: str) -> str:
     if len(names) != 1:
         expected = "&".join(f"{name}=..." for name in names) or "everyone"
         raise BadQuestion(f"rule {rule.name!r} counts {expected}, and {key!r} does not have that form")
-    if names[0] == "ip":
+    [name] = names
+    if name == "ip":
         return f"ip={rule.who.prefixes.of(_address('key', key))}"
-    return f"{names[0]}={hashed(key) if names[0] == 'api_key' else short(key)}"
+    if name == "api_key":
+        return f"api_key={hashed(key)}"
+    return f"{name}={short(key)}"
 
 
 def request_of(

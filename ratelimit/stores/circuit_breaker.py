@@ -48,36 +48,37 @@ class CircuitBreaker:
         self.state = State.CLOSED
         self.opened = 0  # how often it has opened
         self._epoch = 0  # the ticket of calls that begin now; it grows with each change of state
-        self._failed = 0  # in a row
-        self._wait_ms = open_ms
+        self._failures_in_a_row = 0
+        self._wait_ms = open_ms  # doubled by each failed probe
         self._until_ms = 0  # if open, when to probe; if half-open, when to replace lost probes
-        self._begun = self._succeeded = 0  # probes
+        self._probes_begun = 0
+        self._probes_succeeded = 0
 
     def begin(self, now_ms: int) -> int | None:
         """Begin a call.  Return a ticket to hand to `end`, or None if the server must not be called."""
         if self.state is State.CLOSED:
             return self._epoch
-        if now_ms >= self._until_ms:
+        if now_ms >= self._until_ms:  # the wait is over, or the last probes have not reported
             self._enter(State.HALF_OPEN)
             self._until_ms = now_ms + self._wait_ms
-        if self.state is State.OPEN or self._begun == self.probes:
+        if self.state is State.OPEN or self._probes_begun == self.probes:
             return None
-        self._begun += 1
+        self._probes_begun += 1
         return self._epoch
 
     def end(self, ticket: int, succeeded: bool, now_ms: int) -> None:
         """Record the outcome of the call that got `ticket`."""
         if ticket != self._epoch:
-            return
+            return  # the state has changed since the call began
         if self.state is State.CLOSED:
-            self._failed = 0 if succeeded else self._failed + 1
-            if self._failed >= self.failures:
+            self._failures_in_a_row = 0 if succeeded else self._failures_in_a_row + 1
+            if self._failures_in_a_row >= self.failures:
                 self._open(self.open_ms, now_ms)
-        elif not succeeded:
+        elif not succeeded:  # an open breaker gives no tickets, so the call was a probe
             self._open(min(2 * self._wait_ms, self.open_ms_max), now_ms)
         else:
-            self._succeeded += 1
-            if self._succeeded == self.probes:
+            self._probes_succeeded += 1
+            if self._probes_succeeded == self.probes:
                 self._enter(State.CLOSED)
 
     def admits(self, now_ms: int) -> bool:
@@ -85,12 +86,14 @@ class CircuitBreaker:
 
         A probe that has not reported counts as running, so a caller of this method must `end` or `cancel` every ticket.
         """
-        return now_ms >= self._until_ms if self.state is State.OPEN else self._begun < self.probes
+        if self.state is State.OPEN:
+            return now_ms >= self._until_ms
+        return self._probes_begun < self.probes  # this always holds while it is closed
 
     def cancel(self, ticket: int) -> None:
         """Forget a call that ended without an outcome.  If it was a probe, another one may begin."""
         if ticket == self._epoch and self.state is State.HALF_OPEN:
-            self._begun -= 1
+            self._probes_begun -= 1
 
     def retry_after_ms(self, now_ms: int) -> int:
         """Return the time until the server may be called again, or 0 if it may be called now."""
@@ -99,9 +102,13 @@ class CircuitBreaker:
     def _open(self, wait_ms: int, now_ms: int) -> None:
         self._enter(State.OPEN)
         self.opened += 1
-        self._wait_ms, self._until_ms = wait_ms, now_ms + wait_ms
+        self._wait_ms = wait_ms
+        self._until_ms = now_ms + wait_ms
 
     def _enter(self, state: State) -> None:
+        """Change the state, which makes all earlier tickets invalid."""
         self.state = state
         self._epoch += 1
-        self._failed = self._begun = self._succeeded = 0
+        self._failures_in_a_row = 0
+        self._probes_begun = 0
+        self._probes_succeeded = 0

@@ -77,7 +77,7 @@ class Blind(Decision):
 
 
 class Substitute:
-    """Decides without the store.
+    """The fallback, which decides hits while the store is down.
 
     on_failure  the default, for hits that do not bring their own
     nodes       how many nodes share a limit, for `local`
@@ -106,22 +106,28 @@ class Substitute:
 
     def _decide_locally(self, asks: Sequence[Ask], now_ms: int | None, policies: Sequence[OnFailure]) -> list[Decision]:
         """Return the decisions of those `asks` whose policy is `local`, counted in this process."""
-        local = [self._local(ask) for ask, policy in zip(asks, policies, strict=True) if policy == "local"]
-        once: dict[tuple[Limit, str], Ask] = {}  # limits that differ may have equal shares
-        for ask in sorted(local, key=lambda ask: ask.cost):
-            once[ask.limit, ask.key] = ask
-        if not once:
+        local_asks = [self._local(ask) for ask, policy in zip(asks, policies, strict=True) if policy == "local"]
+        if not local_asks:
             return []
-        decide = self.memory.peek if "closed" in policies else self.memory.hit
-        decisions = decide(list(once.values()), now_ms)
-        decided = dict(zip(once, decisions, strict=True))
-        return [decided[ask.limit, ask.key] for ask in local]
+
+        # Different limits may have equal shares, and the store refuses duplicate asks.  The highest cost counts.
+        distinct: dict[tuple[Limit, str], Ask] = {}
+        for ask in sorted(local_asks, key=lambda ask: ask.cost):
+            distinct[ask.limit, ask.key] = ask
+
+        if "closed" in policies:  # the request will be denied, so it must consume nothing
+            decisions = self.memory.peek(list(distinct.values()), now_ms)
+        else:
+            decisions = self.memory.hit(list(distinct.values()), now_ms)
+        decision_of = dict(zip(distinct, decisions, strict=True))
+        return [decision_of[ask.limit, ask.key] for ask in local_asks]
 
     def give_back(self, asks: Sequence[Ask]) -> None:
         """Undo hits that `local` has counted."""
         self.memory.give_back([self._local(ask) for ask in asks])
 
     def _local(self, ask: Ask) -> Ask:
+        """Return `ask` with this node's share in place of the whole limit."""
         limit = share(ask.limit, self.nodes)
         if ask.cost <= ask.limit.capacity:  # a cost that fits the whole limit must not raise CostTooHigh
             return Ask(limit, ask.key, min(ask.cost, limit.capacity))
@@ -132,15 +138,19 @@ class Substitute:
         capacity = ask.limit.capacity
         if capacity and not 0 < ask.cost <= capacity:
             raise CostTooHigh(ask.cost, capacity)
-        if allowed and capacity:
-            return Blind(True, capacity - ask.cost, 0, 0)
-        return Blind(False, 0, max(RETRY_MS, retry_after_ms), max(RETRY_MS, retry_after_ms))
+        if allowed and capacity:  # a limit of 0 admits nobody, even if it fails open
+            remaining = capacity - ask.cost
+            return Blind(True, remaining, 0, 0)
+        retry_after_ms = max(RETRY_MS, retry_after_ms)
+        reset_ms = retry_after_ms
+        return Blind(False, 0, retry_after_ms, reset_ms)
 
 
 class Guard:
-    """What both guards share: the breaker's tickets, and the substitute.
+    """The base of GuardedStore and SyncGuardedStore.  It reports calls to the circuit breaker, and has the fallback.
 
-    failures  hits so far that were decided without the store; `last_error` says why the last of them was
+    failures    how many hits were decided without the store
+    last_error  why the last call of the store failed
     """
 
     def __init__(
@@ -166,7 +176,9 @@ class Guard:
 
     def _begin(self) -> int | None:
         """Return the circuit breaker's ticket for a call of the store, or None if the breaker is open."""
-        return self.breaker.begin(self._now_ms()) if self.breaker else 0
+        if not self.breaker:
+            return 0  # any ticket will do
+        return self.breaker.begin(self._now_ms())
 
     def _succeeded(self, ticket: int) -> None:
         """Record that the store has answered, for the circuit breaker and the log of outages."""
@@ -195,7 +207,8 @@ class Guard:
         return self._substitute.hit(asks, now_ms, on_failure, retry_after_ms)
 
     def _reset_local(self, limit: Limit, key: str) -> None:
-        self._substitute.memory.reset(share(limit, self._substitute.nodes), key)
+        local_limit = share(limit, self._substitute.nodes)
+        self._substitute.memory.reset(local_limit, key)
 
 
 class GuardedStore(Guard):
@@ -222,8 +235,12 @@ class GuardedStore(Guard):
         if timeout_ms is not None and timeout_ms < 1:
             raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more, or None")
         check_for_loops(store)
-        if (link_ms := _link_timeout_ms(store)) and (timeout_ms or 0) > max(TIMEOUT_MS, 2 * link_ms):
+
+        link_ms = _link_timeout_ms(store)
+        longest_hit_ms = 2 * link_ms  # a hit may need two round trips
+        if link_ms and timeout_ms is not None and timeout_ms > max(TIMEOUT_MS, longest_hit_ms):
             logger.warning("GuardedStore: timeout_ms has no effect, since its RedisLink gives up after %d ms", link_ms)
+
         self.store = store
         self._timeout_s = None if timeout_ms is None else timeout_ms / 1000
         self._connected_on: asyncio.AbstractEventLoop | None = None  # the last loop that tried to connect
@@ -247,14 +264,14 @@ class GuardedStore(Guard):
         """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
         ticket = self._begin()
         if ticket is not None:  # None means that the circuit breaker is open
-            answers = self.outage.answers
+            answers_before = self.outage.answers
             try:
                 if self._connected_on is not asyncio.get_running_loop():
                     await self._wait_for_the_first_connection()
                 with PauseAwareTimeout(self._timeout_s):
                     decisions = await self.store.hit(asks, now_ms)
             except OSError as error:  # this includes TimeoutError and StoreUnavailable
-                self._failed(ticket, self._with_reason(error, asks), answers)
+                self._failed(ticket, self._with_reason(error, asks), answers_before)
             else:
                 self._succeeded(ticket)
                 return decisions
@@ -262,11 +279,15 @@ class GuardedStore(Guard):
 
     def _with_reason(self, error: OSError, asks: Sequence[Ask]) -> OSError:
         """Return `error`, or one that says more: which node of a cluster is silent, or why there is no connection."""
+        # Only a RedisStore has `node_failure` and `link`.  CLUSTERDOWN is about the whole cluster, and not one node.
         node_failure = getattr(self.store, "node_failure", None)
         if node_failure is not None and "CLUSTERDOWN" not in str(error):
-            error = node_failure(asks, self._timeout_s or inf) or error
+            waited_s = self._timeout_s or inf
+            error = node_failure(asks, waited_s) or error
+
         link: Any = getattr(self.store, "link", None)
-        if isinstance(error, TimeoutError) and not getattr(link, "connected", True):
+        is_connected = getattr(link, "connected", True)
+        if isinstance(error, TimeoutError) and not is_connected:
             return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
         return error
 
@@ -277,9 +298,10 @@ class GuardedStore(Guard):
             await close()
 
     async def _wait_for_the_first_connection(self) -> None:
-        first: Any = getattr(self.store, "first_connection", None)
-        if first is not None:
-            await first()
+        """Let the store connect on this event loop, before the timeout of a hit begins."""
+        first_connection: Any = getattr(self.store, "first_connection", None)
+        if first_connection is not None:
+            await first_connection()
         self._connected_on = asyncio.get_running_loop()
 
     async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
@@ -296,12 +318,12 @@ class GuardedStore(Guard):
     async def give_back(self, asks: Sequence[Ask]) -> None:
         """Give hits back to the store.  If it does not answer, they go to the local fallback, with no retry."""
         store: Any = self.store
-        answers = self.outage.answers
+        answers_before = self.outage.answers
         try:
             with PauseAwareTimeout(self._timeout_s):
                 await store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(self._with_reason(error, asks), answers)
+            self.outage.blames_store(self._with_reason(error, asks), answers_before)
             self._substitute.give_back(asks)
 
 
@@ -330,12 +352,13 @@ class SyncGuardedStore(Guard):
         self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
     ) -> list[Decision]:
         """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
-        if (ticket := self._begin()) is not None:
-            answers = self.outage.answers
+        ticket = self._begin()
+        if ticket is not None:  # None means that the circuit breaker is open
+            answers_before = self.outage.answers
             try:
                 decisions = self.store.hit(asks, now_ms)
             except OSError as error:
-                self._failed(ticket, error, answers)
+                self._failed(ticket, error, answers_before)
             else:
                 self._succeeded(ticket)
                 return decisions
@@ -353,11 +376,11 @@ class SyncGuardedStore(Guard):
     def give_back(self, asks: Sequence[Ask]) -> None:
         """Give hits back to the store.  If it does not answer, they go to the local fallback, with no retry."""
         store: Any = self.store
-        answers = self.outage.answers
+        answers_before = self.outage.answers
         try:
             store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(error, answers)
+            self.outage.blames_store(error, answers_before)
             self._substitute.give_back(asks)
 
 
@@ -397,10 +420,16 @@ def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
 
 async def hit(store: Any, asks: Sequence[Ask], on_failure: OnFailure | None) -> list[Decision]:
     """Count `asks` in a store of any kind.  `on_failure`, if it is given, overrides that of a guard."""
-    override = (None, [on_failure] * len(asks)) if on_failure and isinstance(store, Guard) else ()
-    decisions: list[Decision] = await awaited(store.hit(asks, *override))
+    if on_failure and isinstance(store, Guard):
+        guard: Any = store
+        result = guard.hit(asks, None, [on_failure] * len(asks))
+    else:
+        result = store.hit(asks)
+    decisions: list[Decision] = await awaited(result)
     return decisions
 
 
 def _link_timeout_ms(store: object) -> int:
-    return getattr(getattr(store, "link", None), "timeout_ms", 0)
+    """Return how long the store's RedisLink waits for one round trip, or 0 if the store has no link."""
+    link = getattr(store, "link", None)
+    return getattr(link, "timeout_ms", 0)

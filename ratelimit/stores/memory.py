@@ -132,7 +132,7 @@ class MemoryStore:
         if len(asks) == 1:
             limit, key, cost = asks[0]
             return [self.table(limit).hit(key, cost, now_ms)]
-        if len({ask[:2] for ask in asks}) < len(asks):
+        if len({(limit, key) for limit, key, _ in asks}) < len(asks):
             raise ValueError("two asks about the same limit and key")
         return self.hit_in([self.table(ask.limit) for ask in asks], asks, now_ms)
 

@@ -48,6 +48,7 @@ from .redis_cluster import REDIRECTIONS_MOST, Nodes, SlotsDiffer
 from .redis_connection import ReplyError
 from .redis_link import RedisLink, StoreUnavailable
 from .redis_script import (
+    DECISION_VALUES,
     PREFIX,
     Command,
     Mode,
@@ -169,8 +170,10 @@ class RedisStore:
         if not asks:
             return []
         cluster = self.cluster
-        if cluster and len(groups := by_tag(asks)) > 1:
-            return in_order(asks, groups, await self._evaluate_all(groups, now_ms, "peek"))
+        if cluster:
+            groups = by_tag(asks)
+            if len(groups) > 1:
+                return in_order(asks, groups, await self._evaluate_all(groups, now_ms, "peek"))
         try:
             return await self._evaluate(asks, now_ms, "peek")
         except SlotsDiffer:
@@ -354,7 +357,7 @@ class Evaluation:
 
     def set_result(self, reply: Any) -> None:
         """Give each caller its decisions from the script's reply, which has five numbers for each ask."""
-        if type(reply) is not list or len(reply) != 5 * self._command.asks:
+        if type(reply) is not list or len(reply) != DECISION_VALUES * self._command.asks:
             self.set_exception(ReplyError(f"not a decision: {str(reply)[:100]}"))
             return
         self._end()
@@ -366,7 +369,7 @@ class Evaluation:
                     caller.set_result(decisions_of(reply) if alone else [decision_of(reply, first)])
                 except ReplyError as error:
                     caller.set_exception(self._store.refused(error, self._link))
-            first += 5
+            first += DECISION_VALUES
 
     def set_exception(self, error: Exception) -> None:
         """Send the call again if Redis lacks the script or redirects it.  Any other error goes to the callers."""

@@ -86,7 +86,8 @@ class Nodes:
         """Explain a call that has failed after up to `waited_s`: return an error if the key's node is silent, but not all."""
         link = self._owner_of(tag).here()
         # A redirection may have taken a part of the time.
-        if not link.is_silent(min(waited_s, self._timeout_s) / 2) or self._other_than(link) is None:
+        silence_s = min(waited_s, self._timeout_s) / 2
+        if not link.is_silent(silence_s) or self._other_than(link) is None:
             return None
         reason = "no reply in time" if link.connected else f"no connection: {link.last_error}"
         return StoreUnavailable(f"Redis at {link.address}: {reason}", cause="node")

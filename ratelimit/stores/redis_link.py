@@ -221,7 +221,10 @@ class RedisLink:
         """Return whether the link cannot connect, or whether calls have waited for `seconds` without any reply."""
         if self._connection is None and self._first is not None and self._first.done():
             return True
-        return bool(self._waiting) and self._awake_time(self._event_loop()) - self._heard_at >= seconds
+        if not self._waiting:
+            return False
+        silent_s = self._awake_time(self._event_loop()) - self._heard_at
+        return silent_s >= seconds
 
     def call(self, *words: str | bytes | int) -> asyncio.Future[Any]:
         """Send a command and return a future of its reply.  Errors, such as ReplyError, are set on the future."""
@@ -294,7 +297,8 @@ class RedisLink:
         if link._connection is None:
             link._begin_dialling()
         if link._first is not None and not link._first.done():
-            with suppress(TimeoutError), PauseAwareTimeout(max(0.0, link._first_until - link._event_loop().time())):
+            left_s = max(0.0, link._first_until - link._event_loop().time())
+            with suppress(TimeoutError), PauseAwareTimeout(left_s):
                 await asyncio.wait([link._first])
 
     async def close(self) -> None:
@@ -444,7 +448,8 @@ class RedisLink:
         if self._dialling is None and not self._closed:
             loop = self._event_loop()
             if self._first is None:
-                self._first, self._first_until = loop.create_future(), loop.time() + FIRST_S
+                self._first = loop.create_future()
+                self._first_until = loop.time() + FIRST_S
                 self.last_error = "no answer to the greeting yet"
             self._dialling = loop.create_task(self._dial())
 
@@ -453,6 +458,7 @@ class RedisLink:
             self._first.set_result(None)
 
     async def _dial(self) -> None:
+        """Try to connect until that succeeds or the link is closed, with exponential backoff and jitter."""
         task = asyncio.current_task()
         try:
             while not self._closed:
@@ -463,14 +469,16 @@ class RedisLink:
                 except (OSError, ReplyError, UnicodeError) as error:  # UnicodeError: an invalid host name
                     self.last_error = str(error) or type(error).__name__
                 else:
-                    self._connection, self._heard_at = connection, self._awake_time(asyncio.get_running_loop())
+                    self._heard_at = self._awake_time(asyncio.get_running_loop())
+                    self._connection = connection
                     self.dials += 1
                     self._flush_pending()
                     self._end_first_attempt()
                     return
                 self._end_first_attempt()
                 await asyncio.sleep(self._backoff_s * self._random.uniform(0.5, 1.0))
-                self._backoff_s = min(2 * self._backoff_s, BACKOFF_S[1])
+                _, longest_s = BACKOFF_S
+                self._backoff_s = min(2 * self._backoff_s, longest_s)
         finally:
             if self._dialling is task:  # else the link has left this loop
                 self._dialling = None

@@ -24,7 +24,9 @@ from ..algorithms import ALGORITHMS, algorithm
 from ..decision import Ask, CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 
-make = tuple.__new__
+make = tuple.__new__  # a fast way to make a Decision from its fields
+DECISION_VALUES = len(Decision._fields)
+"""How many values a script's reply has for each ask."""
 PREFIX = "ratelimit:"
 SERVER_SLACK_MS = 1
 """A TTL counts from the moment the script began, in whole milliseconds."""
@@ -109,7 +111,8 @@ def bulk(word: Word) -> bytes:
 
 def tagged(key: str) -> str:
     """Return `key` in braces, as a hash tag, unless it already has a tag, as in `{user:7}:login`."""
-    return key if key.startswith("{") and "}:" in key else "{" + key + "}"
+    has_tag = key.startswith("{") and "}:" in key
+    return key if has_tag else "{" + key + "}"
 
 
 def tag_of(key: str) -> str:
@@ -156,22 +159,24 @@ def command(program: Script, keys: Sequence[bytes], words: Sequence[bytes], now_
     """Return a call of `program` with the keys and arguments that `named` has packed."""
     if len(keys) == 1:
         return Command(program, 1, 1, b"%b%b%b" % (keys[0], moment(now_ms), words[0]))
-    if len(set(words)) == 1:
+    if len(set(words)) == 1:  # arguments that are the same for all keys are sent only once
         words = words[:1]
-    return Command(program, len(keys), len(words), b"".join([*keys, moment(now_ms), *words]))
+    rest = b"".join([*keys, moment(now_ms), *words])
+    return Command(program, len(keys), len(words), rest)
 
 
 def decisions_of(reply: Sequence[Any]) -> list[Decision]:
     """Return the decisions in a script's reply.  Raises ReplyError if one of them is an error."""
-    return [decision_of(reply, first) for first in range(0, len(reply), 5)]
+    return [decision_of(reply, first) for first in range(0, len(reply), DECISION_VALUES)]
 
 
 def decision_of(reply: Sequence[Any], first: int = 0) -> Decision:
     """Return the decision whose five values begin at `first`.  Raises ReplyError."""
     allowed = reply[first]
     if type(allowed) is not int:
-        raise allowed
-    return make(Decision, (allowed == 1, *reply[first + 1 : first + 5]))
+        raise allowed  # it is the error with which this ask has failed
+    other_fields = reply[first + 1 : first + DECISION_VALUES]
+    return make(Decision, (allowed == 1, *other_fields))
 
 
 # Several asks at once
@@ -179,7 +184,7 @@ def decision_of(reply: Sequence[Any], first: int = 0) -> Decision:
 
 def closed(asks: Sequence[Ask]) -> bool:
     """Return whether some limit has a rate of 0, which denies without a store.  Raises ValueError for duplicate asks."""
-    if len(asks) > 1 and len({ask[:2] for ask in asks}) < len(asks):
+    if len(asks) > 1 and len({(limit, key) for limit, key, _ in asks}) < len(asks):
         raise ValueError("two asks about the same limit and key")
     return any(not ask.limit.rate for ask in asks)
 
@@ -191,6 +196,7 @@ def with_closed(asks: Sequence[Ask], decided: Sequence[Decision]) -> list[Decisi
 
 
 def by_tag(asks: Sequence[Ask]) -> list[list[Ask]]:
+    """Group `asks` by their hash tags.  In a Redis Cluster, one script can use only keys of one slot."""
     groups: dict[str, list[Ask]] = {}
     for ask in asks:
         groups.setdefault(tag_of(ask.key), []).append(ask)

@@ -69,26 +69,35 @@ class Cleaner:
         self._algorithm = algorithm
         self._tick_ms = algorithm.horizon_ms // TICKS + 1
         self._keys_max = keys_max
-        self._evicts_at = keys_max - (2 * keys_max // TRIES_MAX if has_spare_places else 0)
+        spare_places = 2 * keys_max // TRIES_MAX if has_spare_places else 0
+        self._evicts_at = keys_max - spare_places
         self._reserved = keys_max // 8  # places for each rank
         self._has_warned = False
 
     def drop_expired(self, shard: Shard, now_ms: int) -> None:
         """Check some of the keys whose tick has passed, and drop those that have expired."""
         tick = now_ms // self._tick_ms
-        for passed in [slot for slot in shard.wheel if slot[1] <= tick]:
-            shard.rank_sizes[passed[0]] -= len(shard.wheel[passed])
-            shard.due += shard.wheel.pop(passed)
+        passed_slots = [(rank, slot_tick) for rank, slot_tick in shard.wheel if slot_tick <= tick]
+        for rank, slot_tick in passed_slots:
+            keys = shard.wheel.pop((rank, slot_tick))
+            shard.rank_sizes[rank] -= len(keys)
+            shard.due += keys
+
         for _ in range(min(SWEPT_AT_ONCE, len(shard.due))):
             key = shard.due.pop()
             state = shard.states[key]
             if state is None or self._algorithm.expires_ms(state) <= now_ms:
                 del shard.states[key]
             else:
-                self._add_to_wheel(shard, key, state, 0)
-        if not shard.due and shard.states.__sizeof__() > KEY_BYTES_MAX * (len(shard.states) + 1):
+                self._add_to_wheel(shard, key, state, rank=0)
+
+        if shard.due:
+            shard.sweep_at = now_ms  # the next hit goes on
+            return
+        bytes_max = KEY_BYTES_MAX * (len(shard.states) + 1)
+        if shard.states.__sizeof__() > bytes_max:
             shard.states = dict(shard.states)
-        shard.sweep_at = now_ms if shard.due else (tick + 1) * self._tick_ms
+        shard.sweep_at = (tick + 1) * self._tick_ms
 
     def make_room_for(self, shard: Shard, key: str, state: Any, decision: Decision, now_ms: int) -> None:
         """Evict a key if the shard is full, and list the new `key` in the wheel.  The caller then stores its state."""
@@ -108,29 +117,38 @@ class Cleaner:
                 listed_rank = 0
                 listed_tick = now_ms // self._tick_ms
             else:
-                lowest = next(rank for rank, size in enumerate(shard.rank_sizes) if size > self._reserved)
-                listed_rank, listed_tick = slot = min([slot for slot in shard.wheel if slot[0] == lowest])
-                shard.rank_sizes[lowest] -= 1
+                listed_rank = next(rank for rank, size in enumerate(shard.rank_sizes) if size > self._reserved)
+                listed_tick = min([tick for rank, tick in shard.wheel if rank == listed_rank])
+                slot = (listed_rank, listed_tick)
+                shard.rank_sizes[listed_rank] -= 1
                 key = shard.wheel[slot].pop(0)  # the oldest, so that a new caller has time to reach its limit
                 if not shard.wheel[slot]:
                     del shard.wheel[slot]
+
             # Keep it if its rank has risen.  In the first tries, also keep it if it now expires later.
             state = shard.states[key]
-            if state is not None and (
-                (rank := self._rank(self._algorithm.peek(state, now_ms))) > listed_rank
-                or (tries < TRIES and self._algorithm.expires_ms(state) // self._tick_ms >= listed_tick)
-            ):
+            stays = False
+            if state is not None:
+                rank = self._rank(self._algorithm.peek(state, now_ms))
+                stays = rank > listed_rank
+                if not stays and tries < TRIES:
+                    stays = self._algorithm.expires_ms(state) // self._tick_ms >= listed_tick
+            if stays:
                 self._add_to_wheel(shard, key, state, rank)
             else:
                 del shard.states[key]
-            if len(shard.states) < (self._evicts_at if tries < TRIES_MAX else self._keys_max):
+
+            size_limit = self._evicts_at if tries < TRIES_MAX else self._keys_max
+            if len(shard.states) < size_limit:
                 return
 
     def _rank(self, decision: Decision) -> int:
+        """Return how many whole halves of its limit a key has spent: 0, 1 or 2."""
         capacity = self._algorithm.capacity
         return 2 * (capacity - decision.remaining) // capacity
 
     def _add_to_wheel(self, shard: Shard, key: str, state: Any, rank: int) -> None:
-        slot = rank, self._algorithm.expires_ms(state) // self._tick_ms + 1
-        shard.wheel.setdefault(slot, []).append(key)
+        """List `key` under its rank, and under the first tick at which its state has expired."""
+        tick = self._algorithm.expires_ms(state) // self._tick_ms + 1
+        shard.wheel.setdefault((rank, tick), []).append(key)
         shard.rank_sizes[rank] += 1

@@ -146,12 +146,18 @@ class SyncRedisStore:
             return self._hit_one(asks[0], now_ms)
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
-        if self.cluster and len(groups := by_tag(asks)) > 1:
-            seen = in_order(asks, groups, [self._decide(group, now_ms, "try") for group in groups])
-            if not all(decision.allowed for decision in seen):
-                return seen
-            return in_order(asks, groups, [self._decide(group, now_ms, "hit") for group in groups])
+        if self.cluster:
+            groups = by_tag(asks)
+            if len(groups) > 1:
+                return self._hit_in_two_steps(asks, groups, now_ms)
         return self._decide(asks, now_ms, "hit")
+
+    def _hit_in_two_steps(self, asks: Sequence[Ask], groups: list[list[Ask]], now_ms: int | None) -> list[Decision]:
+        """Check all groups of asks, and then consume from them.  No script can span the slots of a cluster."""
+        checked = in_order(asks, groups, [self._decide(group, now_ms, "try") for group in groups])
+        if not all(decision.allowed for decision in checked):
+            return checked
+        return in_order(asks, groups, [self._decide(group, now_ms, "hit") for group in groups])
 
     def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Return what `hit` would decide for each ask alone, without changing anything."""
@@ -332,7 +338,10 @@ def _check_options(pool: Any, url: str) -> None:
 
 def _is_unpatched(client: Any) -> bool:
     """Return whether no tracer and no test has replaced a method that the fast path skips."""
-    return all(
-        type(method) is MethodType and getattr(method, "__globals__", {}).get("__name__", "").startswith("redis.")
-        for method in (client.evalsha, client.execute_command)
-    )
+    for method in (client.evalsha, client.execute_command):
+        if type(method) is not MethodType:
+            return False
+        module_name = getattr(method, "__globals__", {}).get("__name__", "")
+        if not module_name.startswith("redis."):
+            return False
+    return True
