@@ -38,8 +38,10 @@ from serving.background import aligned
 
 logger = logging.getLogger("raft")
 
-RETRY_TICKS, RETRY_BYTES_PER_TICK = 5, 1 << 20
-"""The least pause after a write has found no room.  It is longer for a large snapshot, since each attempt fills the disk."""
+RETRY_TICKS = 5
+"""The least pause after a write has found no room."""
+RETRY_BYTES_PER_TICK = 1 << 20
+"""The pause is longer for a large snapshot, since each attempt fills the disk."""
 BROKEN = (
     "Node %d stops, because an invariant of the replicated log is broken: %s.  If another node was restored from a backup, "
     "this folder may have data that the cluster has lost.  Move it aside, and start with an empty one to join again"
@@ -133,13 +135,15 @@ class Driver:
         self._installing: asyncio.Task[None] | None = None
 
         # The callers that wait: proposals by their index, and reads in three stages.
-        self._proposals: dict[int, tuple[int, asyncio.Future[Any]]] = {}
-        self._asked: list[asyncio.Future[None]] = []  # reads that begin in this turn, and share one round
-        self._reads: dict[
-            bytes, tuple[int, list[asyncio.Future[None]]]
-        ] = {}  # by context: the tick at which the round began, and its reads
-        self._due: list[tuple[int, list[asyncio.Future[None]]]] = []  # confirmed; they wait until this index is applied
-        self._ticks = self._rounds = 0
+        self._proposals: dict[int, tuple[int, asyncio.Future[Any]]] = {}  # each has its term
+        self._asked: list[asyncio.Future[None]] = []
+        """Stage 1: the reads that begin in this turn, and will share one round of heartbeats."""
+        self._reads: dict[bytes, tuple[int, list[asyncio.Future[None]]]] = {}
+        """Stage 2: for the context of each unconfirmed round, the tick at which it began, and its reads."""
+        self._due: list[tuple[int, list[asyncio.Future[None]]]] = []
+        """Stage 3: the confirmed reads, with the index that must be applied first."""
+        self._ticks = 0
+        self._rounds = 0
         self._elected: Leadership | None = None  # we lead, and have not applied our first entry yet
 
         # Start the clock and the first turn.
@@ -349,7 +353,8 @@ class Driver:
         """Pause before the next attempt to write.  Step down first, so that no proposals and reads pile up."""
         if not self.waits_for_room:
             logger.error("node %d of group %d waits for room: its disk is full", self.node.id, self.storage.group_id)
-            self.waits_for_room, was_leader = True, self.node.role is Role.LEADER
+            self.waits_for_room = True
+            was_leader = self.node.role is Role.LEADER
             self.node.become_follower(None)
             if was_leader:
                 self._report_leadership(Leadership(self.node.term, None, Role.FOLLOWER))
@@ -394,6 +399,7 @@ class Driver:
                 if index <= applied:
                     succeed(waiting)
             self._due = [(index, waiting) for index, waiting in self._due if index > applied]
+
         self._compact_late()
         may_snapshot = self._snapshotting is None and self._ticks >= self._snapshot_retry_at
         if applied > self._snapshot_at and may_snapshot and self.snapshot_due():
@@ -415,10 +421,12 @@ class Driver:
             self.machine.leadership(elected.term, elected.leader)
 
     def _restore(self, snapshot: Snapshot) -> None:
+        """Replace the machine's state by the leader's snapshot, and fail the proposals that it covers."""
         self.machine.restore(snapshot.data)
         self._snapshot_at = snapshot.index
         for index in [index for index in self._proposals if index <= snapshot.index]:
-            fail([self._proposals.pop(index)[1]], OutcomeUnknown("its entry is within a snapshot from another leader"))
+            _, future = self._proposals.pop(index)
+            fail([future], OutcomeUnknown("its entry is within a snapshot from another leader"))
 
     def _report_leadership(self, now: Leadership) -> None:
         """Report a change of leader to the machine.  Our own election is reported once our first entry is applied."""
@@ -454,6 +462,7 @@ class Driver:
             self._compact_late()
 
     def _compact_late(self) -> None:
+        """Compact the log with a snapshot that the machine has finished in the background, if there is one."""
         if self._taken is not None and self._snapshotting is None:
             taken = self._taken
             self._taken = None
@@ -500,8 +509,11 @@ class Driver:
                 task.cancel()
         unknown = OutcomeUnknown("this node has stopped")
         fail([future for _, future in self._proposals.values()], unknown)
-        fail([*self._asked, *(each for _, waiting in self._reads.values() for each in waiting)], unknown)
-        fail([each for _, waiting in self._due for each in waiting], unknown)
+        fail(self._asked, unknown)
+        for _, waiting in self._reads.values():
+            fail(waiting, unknown)
+        for _, waiting in self._due:
+            fail(waiting, unknown)
         self._proposals = {}
         self._asked = []
         self._reads = {}

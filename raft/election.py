@@ -11,7 +11,7 @@ A server that has heard from a leader within the minimum timeout does not answer
 election.  This is called the leader's *lease*.  It needs CheckQuorum (node.py): a leader that hears from no majority steps
 down.  Begin with `run_for_election` and `answer_vote`; rules.py says who gets a vote.
 
-Sources, as README.md names them: [R] §5.2, §5.4.1, §6 (the lease); [T] §4.2.3, §6.2, §9.6.
+Sources: the Raft paper [R] §5.2, §5.4.1, §6 (the lease); Ongaro's thesis [T] §4.2.3, §6.2, §9.6.
 """
 
 from typing import TYPE_CHECKING
@@ -33,7 +33,7 @@ def campaign(node: "Node", *, transfer: bool = False) -> None:
     """
     if node.role is Role.LEADER or not node.log.gives_a_voice(node.id):
         return
-    if not node.may_vote:
+    if not node.may_vote:  # it may have lost its disk (refill.py), so it only forgets the silent leader
         node.become_follower(leader=None)
     elif transfer:
         run_for_election(node, transfer=True)
@@ -46,7 +46,7 @@ def start_pre_vote(node: "Node") -> None:
     node.become(Role.PRE_CANDIDATE)
     node.reset_election_timer()
     node.granted = {node.id}
-    if node.membership.is_majority(node.granted):
+    if node.membership.is_majority(node.granted):  # this server is the only voter
         run_for_election(node)
         return
     log = node.log
@@ -57,7 +57,7 @@ def start_pre_vote(node: "Node") -> None:
 def run_for_election(node: "Node", *, transfer: bool = False) -> None:
     """Begin a new term, vote for this server, and ask the others for their votes ([R] Figure 2, candidates)."""
     node.adopt_term(node.term + 1)
-    node.vote = node.id
+    node.vote = node.id  # `count_own_vote` counts it once it is on disk
     node.become(Role.CANDIDATE)
     node.reset_election_timer()
     log = node.log

@@ -74,10 +74,12 @@ class Client(Frames):
             self._reply(number, "elsewhere", error.leader)
         elif error is not None:
             self._reply(number, "unknown", None)
-        elif isinstance(result := respond(done.result()), CommandRefused):
-            self._reply(number, "refused", str(result))
         else:
-            self._reply(number, "ok", result)
+            result = respond(done.result())
+            if isinstance(result, CommandRefused):
+                self._reply(number, "refused", str(result))
+            else:
+                self._reply(number, "ok", result)
 
     def _reply(self, number: int, status: str, value: Any) -> None:
         if not self.transport.is_closing():

@@ -42,7 +42,8 @@ FIELDS: dict[type[Any], Callable[[Any], tuple[Any, ...]]] = {
 def encode(group: int, message: Message) -> bytes:
     """Return the payload for one message of `group`."""
     kind = type(message)
-    return cast(bytes, msgpack.packb((group, MESSAGE_NUMBERS[kind], *FIELDS[kind](message)), default=_nested))
+    values = FIELDS[kind](message)
+    return cast(bytes, msgpack.packb((group, MESSAGE_NUMBERS[kind], *values), default=_nested))
 
 
 def _nested(value: Any) -> Any:

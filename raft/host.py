@@ -109,17 +109,19 @@ class Host:
         """
         storage = self.store.group(group)
         marker = join(self._folder, REFILLING.format(group))
-        if founders is not None and len(founders.voters) > 1 and (storage.is_new or not self._had_journal):
+        may_have_lost_its_disk = storage.is_new or not self._had_journal
+        if founders is not None and len(founders.voters) > 1 and may_have_lost_its_disk:
             replace_file(self.store.disk, marker, b"")  # first, because the next start finds a log and suspects nothing
         if founders is not None and storage.is_new:
             storage.found(founders)
+
         saved = storage.take()
         if saved.snapshot.index:
             machine.restore(saved.snapshot.data)
         random = Random(self._random.getrandbits(64))
         may_vote = not self.store.disk.exists(marker)
         node = Node(self.node_id, saved, self.settings, random, saved.snapshot.index, may_vote)
-        driver = self.drivers[group] = self.driver_class(
+        driver = self.driver_class(
             node,
             storage,
             machine,
@@ -129,6 +131,8 @@ class Host:
             snapshot_entries=snapshot_entries,
             on_failed=self._fail,
         )
+        self.drivers[group] = driver
+
         self.transport.knock(sorted(node.membership.members))
         if not may_vote:
             self.refills[group] = Refill(node, partial(self._send, group))

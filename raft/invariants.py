@@ -77,13 +77,13 @@ class Server:
 class Invariants:
     def __init__(self) -> None:
         self.servers: dict[int, Server] = {}
-        self.leaders: dict[int, int] = {}
-        self.links: dict[tuple[int, int], int] = {}
+        self.leaders: dict[int, int] = {}  # by term
+        self.links: dict[tuple[int, int], int] = {}  # the chained hash of each durable entry, by index and term
         self.committed = Mirror()
         self.committed_in = [0]
         """The term in which each entry was first seen committed."""
-        self.applied_entries: dict[int, int] = {}
-        self.reads: dict[bytes, int] = {}
+        self.applied_entries: dict[int, int] = {}  # the hash of the entry at each index
+        self.reads: dict[bytes, int] = {}  # for each read's context, the commit index when it began
 
     # -- what is reported ---------------------------------------------------------------------------------------------
 
@@ -94,15 +94,21 @@ class Invariants:
         check(node.term >= server.said_term, f"memory: {where} in term {node.term}, it spoke in {server.said_term}")
         voted = server.votes.get(node.term)
         check(voted is None or node.vote == voted, f"memory: {where} with vote {node.vote}, it was for {voted}")
+
+        # The committed entries that were on its disk must still be there.
         mirror = self._mirror_of(saved)
         kept = min(server.disk.last_index, self.committed.last_index)
         if server.disk.has(kept, self.committed.chain[kept]):
             check(
                 mirror.has(kept, self.committed.chain[kept]), f"memory: {where} without {kept}, which was on its disk"
             )
-        server.memory, server.disk = mirror, Mirror(list(mirror.chain))
+
+        server.memory = mirror
+        server.disk = Mirror(list(mirror.chain))
         server.membership = node.membership
-        server.commit, server.applied, server.led = 0, node.applied_index, 0
+        server.commit = 0
+        server.applied = node.applied_index
+        server.led = 0
         self._check_matching(node.id, mirror, saved.entries)
 
     def lost_disk(self, id: int) -> None:
@@ -167,6 +173,7 @@ class Invariants:
     # -- what is checked ----------------------------------------------------------------------------------------------
 
     def _check_commit(self, node: Node, server: Server) -> None:
+        """Check that a node's commit index has not fallen, and that it commits the same log as all others."""
         commit = node.commit_index
         check(
             commit >= server.commit, f"memory: commit index of server {node.id} went from {server.commit} to {commit}"
@@ -181,6 +188,8 @@ class Invariants:
         )
         if commit <= seen:
             return
+
+        # This node is the first to commit these entries, so a majority must have them on disk.
         link = server.memory.chain[commit]
         durable_on = {id for id, other in self.servers.items() if other.disk.has(commit, link)}
         durable_on |= {id for id, other in self.servers.items() if other.lost_disk.has(commit, link)}
@@ -202,6 +211,7 @@ class Invariants:
                 )
 
     def _check_new_leader(self, node: Node, server: Server) -> None:
+        """Check that a new leader is the only one of its term, and has all that earlier terms have committed."""
         server.led = node.term
         other = self.leaders.setdefault(node.term, node.id)
         check(other == node.id, f"election safety: servers {other} and {node.id} both lead term {node.term}")
@@ -228,8 +238,10 @@ class Invariants:
 
 def decides(membership: Membership, servers: set[int]) -> bool:
     """Return whether `servers` are a majority.  This avoids `Membership.is_majority`, which is under test."""
-    deciding = (membership.voters, membership.old_voters)
-    return bool(membership.voters) and all(2 * len(voters & servers) > len(voters) for voters in deciding if voters)
+    voter_sets = [membership.voters]
+    if membership.old_voters:
+        voter_sets.append(membership.old_voters)
+    return all(2 * len(voters & servers) > len(voters) for voters in voter_sets)
 
 
 def check(holds: bool, otherwise: str) -> None:

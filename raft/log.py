@@ -27,15 +27,18 @@ from raft.messages import Entry, EntryKind, SavedState, Snapshot
 
 
 class Log:
+    """The entries after the base, and the positions in the picture above."""
+
     def __init__(self, saved: SavedState) -> None:
         self.snapshot = saved.snapshot
         self.base_index, self.base_term, self._entries = rooted(saved)
         self.configurations = [(self.snapshot.index, self.snapshot.membership)]
+        """Each membership with the index of its entry, the oldest first."""
         for entry in self._entries:
             self._note_configuration(entry)
         self.committed = self.applied = self.applying = self.snapshot.index
         self.saved = self.taken = self.last_index
-        self._saving: deque[list[int]] = deque()
+        self._saving: deque[tuple[int, int]] = deque()  # for each unfinished write: its number, and its last index
 
     # -- what is in it ------------------------------------------------------------------------------------------------
 
@@ -64,7 +67,9 @@ class Log:
 
     def slice(self, first: int, last: int) -> tuple[Entry, ...]:
         """Return the entries from `first` to `last`, inclusive, as far as they exist."""
-        return tuple(self._entries[max(first - self.base_index - 1, 0) : max(last - self.base_index, 0)])
+        start = max(first - self.base_index - 1, 0)
+        end = max(last - self.base_index, 0)
+        return tuple(self._entries[start:end])
 
     def batch(self, first: int, bytes_max: int) -> tuple[Entry, ...]:
         """Return the entries from `first` on that fit in `bytes_max`.  The first one is included whatever its size."""
@@ -85,6 +90,7 @@ class Log:
         `term` up to `index`, so it cannot share an entry of such a term.
         """
         end = max(min(index, self.last_index) - self.base_index, 0)
+        # Terms never fall within a log, so a binary search finds the entry.
         index = self.base_index + bisect_right(self._entries, term, hi=end, key=attrgetter("term"))
         found = self.term_at(index)
         assert found is not None
@@ -95,19 +101,22 @@ class Log:
     @property
     def membership(self) -> Membership:
         """The newest configuration in the log, committed or not ([R] §6)."""
-        return self.configurations[-1][1]
+        _, membership = self.configurations[-1]
+        return membership
 
     @property
     def membership_index(self) -> int:
-        return self.configurations[-1][0]
+        index, _ = self.configurations[-1]
+        return index
 
     def membership_at(self, index: int) -> Membership:
         return next(membership for at, membership in reversed(self.configurations) if at <= index)
 
     def gives_a_voice(self, server: int) -> bool:
         """Return whether `server` is a voter in the committed configuration or in any later one."""
-        uncommitted = (membership for at, membership in self.configurations if at > self.committed)
-        return self.membership_at(self.committed).may_vote(server) or any(each.may_vote(server) for each in uncommitted)
+        if self.membership_at(self.committed).may_vote(server):
+            return True
+        return any(membership.may_vote(server) for index, membership in self.configurations if index > self.committed)
 
     def _note_configuration(self, entry: Entry) -> None:
         if entry.kind is EntryKind.MEMBERSHIP and entry.index > self.snapshot.index:
@@ -136,7 +145,7 @@ class Log:
         """Remove a suffix that conflicts with the leader's log."""
         assert index > self.committed, f"entry {index} is committed and cannot be replaced"
         del self._entries[index - self.base_index - 1 :]
-        while self.configurations[-1][0] >= index:
+        while self.membership_index >= index:
             self.configurations.pop()
         self._forget_saved_from(index)
 
@@ -144,8 +153,7 @@ class Log:
         """Stop counting entries from `index` on as saved, even when their write finishes later."""
         self.saved = min(self.saved, index - 1)
         self.taken = min(self.taken, index - 1)
-        for write in self._saving:
-            write[1] = min(write[1], index - 1)
+        self._saving = deque((number, min(last_index, index - 1)) for number, last_index in self._saving)
 
     def commit_to(self, index: int) -> None:
         """Raise the commit index; it never goes back."""
@@ -156,7 +164,8 @@ class Log:
     def install(self, snapshot: Snapshot) -> None:
         """Replace everything by a snapshot that is ahead of this log."""
         self.snapshot = snapshot
-        self.base_index, self.base_term = snapshot.index, snapshot.term
+        self.base_index = snapshot.index
+        self.base_term = snapshot.term
         self._entries.clear()
         self.configurations = [(snapshot.index, snapshot.membership)]
         self._forget_saved_from(1)
@@ -164,9 +173,11 @@ class Log:
 
     def compact(self, snapshot: Snapshot, kept: int, kept_bytes: int = 1 << 62) -> None:
         """Forget the entries up to a snapshot of our own, except the last `kept` ones that fit in `kept_bytes`."""
-        membership_now = [(at, membership) for at, membership in self.configurations if at > snapshot.index]
-        self.configurations = [(snapshot.index, snapshot.membership), *membership_now]
+        later = [(at, membership) for at, membership in self.configurations if at > snapshot.index]
+        self.configurations = [(snapshot.index, snapshot.membership), *later]
         self.snapshot = snapshot
+
+        # Move the new base back over the entries that are kept for slow followers.
         base = snapshot.index
         for entry in reversed(self.slice(snapshot.index - kept + 1, snapshot.index)):
             kept_bytes -= entry.size
@@ -174,6 +185,7 @@ class Log:
                 break
             base -= 1
         base = min(base, self.taken)  # the rest has not even been handed out to be saved
+
         term = self.term_at(base)
         assert term is not None
         del self._entries[: base - self.base_index]
@@ -192,13 +204,17 @@ class Log:
         """Return the entries that were not handed out before.  The caller saves them as write `number`."""
         entries = self.slice(self.taken + 1, self.last_index) if self.taken < self.last_index else ()
         self.taken = self.last_index
-        self._saving.append([number, self.last_index])
+        self._saving.append((number, self.last_index))
         return entries
 
     def was_saved(self, number: int) -> None:
         """Mark the entries of all writes up to `number` as durable, except those that were cut away since."""
-        while self._saving and self._saving[0][0] <= number:
-            self.saved = max(self.saved, self._saving.popleft()[1])
+        while self._saving:
+            write_number, last_index = self._saving[0]
+            if write_number > number:
+                break
+            self._saving.popleft()
+            self.saved = max(self.saved, last_index)
 
     # Former names
 

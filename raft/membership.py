@@ -102,7 +102,8 @@ EMPTY = Membership()
 
 def majority_of(voters: Ids, servers: Collection[int]) -> bool:
     """Return whether `servers` include more than half of the `voters`."""
-    return 2 * sum(server in voters for server in servers) > len(voters)
+    votes = [server for server in servers if server in voters]
+    return 2 * len(votes) > len(voters)
 
 
 def middle(voters: Ids, position: Callable[[int], int]) -> int:

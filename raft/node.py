@@ -72,6 +72,8 @@ __all__ = [
 
 
 class Node:
+    """The state of one server.  The caller feeds it by `step`, `tick` and `propose`, and does the work of `ready`."""
+
     def __init__(
         self, id: int, saved: SavedState, settings: Settings, random: Random, applied: int = 0, may_vote: bool = True
     ) -> None:
@@ -90,29 +92,33 @@ class Node:
         self.term = saved.hard_state.term
         self.vote = saved.hard_state.vote
         if self.log.last_term > self.term:  # a power failure kept the entries but lost their hard state
-            self.term, self.vote = self.log.last_term, id  # we may have voted in that term, so the vote counts as used
+            self.term = self.log.last_term
+            self.vote = id  # we may have voted in that term, so the vote counts as used
 
         # Volatile state on all servers.
-        self.log.commit_to(min(max(saved.hard_state.commit, applied), self.log.last_index))
-        self.log.applied = self.log.applying = max(applied, self.log.snapshot.index)
+        known_commit = max(saved.hard_state.commit, applied)  # what was applied was committed
+        self.log.commit_to(min(known_commit, self.log.last_index))
+        self.log.applied = max(applied, self.log.snapshot.index)
+        self.log.applying = self.log.applied
         self.role = Role.FOLLOWER
         self.leader: int | None = None
         self.election_elapsed = 0
-        self.election_timeout = 0
+        self.election_timeout = 0  # all times are in ticks
         self.reset_election_timer()
-        self.incoming: snapshots.Incoming | None = None
+        self.incoming: snapshots.Incoming | None = None  # a snapshot that has partly arrived
 
         # Volatile state on candidates and leaders.
-        self.granted: set[int] = set()
-        self._begin_leadership()
+        self.granted: set[int] = set()  # the servers that have given us their vote or pre-vote
+        self._reset_leader_state()
 
         # What the next Ready is made of.
-        self.appends_due = self.round_due = False
+        self.appends_due = False  # whether a follower may need an AppendEntries
+        self.round_due = False  # whether a round of heartbeats must be sent
         self.read_states: list[ReadState] = []
         self.snapshot_to_save: Snapshot | None = None
         self._at_once: list[Message] = []
         self._after_save: list[Message] = []
-        self._number = 0
+        self._ready_number = 0
         self._durable_term = self.term
         self._last_hard_state = saved.hard_state
         self._last_leadership = self._leadership()
@@ -120,16 +126,18 @@ class Node:
         if self.membership.is_only_voter(id):  # no other server can lead, so it need not wait for a timeout
             self.campaign()
 
-    def _begin_leadership(self) -> None:
+    def _reset_leader_state(self) -> None:
         """Reset the volatile state on leaders ([R] Figure 2)."""
         self.progress: dict[int, Progress] = {}
         """nextIndex and matchIndex of each other member."""
         self.term_start = 0
         """The index of the first entry of this leader's term."""
         self.round = 0
+        """The number of the latest round of heartbeats."""
         self.heartbeat_elapsed = 0
         self.waiting_reads: deque[reading.WaitingRead] = deque()
         self.successor: int | None = None
+        """The server to which leadership is being transferred."""
         self.transfer_elapsed = 0
         self.uncommitted_bytes = 0
 
@@ -188,15 +196,15 @@ class Node:
         """Refuse a request of a lower term, so that its sender learns our term and steps down.  Drop a reply."""
         match message:
             case RequestPreVote():
-                self.send(PreVoteReply(self.id, message.sender, self.term, False))
+                self.send(PreVoteReply(self.id, message.sender, self.term, granted=False))
             case RequestVote():
-                self.send(VoteReply(self.id, message.sender, self.term, False))
+                self.send(VoteReply(self.id, message.sender, self.term, granted=False))
             case AppendEntries():
-                self.send(AppendReply(self.id, message.sender, self.term, False, message.previous_index))
+                self.send(AppendReply(self.id, message.sender, self.term, agreed=False, index=message.previous_index))
             case Heartbeat():
-                self.send(HeartbeatReply(self.id, message.sender, self.term, 0))
+                self.send(HeartbeatReply(self.id, message.sender, self.term, round=0))
             case InstallSnapshot():
-                self.send(SnapshotReply(self.id, message.sender, self.term, message.last_index, 0))
+                self.send(SnapshotReply(self.id, message.sender, self.term, message.last_index, offset=0))
 
     def tick(self) -> None:
         """Advance the timers by one tick.  A follower may then start an election, and a leader send heartbeats."""
@@ -205,20 +213,23 @@ class Node:
             if self.election_elapsed >= self.election_timeout:
                 self.campaign()
             return
+
         self.heartbeat_elapsed += 1
         if self.heartbeat_elapsed >= self.settings.heartbeat_ticks:
             self.heartbeat_elapsed = 0
             self.round_due = True
         if self.successor is not None:
             transfer.tick(self)
+        # A leader starts no elections, so it uses this timer for CheckQuorum.
         if self.election_elapsed >= self.settings.election_ticks:
             self.election_elapsed = 0
             self._check_quorum()
 
     def _check_quorum(self) -> None:
         """Step down if no majority has answered during the last election timeout ([T] §6.2)."""
-        heard = {self.id, *(member for member, progress in self.progress.items() if progress.recently_active)}
-        if not self.membership.is_majority(heard):
+        active = {member for member, progress in self.progress.items() if progress.recently_active}
+        active.add(self.id)
+        if not self.membership.is_majority(active):
             self.become_follower(leader=None)
         for progress in self.progress.values():
             progress.recently_active = False
@@ -234,8 +245,8 @@ class Node:
         lost if an entry of another term is.  Raises NotLeader, TransferUnderWay, TooMuchUncommitted.
         """
         self._check_accepts_proposals()
-        size = len(data)
-        if self.uncommitted_bytes and self.uncommitted_bytes + size > self.settings.uncommitted_bytes_max:
+        exceeds_limit = self.uncommitted_bytes + len(data) > self.settings.uncommitted_bytes_max
+        if exceeds_limit and self.uncommitted_bytes:  # if nothing else waits, a command may have any size
             raise TooMuchUncommitted(f"{self.uncommitted_bytes} bytes wait for a majority")
         return self.append(EntryKind.COMMAND, data)
 
@@ -304,42 +315,45 @@ class Node:
         """Return whether `ready` has any work for the caller."""
         log = self.log
         before = self._last_hard_state
-        led = self._last_leadership
+        reported = self._last_leadership
         return bool(
             self._at_once
             or self._after_save
-            or log.taken < log.last_index
-            or log.applying < log.committed
+            or log.taken < log.last_index  # entries to save
+            or log.applying < log.committed  # entries to apply
             or self.read_states
             or self.appends_due
             or self.round_due
             or self.snapshot_to_save
             or (before.term, before.vote, before.commit) != (self.term, self.vote, log.committed)
-            or (led.term, led.leader, led.role) != (self.term, self.leader, self.role)
+            or (reported.term, reported.leader, reported.role) != (self.term, self.leader, self.role)
         )
 
     def ready(self) -> Ready:
         """Return the work that is new since the last call.  The caller does it in the order that `Ready` states."""
         self._send_what_is_due()
         log = self.log
-        self._number += 1
+        self._ready_number += 1
         hard_state = self._hard_state()
         leadership = self._leadership()
         before = self._last_hard_state
-        entries = log.take(self._number)
-        new_vote = (hard_state.term, hard_state.vote) != (before.term, before.vote)
+        entries = log.take(self._ready_number)
+
+        # A new commit index alone needs no fsync, because a restarted server learns it again.
+        term_or_vote_changed = (hard_state.term, hard_state.vote) != (before.term, before.vote)
         ready = Ready(
-            number=self._number,
+            number=self._ready_number,
             hard_state=hard_state if hard_state != before else None,
             entries=entries,
             snapshot=self.snapshot_to_save,
-            must_sync=bool(entries or self.snapshot_to_save or new_vote),
+            must_sync=bool(entries or self.snapshot_to_save or term_or_vote_changed),
             messages_at_once=self._at_once,
             messages=self._after_save,
             committed=log.hand_out_committed(),
             reads=self.read_states,
             leadership=leadership if leadership != self._last_leadership else None,
         )
+
         self._at_once = []
         self._after_save = []
         self.read_states = []
@@ -406,7 +420,7 @@ class Node:
     def become(self, role: Role) -> None:
         """Change roles, with no leader known yet."""
         if self.role is Role.LEADER:
-            self._begin_leadership()
+            self._reset_leader_state()
             self.reset_election_timer()  # a leader has no election timer
         self.role = role
         self.leader = None

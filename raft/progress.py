@@ -47,7 +47,7 @@ class Progress:
     def __init__(self, next_index: int) -> None:
         self.next_index = next_index
         self.match_index = 0
-        self.told_commit = 0  # the commit index that was sent last
+        self.told_commit = 0
         """The commit index in the last AppendEntries."""
         self.acknowledged_round = 0
         """The latest heartbeat round that the follower answered."""
@@ -89,9 +89,12 @@ class Progress:
 
     def refused(self, index: int, last_common: int) -> bool:
         """Probe again at `last_common` after the follower refused `index`.  Return False if the refusal is outdated."""
-        if index <= self.match_index or (self.flow is Flow.PROBE and index != self.next_index - 1):
-            return False  # the follower has since agreed to more, or this answers an earlier probe
-        self.probe_from(max(min(index, last_common + 1), self.match_index + 1))
+        if index <= self.match_index:
+            return False  # the follower has since agreed to more
+        if self.flow is Flow.PROBE and index != self.next_index - 1:
+            return False  # this answers an earlier probe
+        next_index = min(index, last_common + 1)
+        self.probe_from(max(next_index, self.match_index + 1))  # what is known to match needs no probe
         return True
 
     def probe_from(self, next_index: int) -> None:

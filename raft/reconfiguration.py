@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 
 def propose(node: "Node", target: Membership) -> tuple[int, int]:
+    """Append the first step towards `target`, and return its term and index.  Raises ValueError, ChangeUnderWay."""
     current = node.membership
     if target.is_joint or not target.voters or target.voters & target.learners:
         raise ValueError(f"not a configuration to aim for: {target}")
@@ -40,6 +41,7 @@ def propose(node: "Node", target: Membership) -> tuple[int, int]:
 
 
 def append(node: "Node", membership: Membership) -> tuple[int, int]:
+    """Append a configuration, which is in force at once.  Return the term and index of its entry."""
     position = node.append(EntryKind.MEMBERSHIP, membership.encode())
     follow(node)
     return position

@@ -74,5 +74,7 @@ class Refill:
         if self._node.term == 0:
             return f"the voters {[each for each in others if each not in self._answered]} to say if the cluster is new"
         if self._read_index is None:
-            return f"a leader that {(len(others) + 1) // 2 + 1} of the voters {others} follow"
+            voters = len(others) + 1
+            majority = voters // 2 + 1
+            return f"a leader that {majority} of the voters {others} follow"
         return f"the leader's entries up to {self._read_index}"

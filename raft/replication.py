@@ -9,7 +9,7 @@ that amount is the *window*.  progress.py has what the leader knows of each memb
 
 Entries are sent when the caller next asks the node for its work, not when they are proposed.  So they can share one message.
 
-Source: [R] §5.3, §5.4.2 and Figure 2 (AppendEntries RPC, Rules for Servers: Leaders).
+Source: the Raft paper [R] §5.3, §5.4.2 and Figure 2 (AppendEntries RPC, Rules for Servers: Leaders).
 """
 
 from typing import TYPE_CHECKING
@@ -37,9 +37,10 @@ def send_append(node: "Node", member: int, progress: Progress) -> None:
     window = node.settings.appends_in_flight_max
     while progress.may_send(window) and not has_enough_in_flight(node, progress):
         has_update = progress.next_index <= log.last_index or progress.told_commit < log.committed
-        if not has_update and progress.flow is Flow.REPLICATE:
+        if not has_update and progress.flow is Flow.REPLICATE:  # a probe is sent even if there is nothing new
             return
-        if log.term_at(progress.next_index - 1) is None:
+        is_compacted = log.term_at(progress.next_index - 1) is None
+        if is_compacted:  # what the member needs is now only in our snapshot
             snapshots.begin(node, member, progress)
             return
         append(node, member, progress, limit=node.settings.append_bytes_max)
@@ -50,7 +51,8 @@ def has_enough_in_flight(node: "Node", progress: Progress) -> bool:
     limit = node.settings.in_flight_bytes_max
     if not limit or not progress.in_flight:
         return False
-    unanswered = node.log.slice(progress.match_index + 1, progress.in_flight[-1])
+    last_sent = progress.in_flight[-1]
+    unanswered = node.log.slice(progress.match_index + 1, last_sent)
     return sum(entry.size for entry in unanswered) >= limit
 
 
@@ -84,7 +86,7 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     log = node.log
     previous = message.previous_index
     if previous < log.base_index:  # a late message about entries that our snapshot already covers
-        node.send(AppendReply(node.id, message.sender, node.term, True, log.committed))
+        node.send(AppendReply(node.id, message.sender, node.term, agreed=True, index=log.committed))
         return
 
     # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
@@ -98,11 +100,12 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
 
     # 5. Commit no further than this message reaches: our later entries may be left over from another leader.
     last_new = previous + len(message.entries)
+    new_commit = min(message.commit, last_new)
+    only_raises_commit = not message.entries and new_commit > log.committed
+    log.commit_to(new_commit)
 
-    # A setting saves the reply to a message that only tells of a commit.  You may skip `tells_commit`.
-    tells_commit = not message.entries and log.committed < min(message.commit, last_new)
-    log.commit_to(min(message.commit, last_new))
-    if tells_commit and not node.settings.answers_commits:
+    # The leader needs no reply to a message that only raises the commit index, so a setting can omit it.
+    if only_raises_commit and not node.settings.answers_commits:
         return  # if the leader was probing, it asks again after the next heartbeat
     node.send(AppendReply(node.id, message.sender, node.term, True, last_new))
 
@@ -134,7 +137,8 @@ def count_append(node: "Node", reply: AppendReply) -> None:
 def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
     """Record that our log up to `index` is durable on `member`."""
     advanced = progress.agreed(index)
-    if progress.flow is Flow.PROBE or (progress.snapshot is not None and index >= progress.snapshot.index):
+    has_installed_snapshot = progress.snapshot is not None and index >= progress.snapshot.index
+    if progress.flow is Flow.PROBE or has_installed_snapshot:
         progress.replicate()
     node.appends_due = True
     if advanced:
@@ -158,7 +162,8 @@ def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
         progress.probe_sent = False
         node.appends_due = True
     elif progress.match_index < node.log.last_index:
-        if node.log.term_at(progress.next_index - 1) is None:
+        is_compacted = node.log.term_at(progress.next_index - 1) is None
+        if is_compacted:
             snapshots.begin(node, reply.sender, progress)
         else:
             append(node, reply.sender, progress, limit=0)
@@ -176,15 +181,17 @@ def advance_commit(node: "Node") -> None:
     log = node.log
     members = node.membership
     match_indexes = list(map(node.match_index, members.voters))
-    reached = rules.commit_index(match_indexes, log.committed, node.term_start)
+    new_commit = rules.commit_index(match_indexes, log.committed, node.term_start)
     if members.old_voters:  # while the members change, a majority of the old voters must have the entry too
         old_indexes = list(map(node.match_index, members.old_voters))
-        old = rules.commit_index(old_indexes, log.committed, node.term_start)
-        reached = min(reached, old)
-    if reached <= log.committed:
+        on_old_majority = rules.commit_index(old_indexes, log.committed, node.term_start)
+        new_commit = min(new_commit, on_old_majority)
+    if new_commit <= log.committed:
         return
-    node.uncommitted_bytes -= sum(entry.size for entry in log.slice(log.committed + 1, reached))
-    log.commit_to(reached)
-    node.appends_due = True
+
+    newly_committed = log.slice(log.committed + 1, new_commit)
+    node.uncommitted_bytes -= sum(entry.size for entry in newly_committed)
+    log.commit_to(new_commit)
+    node.appends_due = True  # the followers must learn the new commit index
     reading.release(node)
     reconfiguration.committed(node)

@@ -48,26 +48,30 @@ def begin(node: "Node", member: int, progress: Progress) -> None:
 
 
 def send_chunk(node: "Node", member: int, progress: Progress) -> None:
+    """Send the chunk at the follower's offset, once the checksum of the whole snapshot is known."""
     snapshot = progress.snapshot
     offset = progress.offset
     assert snapshot is not None
     data = snapshot.data
+
     if progress.checked < len(data):
-        progress.checksum = crc32(
-            memoryview(data)[progress.checked : progress.checked + SLICE_BYTES], progress.checksum
-        )
+        piece = memoryview(data)[progress.checked : progress.checked + SLICE_BYTES]
+        progress.checksum = crc32(piece, progress.checksum)
         progress.checked += SLICE_BYTES
         if progress.checked < len(data):
             return  # the reply to the next heartbeat continues here
+
+    chunk = bytes(data[offset : offset + node.settings.snapshot_chunk_bytes])
     node.send(
         InstallSnapshot(
             node.id, member, node.term, snapshot.index, snapshot.term, snapshot.membership,
-            len(data), progress.checksum, offset, bytes(data[offset : offset + node.settings.snapshot_chunk_bytes]),
+            len(data), progress.checksum, offset, chunk,
         )
     )  # fmt: skip
 
 
 def count_chunk(node: "Node", reply: SnapshotReply) -> None:
+    """Handle a follower's reply to a chunk: send the next one, or go on with entries if the snapshot is installed."""
     progress = node.heard_from(reply.sender)
     if progress is None:
         return
@@ -105,7 +109,8 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
         node.incoming = Incoming(key)
     incoming = node.incoming
     data = node.incoming.data
-    if message.offset == len(data) and len(data) + len(message.chunk) <= message.size:
+    is_next_chunk = message.offset == len(data)
+    if is_next_chunk and len(data) + len(message.chunk) <= message.size:
         data += message.chunk
         incoming.checksum = crc32(message.chunk, incoming.checksum)
     if len(data) < message.size:
@@ -115,9 +120,9 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
     # 5., 7. and 8. The snapshot is complete.  It replaces the log, and then the state machine.
     node.incoming = None
     if incoming.checksum != message.checksum:
-        answer(node, message, 0)
+        answer(node, message, offset=0)  # the leader begins again
         return
-    whole = bytes(data) if len(data) <= SLICE_BYTES else cast(bytes, data)
+    whole = bytes(data) if len(data) <= SLICE_BYTES else cast(bytes, data)  # a large one is not copied
     log.install(Snapshot(message.last_index, message.last_term, message.membership, whole))
     node.snapshot_to_save = log.snapshot
     answer(node, message, message.size, installed=True)

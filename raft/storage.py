@@ -86,7 +86,8 @@ class Store:
         )
         for name in disk.listdir(self.snapshots):
             if name.endswith(SUFFIX):
-                self.group(int(name.split("-")[0])).found_snapshot(join(self.snapshots, name))
+                group_id, _, _ = name.partition("-")
+                self.group(int(group_id)).found_snapshot(join(self.snapshots, name))
             else:
                 disk.unlink(join(self.snapshots, name))  # the temporary file of a snapshot, left by a crash
         for group in self._groups.values():
@@ -120,8 +121,11 @@ class Store:
 
     def _durable(self, position: int) -> None:
         """Schedule the callbacks that waited for the journal to be durable up to `position`."""
-        while self._waiting and self._waiting[0][0] <= position:
-            _, callback = self._waiting.popleft()
+        while self._waiting:
+            awaited_position, callback = self._waiting[0]
+            if awaited_position > position:
+                break
+            self._waiting.popleft()
             asyncio.get_running_loop().call_soon(callback)
 
     def collect(self) -> None:
@@ -131,7 +135,8 @@ class Store:
         that are not compacted can keep a segment from being deleted.
         """
         journal = self.journal
-        limit = min([group.first_entry_at() for group in self._groups.values()] + [journal.segments[-1].base])
+        needed_from = [group.first_entry_at() for group in self._groups.values()]
+        limit = min([*needed_from, journal.segments[-1].base])  # the last segment is still being written
         if limit < journal.segments[0].end:
             return
         for group in self._groups.values():
@@ -162,9 +167,12 @@ class GroupStorage:
         self._snapshot: Snapshot | None = None
         self._entries: list[Entry] = []
         self._records: deque[tuple[int, int]] = deque()  # for each ENTRIES record: position, last index
+
+        # The latest STATE and SNAPSHOT records, and their positions.  `write_state_again` needs them.
         self._state: list[Any] | None = None
-        self._mark: list[Any] | None = None
-        self._state_at = self._mark_at = 0
+        self._state_at = 0
+        self._snapshot_record: list[Any] | None = None
+        self._snapshot_record_at = 0
 
     # -- reading back -------------------------------------------------------------------------------------------
 
@@ -182,12 +190,13 @@ class GroupStorage:
         elif kind == SNAPSHOT:
             index, term = fields
             self._truncate_prefix(index, term)
-            self._mark = [self.group_id, SNAPSHOT, index, term]
-            self._mark_at = position
+            self._snapshot_record = [self.group_id, SNAPSHOT, index, term]
+            self._snapshot_record_at = position
         else:
             raise Unreadable(f"the journal has a record of the unknown kind {kind!r}.  {NEWER}")
 
     def _replay_entries(self, position: int, entries: list[Entry]) -> None:
+        """Apply an ENTRIES record, which replaces the log from its first index on.  Raises Unreadable."""
         log = self._entries
         first = entries[0].index
         if log and first > log[-1].index + 1:
@@ -209,7 +218,11 @@ class GroupStorage:
         self._forget_records(index)
 
     def _forget_records(self, index: int) -> None:
-        while self._records and self._records[0][1] <= index:
+        """Forget the oldest ENTRIES records, as far as a snapshot at `index` covers them."""
+        while self._records:
+            _, last_index = self._records[0]
+            if last_index > index:
+                break
             self._records.popleft()
 
     def found_snapshot(self, path: str) -> None:
@@ -225,14 +238,18 @@ class GroupStorage:
     def finish_loading(self) -> None:
         """Check that the log and the snapshot fit together, after both are read.  Raises Unreadable."""
         index, term = (self._snapshot.index, self._snapshot.term) if self._snapshot else (0, 0)
-        if self._mark is not None and self._mark[2] > index:
-            raise Unreadable(f"group {self.group_id}: the snapshot of entry {self._mark[2]} is missing")
+        recorded_index = 0
+        if self._snapshot_record is not None:
+            _group_id, _kind, recorded_index, _term = self._snapshot_record
+        if recorded_index > index:
+            raise Unreadable(f"group {self.group_id}: the snapshot of entry {recorded_index} is missing")
+
         if index:
             self._truncate_prefix(index, term)
         first = self._entries[0].index if self._entries else index + 1
         if first != index + 1:
             raise Unreadable(f"group {self.group_id}: the log begins with entry {first}, not {index + 1}")
-        if index and (self._mark is None or self._mark[2] < index):
+        if recorded_index < index:  # the crash came between the snapshot's file and its record
             self._write_snapshot_record(index, term)
 
     @property
@@ -271,7 +288,7 @@ class GroupStorage:
             records.append(state)
         position = self.store.write(*records)
         if packed:
-            last_index = packed[-1][0]
+            last_index, _term, _kind, _data = packed[-1]
             self._records.append((position, last_index))
         if state is not None:
             self._state = state
@@ -288,25 +305,30 @@ class GroupStorage:
         self.snapshot_bytes = len(snapshot.data)
         self._write_snapshot_record(snapshot.index, snapshot.term)
         self._forget_records(snapshot.index)
-        for older in disk.listdir(self.store.snapshots):
-            if older.startswith(f"{self.group_id}-") and older.endswith(SUFFIX) and older < basename(path):
-                await delete(disk, join(self.store.snapshots, older))
+        for name in disk.listdir(self.store.snapshots):
+            is_ours = name.startswith(f"{self.group_id}-") and name.endswith(SUFFIX)
+            if is_ours and name < basename(path):  # the numbers are padded, so older names sort first
+                await delete(disk, join(self.store.snapshots, name))
 
     def _write_snapshot_record(self, index: int, term: int) -> None:
-        mark = [self.group_id, SNAPSHOT, index, term]
-        self._mark, self._mark_at = mark, self.store.write(mark)
+        record = [self.group_id, SNAPSHOT, index, term]
+        self._snapshot_record_at = self.store.write(record)
+        self._snapshot_record = record
 
     def _path(self, snapshot: Snapshot) -> str:
         return join(self.store.snapshots, f"{self.group_id}-{snapshot.index:020}-{snapshot.term:020}{SUFFIX}")
 
     def first_entry_at(self) -> int:
         """Return the position of the oldest record whose entries are needed, or the end of the journal if none is."""
-        return self._records[0][0] if self._records else self.store.journal.written
+        if self._records:
+            position, _ = self._records[0]
+            return position
+        return self.store.journal.written
 
     def write_state_again(self, limit: int) -> None:
         """Append the latest SNAPSHOT and STATE records again if they are before position `limit`."""
-        if self._mark is not None and self._mark_at < limit:
-            self._mark_at = self.store.write(self._mark)
+        if self._snapshot_record is not None and self._snapshot_record_at < limit:
+            self._snapshot_record_at = self.store.write(self._snapshot_record)
         if self._state is not None and self._state_at < limit:
             self._state_at = self.store.write(self._state)
 
@@ -335,7 +357,8 @@ async def packed_in_slices(snapshot: Snapshot) -> list[bytes | memoryview]:
     for piece in slices:
         checksum = crc32c(piece, checksum)
         await asyncio.sleep(0)
-    return [record_header(len(start) + len(data), checksum) + start, *slices]
+    header = record_header(len(start) + len(data), checksum)
+    return [header + start, *slices]
 
 
 async def delete(disk: Disk, path: str) -> None:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 
 def begin(node: "Node", to: int) -> None:
+    """Begin to transfer the leadership to the server `to`.  Raises ValueError if that is not a voter."""
     if to == node.id:
         return
     if to not in node.progress or not node.membership.may_vote(to):

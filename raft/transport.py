@@ -35,12 +35,13 @@ Receive = Callable[[int, bytes], None]
 """A callback that takes the sender and the payload."""
 
 VERSION = 1
-EMPTY = bytes(4)
+_LENGTH_BYTES = 4
+EMPTY = bytes(_LENGTH_BYTES)
 CLUSTER_ID = b"cluster id "  # begins the frame behind the hello; no Raft message begins like this
 PAYLOAD_MAX = 64 * 1024 * 1024  # bytes; a larger frame closes the connection
 QUEUE_BYTES = 8 * 1024 * 1024  # if more is queued for one peer, further frames are dropped
 CONNECT_S = 1.0
-ASK_S = 1.0
+ASK_S = 1.0  # the time between two empty frames of a dialler
 SILENCE_S = 3.0
 BACKOFF_S = 0.05, 1.0  # the wait before dialling again: first, and at most
 IDLE_S = 60.0  # a connection on which nothing was sent for this long is closed
@@ -50,7 +51,7 @@ logger = logging.getLogger("raft")
 
 def frame(payload: bytes) -> bytes:
     """Return the payload with its length before it."""
-    return len(payload).to_bytes(4, "big") + payload
+    return len(payload).to_bytes(_LENGTH_BYTES, "big") + payload
 
 
 class Frames(asyncio.Protocol):
@@ -82,23 +83,29 @@ class Frames(asyncio.Protocol):
         self.transport.abort()
 
     def data_received(self, data: bytes) -> None:
+        """Handle each frame that is now complete, and keep the rest."""
         self._pieces.append(data)
         self._missing -= len(data)
         if self._missing > 0:
             return
+
         data = b"".join(self._pieces)
         start = 0
         while not self.transport.is_closing():
-            size = int.from_bytes(data[start : start + 4], "big")
-            end = start + 4 + size
+            payload_start = start + _LENGTH_BYTES
+            size = int.from_bytes(data[start:payload_start], "big")
+            end = payload_start + size
             if size > self.payload_max:
                 self.too_large(size)
                 return
-            if len(data) < start + 4 or len(data) < end:
-                self._missing = (end if len(data) >= start + 4 else start + 4) - len(data)
+            if len(data) < payload_start:  # even the length is incomplete
+                self._missing = payload_start - len(data)
+                break
+            if len(data) < end:
+                self._missing = end - len(data)
                 break
             if size:
-                self.payload(data[start + 4 : end])
+                self.payload(data[payload_start:end])
             else:
                 self.empty()
             start = end
@@ -111,7 +118,9 @@ class Dialled(Frames):
     def __init__(self, hello: bytes, cluster_id: str = "") -> None:
         super().__init__()
         self.welcome = False  # whether the peer has answered
-        self._hello = frame(hello) + (frame(CLUSTER_ID + cluster_id.encode()) if cluster_id else b"")
+        self._hello = frame(hello)
+        if cluster_id:
+            self._hello += frame(CLUSTER_ID + cluster_id.encode())
         self._unanswered = 0  # empty frames are counted instead of seconds, because we may be paused ourselves
         self._gathered: list[bytes] = []
 
@@ -172,18 +181,23 @@ class Accepted(Frames):
         super().connection_lost(error)
 
     def payload(self, payload: bytes) -> None:
-        if self.sender is not None:
-            if payload.startswith(CLUSTER_ID):
-                self._foreign = self._owner.is_foreign(self.sender, payload.removeprefix(CLUSTER_ID))
-            elif not self._foreign:
-                self._owner.receive(self.sender, payload)
-        elif (sender := self._owner.sender_of(payload)) is None:
+        if self.sender is None:
+            self._answer_hello(payload)
+        elif payload.startswith(CLUSTER_ID):
+            self._foreign = self._owner.is_foreign(self.sender, payload.removeprefix(CLUSTER_ID))
+        elif not self._foreign:
+            self._owner.receive(self.sender, payload)
+
+    def _answer_hello(self, hello: bytes) -> None:
+        """Accept the peer that the first frame names, or end the connection if that frame is not meant for us."""
+        sender = self._owner.sender_of(hello)
+        if sender is None:
             self.transport.abort()
-        else:
-            self._owner.replace_older(sender)
-            self.sender = sender
-            self._owner.on_hello(sender)
-            self.transport.write(EMPTY)
+            return
+        self._owner.replace_older(sender)
+        self.sender = sender
+        self._owner.on_hello(sender)
+        self.transport.write(EMPTY)
 
     def empty(self) -> None:
         if self.sender is not None and not self.transport.get_write_buffer_size():
@@ -195,7 +209,8 @@ Connect = Callable[[Callable[[], Dialled], str, int], Awaitable[Dialled]]
 
 
 async def connect_plainly(make: Callable[[], Dialled], host: str, port: int) -> Dialled:
-    return (await create_connection(make, host, port))[1]
+    _, protocol = await create_connection(make, host, port)
+    return protocol
 
 
 class Peer:
@@ -228,7 +243,9 @@ class Peer:
             self.dropped += 1
 
     async def _keep_connected(self) -> None:
-        wait_s, longest_s = BACKOFF_S
+        """Dial again whenever the connection fails or ends, with exponential backoff and jitter."""
+        shortest_s, longest_s = BACKOFF_S
+        wait_s = shortest_s
         while True:
             try:
                 async with asyncio.timeout(CONNECT_S):
@@ -240,7 +257,7 @@ class Peer:
                 await connection.lost
                 self._connection = None
                 if connection.welcome:
-                    wait_s = BACKOFF_S[0]
+                    wait_s = shortest_s
             await asyncio.sleep(self._random.uniform(wait_s / 2, wait_s))
             wait_s = min(2 * wait_s, longest_s)
 
@@ -278,7 +295,7 @@ class Transport:
         self._random = random
         self._server: asyncio.Server | None = None
         self._loop = asyncio.get_running_loop()
-        self._look = self._loop.call_later(IDLE_S, self._disconnect_idle)
+        self._idle_timer = self._loop.call_later(IDLE_S, self._disconnect_idle)
 
     async def listen(self, host: str | None, port: int) -> int:
         """Accept peers; returns the port.  Raises OSError."""
@@ -312,7 +329,8 @@ class Transport:
         if node_id not in self.addresses:
             return None
         hello = cast(bytes, msgpack.packb(["mini-raft", VERSION, self.cluster, self.node_id, node_id]))
-        peer = self.peers[node_id] = Peer(self.addresses[node_id], hello, self._random, self.cluster_id, self.connect)
+        peer = Peer(self.addresses[node_id], hello, self._random, self.cluster_id, self.connect)
+        self.peers[node_id] = peer
         return peer
 
     def _disconnect(self, node_id: int) -> None:
@@ -320,7 +338,7 @@ class Transport:
 
     def _disconnect_idle(self) -> None:
         """Close the connections on which nothing was sent for IDLE_S, such as those to removed nodes."""
-        self._look = self._loop.call_later(IDLE_S, self._disconnect_idle)
+        self._idle_timer = self._loop.call_later(IDLE_S, self._disconnect_idle)
         for node_id, peer in list(self.peers.items()):
             if self._loop.time() - peer.used > IDLE_S:
                 self._disconnect(node_id)
@@ -353,7 +371,7 @@ class Transport:
 
     def close(self) -> None:
         """Close every connection and stop listening."""
-        self._look.cancel()
+        self._idle_timer.cancel()
         self.dial({})
         for connection in list(self.accepted):
             connection.transport.abort()
