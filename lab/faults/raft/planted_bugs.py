@@ -105,7 +105,7 @@ BUGS = [
         Change(GroupStorage._truncate_prefix, "log = self._entries", "log = []"),
         verdict="the log begins with entry", needs=any_faults, seed=3),
     Bug("needed-segments-deleted", "Segments of the journal are deleted although no snapshot covers their entries.",
-        Change(GroupStorage.first_entry_at, "self._records[0][0] if self._records else ", ""),
+        Change(GroupStorage.first_entry_at, "if self._records:", "if False:"),
         verdict="the log begins with entry", needs=under("kill", "power_loss", small_files=True), seed=48),
     Bug("snapshot-without-fsync", "A snapshot gets its final name before it is durable.",
         Change(replace_file_soon, "await file.fsync()", "pass"),
