@@ -107,11 +107,15 @@ class Log:
         return self.entries[index - self.base :]
 
     def term_at(self, index: int) -> int:
-        return int(self.snapshot["last_included_term"] if index == self.base else self.at(index)["term"])
+        if index == self.base:
+            return int(self.snapshot["last_included_term"])
+        return int(self.at(index)["term"])
 
     def has(self, index: int, term: int) -> bool:
         """Return whether we have a leader's entry.  A snapshot has only committed entries, which match any leader's."""
-        return index <= self.base or (index <= self.last_index and self.term_at(index) == term)
+        if index <= self.base:
+            return True
+        return index <= self.last_index and self.term_at(index) == term
 
     def merge(self, previous: int, entries: list[Json]) -> None:
         """Put entries after the index `previous`.  Only a conflict removes ours: a shorter message may be an old one."""
@@ -162,13 +166,17 @@ class Raft:
         """Handle one event, and return what must be done.  The caller must save before it sends or replies."""
         self.output: Json = {"send": [], "applied": [], "replies": [], "reset_timer": False}
         before = self.durable_state()
-        if event.get("term", 0) > self.term:
+
+        if event.get("term", 0) > self.term:  # whatever our role is, our term is over (§5.1)
             self.begin_term(event["term"])
-        getattr(self, f"on_{event['type']}")(event)
+        handler = getattr(self, f"on_{event['type']}")
+        handler(event)
         if self.role == "leader":
             self.advance_commit_index()
         self.apply_committed()
-        self.output["save"] = {name: value for name, value in self.durable_state().items() if value != before[name]}
+
+        after = self.durable_state()
+        self.output["save"] = {name: value for name, value in after.items() if value != before[name]}
         return self.output
 
     def send(self, to: int, kind: str, **fields: object) -> None:
@@ -184,6 +192,7 @@ class Raft:
         self.waiting.clear()  # those clients time out, and ask the next leader
 
     def on_election_timeout(self, event: Json) -> None:
+        """Start an election, because no leader has been heard for too long."""
         if self.role == "leader":
             return
         self.begin_term(self.term + 1)
@@ -246,7 +255,7 @@ class Raft:
     def replicate(self, peer: int) -> None:
         """Send a follower what it has not got yet.  If that is lost, the follower will refuse our next message."""
         previous = self.next_index[peer] - 1
-        if previous < self.log.base:
+        if previous < self.log.base:  # the entries that it needs are now only in our snapshot
             self.send(peer, "install_snapshot", **self.log.snapshot)
             previous = self.log.base
         self.send(
@@ -292,6 +301,7 @@ class Raft:
         self.send(message["from"], "append_entries_reply", success=False, commit_index=self.commit_index)
 
     def on_append_entries(self, message: Json) -> None:
+        """Take the leader's entries if we have the one before them.  Then all earlier ones match too (§5.3)."""
         previous = message["prev_log_index"]
         if not self.follow(message) or not self.log.has(previous, message["prev_log_term"]):
             self.refuse(message)
@@ -304,11 +314,12 @@ class Raft:
     # -- Applying, and snapshots (§7)
 
     def apply_committed(self) -> None:
+        """Apply the newly committed entries in order, and reply to the requests that wait on this node."""
         while self.last_applied < self.commit_index:
             self.last_applied += 1
             self.output["applied"].append(self.last_applied)
             command = self.log.at(self.last_applied)["command"]
-            if command is None:
+            if command is None:  # a new leader's no-op
                 continue
             result = self.machine.apply(command)
             if command["id"] in self.waiting:
@@ -393,6 +404,7 @@ class Node:
             self.reset_election_timer()
 
     def reset_election_timer(self) -> None:
+        """Draw a random timeout, so that two nodes rarely become candidates at once and split the votes."""
         self.election_at = time.monotonic() + ELECTION_TIMEOUT_S * random.uniform(1, 2)
 
     async def tick_forever(self) -> None:
@@ -416,13 +428,13 @@ class Node:
 
     async def receive(self, event: Json, reader: StreamReader, writer: StreamWriter) -> None:
         """Handle what another node has sent.  A request has a connection of its own, which its caller closes."""
-        if "id" not in event:
+        if "id" not in event:  # it is a message of Raft, and not a client's request
             self.handle(event)
             return
         self.callers[event["id"]] = writer
         try:
             self.handle(event)
-            await reader.read(1)
+            await reader.read(1)  # `handle` replies once the request is applied, and the caller then closes
         finally:
             del self.callers[event["id"]]
 
@@ -430,9 +442,10 @@ class Node:
         """Send a request again and again, until a leader replies with a result.  Raises TimeoutError."""
         deadline = time.monotonic() + REQUEST_TIMEOUT_S
         while time.monotonic() < deadline:
-            with suppress(OSError, EOFError):
+            port = self.raft.leader or self.raft.id  # if no leader is known, we refuse it ourselves, and try again
+            with suppress(OSError, EOFError):  # OSError includes TimeoutError
                 async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
-                    reader, writer = await asyncio.open_connection(HOST, self.raft.leader or self.raft.id)
+                    reader, writer = await asyncio.open_connection(HOST, port)
                     with closing(writer):
                         send(writer, request | {"id": secrets.randbits(63)})
                         _, text = await read_command(reader)
@@ -449,17 +462,23 @@ class Node:
 async def read_command(reader: StreamReader) -> list[str]:
     """Read an array of strings.  Latin-1 maps each byte to one character, so binary values pass unchanged."""
     words = []
-    for _ in range(await read_length(reader, b"*")):
-        data = await reader.readexactly(await read_length(reader, b"$") + len(b"\r\n"))
-        words.append(data[:-2].decode("latin-1"))
+    count = await read_length(reader, b"*")
+    for _ in range(count):
+        length = await read_length(reader, b"$")
+        data = await reader.readexactly(length + len(b"\r\n"))
+        words.append(data[:length].decode("latin-1"))
     return words
 
 
 async def read_length(reader: StreamReader, marker: bytes) -> int:
+    """Read a line such as `*3` or `$5`, and return its number.  Raises ValueError."""
     line = await reader.readuntil()
-    if not line.startswith(marker) or not 0 <= int(line[1:]) <= MAX_MESSAGE_BYTES:
+    if not line.startswith(marker):
         raise ValueError(line)
-    return int(line[1:])
+    length = int(line.removeprefix(marker))
+    if not 0 <= length <= MAX_MESSAGE_BYTES:
+        raise ValueError(line)
+    return length
 
 
 def encode(words: list[str]) -> bytes:
@@ -469,7 +488,9 @@ def encode(words: list[str]) -> bytes:
 
 def send(writer: StreamWriter | None, message: Json) -> None:
     """Send without waiting.  If the receiver is gone or does not read, drop the message: Raft expects losses."""
-    if writer and not writer.is_closing() and writer.transport.get_write_buffer_size() < MAX_MESSAGE_BYTES:
+    if not writer or writer.is_closing():
+        return
+    if writer.transport.get_write_buffer_size() < MAX_MESSAGE_BYTES:
         writer.write(encode(["RAFT", json.dumps(message)]))
 
 
@@ -555,11 +576,12 @@ def run_cluster(folder: Path, peers: list[int]) -> None:
         for port in peers:
             arguments = ["--port", port, "--dir", folder / f"raft-{port}", "--peers", *peers]
             command = [sys.executable, sys.argv[0], *map(str, arguments)]
-            nodes.append(subprocess.Popen(command))
-            cleanup.callback(nodes[-1].kill)
-            print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
+            node = subprocess.Popen(command)
+            nodes.append(node)
+            cleanup.callback(node.kill)
+            print(f"[{port}] to kill: kill -9 {node.pid}    to restart: {shlex.join(command)}")
         print(TRY_IT.format(*peers, folder=folder), flush=True)
-        while all(node.poll() != 1 for node in nodes):
+        while all(node.poll() != 1 for node in nodes):  # 1 means an error; a killed node has another exit code
             time.sleep(0.2)
         sys.exit(1)
 
@@ -574,16 +596,20 @@ def main() -> None:
     if options.stdio:
         logging.basicConfig(stream=sys.stderr, level=logging.INFO, format="%(message)s")
         return run_on_stdio()
+
     peers = options.peers or [6501, 6502, 6503]
     if options.port and options.port not in peers and not options.peers:
         print(f"[{options.port}] is a cluster of its own, because it is none of {peers} and has no --peers")
         peers = [options.port]
-    if options.port not in (None, *peers) or (options.port is None and len(peers) < 2):
+    is_unknown_port = options.port is not None and options.port not in peers
+    is_too_small = options.port is None and len(peers) < 2
+    if is_unknown_port or is_too_small:
         parser.error("--port must be one of --peers, and a cluster needs two of those")
     if len(set(peers)) < len(peers):
         parser.error("--peers needs different ports")
     if options.port is None:
         return run_cluster(options.dir or Path("nano-data"), peers)
+
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # there is no graceful shutdown: every stop is a crash
     logging.basicConfig(stream=sys.stdout, level=logging.INFO, format=f"[{options.port}] %(message)s")
     try:

@@ -115,10 +115,13 @@ class SlidingWindowCounter:
             self.window = window
             self.current = 0
         overlap = 1 - elapsed / WINDOW  # the share of the previous window that is within the last WINDOW seconds
-        excess = self.previous * overlap + self.current + 1 - LIMIT  # the 1 is this request
+        estimate = self.previous * overlap + self.current
+        excess = estimate + 1 - LIMIT  # the 1 is this request
         if excess <= 0:
             self.current += 1
             return Decision(True)
+
+        # Find out when the estimate will have fallen enough.
         if self.current < LIMIT:  # the estimate falls steadily, by `previous` requests per window
             return Decision(False, excess / self.previous * WINDOW)
         return Decision(False, WINDOW - elapsed + INTERVAL)  # in the next window, it falls by one per INTERVAL
@@ -187,17 +190,18 @@ class Shop:
         self.limiters: dict[tuple[str, str], Limiter] = {}  # by caller and path
         self.journal = Journal(folder / "orders.jsonl")
         self.orders = {(order["caller"], order["key"]): order for order in self.journal.recover()}
-        self.in_progress: set[tuple[str, str]] = set()
+        self.in_progress: set[tuple[str, str]] = set()  # by caller and idempotency key, like `orders`
 
     async def handle(self, request: Request) -> Response:
+        """Apply the path's limit to the caller, and serve the request if it is allowed."""
         if request.path not in ALGORITHMS:
             return Response(HTTPStatus.NOT_FOUND, {"paths": list(ALGORITHMS)})
         caller = request.headers.get("x-api-key", "anonymous")
-        limiter = self.limiters.setdefault((caller, request.path), ALGORITHMS[request.path]())
+        algorithm = ALGORITHMS[request.path]
+        limiter = self.limiters.setdefault((caller, request.path), algorithm())
         decision = limiter.decide(monotonic())
-        say(
-            f"{caller!r} at {request.path}: {'allowed' if decision.allowed else 'rejected'}, wait {decision.wait:.1f} s"
-        )
+        verdict = "allowed" if decision.allowed else "rejected"
+        say(f"{caller!r} at {request.path}: {verdict}, wait {decision.wait:.1f} s")
         if not decision.allowed:
             seconds = math.ceil(decision.wait)  # rounded up, or an obedient client would be rejected again
             return Response(HTTPStatus.TOO_MANY_REQUESTS, f"retry in {seconds} s", {"Retry-After": str(seconds)})
@@ -272,19 +276,27 @@ class Journal:
 
 async def read_request(reader: StreamReader) -> Request:
     """Read a request line, header lines, an empty line and a body.  Raises ValueError for anything else."""
-    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")[:-2]
-    method, target, _version = first.split(" ")
-    headers = {name.lower(): value.strip() for name, value in (line.split(":", 1) for line in lines)}
+    head = await reader.readuntil(b"\r\n\r\n")
+    request_line, *header_lines = head.decode("latin-1").removesuffix("\r\n\r\n").split("\r\n")
+    method, target, _version = request_line.split(" ")
+    path, _, _query = target.partition("?")
+    headers = {}
+    for line in header_lines:
+        name, value = line.split(":", 1)
+        headers[name.lower()] = value.strip()
+
     length = int(headers.get("content-length", 0))
     if "transfer-encoding" in headers or length > MAX_BODY_BYTES:
         raise ValueError(f"a body needs a Content-Length of at most {MAX_BODY_BYTES}")
-    return Request(method, target.partition("?")[0], headers, (await reader.readexactly(length)).decode())
+    body = await reader.readexactly(length)
+    return Request(method, path, headers, body.decode())
 
 
 def encode(response: Response) -> bytes:
     body = json.dumps(response.body) + "\n"
     headers = {"Content-Type": "application/json", "Content-Length": len(body), "Connection": "close"}
-    lines = "".join(f"{name}: {value}\r\n" for name, value in (headers | response.headers).items())
+    headers.update(response.headers)
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     return f"HTTP/1.1 {response.status} {response.status.phrase}\r\n{lines}\r\n{body}".encode()
 
 
