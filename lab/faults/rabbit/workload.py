@@ -1,4 +1,8 @@
-"""What runs against one server and against a cluster share: the clients, and the reading of what is left at the end."""
+"""The base class of both RabbitMQ scenarios: that of one server, and that of a cluster.
+
+It creates the publishers and consumers.  After the last fault it stops them and drains every queue, because the checker
+can call a message lost only when no queue holds it any more.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -14,22 +18,30 @@ from lab.faults.rabbit.queues import Queue, count_consumers, count_ready, reacha
 from lab.faults.rabbit.wire import Client
 
 RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
+POLL_S = 2 * RECONNECT_S
+DELIVERY_TIMEOUT_S = RECONNECT_S / 2
+DRAIN_PREFETCH = 50
 
 
 class Workload:
-    """Implements `clients.Place`, except for `join`.  `calm_s` is how long each step after the last fault may take."""
+    """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.Place`.
+
+    calm_s   the timeout of each step after the last fault
+    """
 
     def __init__(self, history: History, pace: Pace, routes: tuple[str, ...], random: Random, calm_s: float) -> None:
         self.history = history
         self.pace = pace
         self.routes = routes
         self.calm_s = calm_s
-        self.publishing = self.consuming = True
+        self.publishing = True
+        self.consuming = True
         self.now = asyncio.get_running_loop().time
         self.queues = reachable(routes, history.routes, history.queues)
         self._random = random
 
     async def join(self) -> tuple[Client, int]:
+        """Return a new connection, as `Place.join` describes it."""
         raise NotImplementedError
 
     @asynccontextmanager
@@ -41,67 +53,103 @@ class Workload:
         finally:
             await client.hang_up()
 
-    def _clients(self, publishers: int, consumers: int) -> tuple[list[Publisher], list[Consumer]]:
-        """Return the publishers and the consumers of a run.  `consumers` counts for each queue that several may share."""
-        many = {"crowd": consumers, "single": 2, "nobody": 0}
-        return (
-            [Publisher(f"p{number}", self, fork(self._random), self.routes) for number in range(publishers)],
-            [
-                Consumer(self, fork(self._random), queue)
-                for queue in self.queues
-                for _ in range(many.get(queue.readers, 1))
-            ],
-        )
+    def _clients(self, publisher_count: int, per_shared_queue: int) -> tuple[list[Publisher], list[Consumer]]:
+        """Create the publishers and the consumers of a run."""
+        publishers = []
+        for number in range(publisher_count):
+            publishers.append(Publisher(f"p{number}", self, fork(self._random), self.routes))
+
+        consumer_counts = {
+            "crowd": per_shared_queue,
+            "single": 2,  # the single active consumer, and one that can take over
+            "nobody": 0,
+        }
+        consumers = []
+        for queue in self.queues:
+            for _ in range(consumer_counts.get(queue.readers, 1)):
+                consumers.append(Consumer(self, fork(self._random), queue))
+        return publishers, consumers
 
     async def _read_everything(self, publishers: list[asyncio.Task[None]], consumers: list[asyncio.Task[None]]) -> None:
-        """End the clients, and read every queue to its end.  Raises Violated."""
+        """Stop the clients, and drain every queue.  Raises Violated."""
         timeline.paragraph()
         timeline.step("the publishers stop, and every queue is read to its end")
         self.publishing = False
-        await self._ended(publishers, "publishers to have their answers")
-        await self._until(self._aged, "messages to expire in a queue that nobody reads")
+        await self._wait_for_tasks(publishers, "publishers to have their answers")
+        await self._until(self._all_have_expired, "messages to expire in a queue that nobody reads")
+
         self.consuming = False
-        await self._ended(consumers, "consumers to leave")
+        await self._wait_for_tasks(consumers, "consumers to leave")
+
         for queue in self.queues:
-            await self._until(partial(self._drained, queue), f"{queue.name!r} to be read to its end")
+            await self._until(partial(self._drain, queue), f"{queue.name!r} to be read to its end")
         self.history.read_at = self.now()
 
-    async def _ended(self, clients: list[asyncio.Task[None]], what: str) -> None:
-        if clients and (await asyncio.wait(clients, timeout=self.calm_s))[1]:
+    async def _wait_for_tasks(self, tasks: list[asyncio.Task[None]], what: str) -> None:
+        """Wait until all tasks are done.  Raises Violated after `calm_s`."""
+        if not tasks:
+            return
+        _, pending = await asyncio.wait(tasks, timeout=self.calm_s)
+        if pending:
             raise Violated(f"timed out after {self.calm_s:g} s of waiting for {what}")
 
     async def _until(self, reached: Callable[[], Awaitable[bool]], what: str) -> None:
-        """Poll until `reached()` is true.  Raises Violated after `calm_s`."""
+        """Poll until `reached()` is true, also across lost connections.  Raises Violated after `calm_s`."""
         deadline = self.now() + self.calm_s
         while True:
-            last: object = None
+            last_error: object = None
             try:
                 if await reached():
                     return
             except LOST as error:
-                last = error
+                last_error = error
             if self.now() > deadline:
-                raise Violated(f"timed out after {self.calm_s:g} s of waiting for {what}; last error: {last!r}")
-            await asyncio.sleep(2 * RECONNECT_S)
+                raise Violated(f"timed out after {self.calm_s:g} s of waiting for {what}; last error: {last_error!r}")
+            await asyncio.sleep(POLL_S)
 
-    async def _aged(self) -> bool:
+    async def _all_have_expired(self) -> bool:
         """Return whether all queues that have a time to live are empty."""
         async with self._client() as client:
-            queues = [queue for queue in self.queues if queue.ttl_s is not None]
-            return not any([(await count_ready(client, queue.name))[0] for queue in queues])
+            messages = 0
+            for queue in self.queues:
+                if queue.ttl_s is not None:
+                    ready, _ = await count_ready(client, queue.name)
+                    messages += ready
+            return messages == 0
 
-    async def _drained(self, queue: Queue) -> bool:
-        """Read a queue as its exclusive consumer until it is empty.  Raises Refused while it has another consumer."""
+    async def _drain(self, queue: Queue) -> bool:
+        """Consume and acknowledge all messages of a queue as its exclusive consumer, and return True.
+
+        While another consumer is there, a classic queue raises Refused.  A quorum queue does not, so False is returned.
+        """
         async with self._client() as client:
-            if queue.quorum and (await count_consumers(client, queue.name)):  # it would not refuse us
+            if queue.quorum and await count_consumers(client, queue.name):
                 return False
-            consumer = Subscription(self, client, self.history.life, queue, prefetch=50, last=True)
+            consumer = Subscription(self, client, self.history.life, queue, prefetch=DRAIN_PREFETCH, last=True)
             await consumer.open()
+
             while True:
-                while await consumer.take(RECONNECT_S / 2):
-                    if len(consumer.held) == consumer.reader.prefetch:
-                        break
+                await _fill_prefetch_window(consumer)
                 if consumer.held:
                     consumer.settle_up_to(max(consumer.held), "ack")
-                elif not await consumer.ask() and not await consumer.take(RETRY_S if queue.late else 0):
+                elif await _stays_empty(consumer):
                     return True
+
+
+async def _fill_prefetch_window(consumer: Subscription) -> None:
+    """Receive deliveries until none comes, or until the broker must wait for an acknowledgement."""
+    while await consumer.take(DELIVERY_TIMEOUT_S):
+        if len(consumer.held) == consumer.reader.prefetch:
+            return
+
+
+async def _stays_empty(consumer: Subscription) -> bool:
+    """Return whether the consumer's queue has no ready message, and none is on its way."""
+    ready = await consumer.ask()
+    if ready:
+        return False
+
+    # With at-least-once dead-lettering, another queue may still hold messages for this one.
+    timeout_s = RETRY_S if consumer.queue.late else 0
+    has_received = await consumer.take(timeout_s)
+    return not has_received
