@@ -73,6 +73,7 @@ class Awaited:
 
 def _as_async(function: Callable[..., Any]) -> Callable[..., Any]:
     async def call(*args: Any) -> Any:
+        """Call the memory store's method.  Nothing is awaited, since it answers at once."""
         return function(*args)
 
     return call
@@ -101,8 +102,8 @@ class Server:
         self.busiest = Busiest(now_ms())
         if isinstance(store, MemoryStore):
             rules.keep_small(store)
-        self._asked: Awaited | GuardedStore = Awaited(store) if isinstance(store, MemoryStore) else store
-        self._site = HttpApi(self, self._asked).site()
+        self._async_store: Awaited | GuardedStore = Awaited(store) if isinstance(store, MemoryStore) else store
+        self._site = HttpApi(self, self._async_store).site()
         self._addresses: list[tuple[str, int] | str] = []
         self._grpc: Any = None
 
@@ -130,7 +131,9 @@ class Server:
             from .service.envoy import RateLimitService, grpc_server
         except ImportError:
             raise StartError(f"grpc-port needs grpclib: {install_command('grpclib')}") from None
-        self._grpc = grpc_server(RateLimitService(lambda: self.rules_file.rules, self.decide, self.now_ms, self._asked))
+        self._grpc = grpc_server(
+            RateLimitService(lambda: self.rules_file.rules, self.decide, self.now_ms, self._async_store)
+        )
         bind = self.settings.bind
         try:
             family = socket.AF_INET6 if ":" in bind else socket.AF_INET
@@ -167,7 +170,7 @@ class Server:
 
     async def decide(self, rules: RuleSet, asked: Asked) -> Verdict:
         """Ask the store, count the result for the metrics, and return the verdict.  HTTP and gRPC both come here."""
-        verdict = await rules.decide_async(asked, self._asked)
+        verdict = await rules.decide_async(asked, self._async_store)
         self.verdicts[verdict.allowed] += 1
         now_ms = self.now_ms()
         for ask in asked.asks:

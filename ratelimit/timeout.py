@@ -35,8 +35,12 @@ class PauseAwareTimeout:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._seconds is not None:
             self._timer.cancel()
-        # If somebody else has cancelled the task too, it stays cancelled.
-        if not self._steps_left and self._task.uncancel() <= self._cancelling and kind is asyncio.CancelledError:
+        if self._steps_left:
+            return
+
+        # The last step has cancelled the task.  If somebody else has done that too, it stays cancelled.
+        is_cancelled_by_others = self._task.uncancel() > self._cancelling
+        if kind is asyncio.CancelledError and not is_cancelled_by_others:
             raise TimeoutError from error
 
     def _begin_step(self, seconds: float) -> None:

@@ -80,6 +80,7 @@ class RateLimitMiddleware:
         self._sleep = sleep
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
+        # Decide about the request.
         rules = self._source if isinstance(self._source, RuleSet) else self._source.current()
         user = None if self._user is None else self._user(environ)
         request = request_of(rules, environ, user if user is None else key_text(user))
@@ -95,12 +96,16 @@ class RateLimitMiddleware:
             return deny(answer(never(str(error))), request, start_response)
         if verdict.parts or ENVIRON_KEY not in environ:  # otherwise the verdict of an outer middleware says more
             environ[ENVIRON_KEY] = verdict
+
+        # A denied request never reaches the application.
         if not verdict.allowed:
             response = denial(rules, verdict, self._now_ms)
             record(environ, self, self.store, (), verdict.decision, response.fields)
             if self._denied is None:
                 return deny(response, request, start_response)
             return self._denied(environ, with_fields(start_response, response.limits))
+
+        # An admitted request waits if its limit is a queue, and then runs.
         if verdict.delay_ms:
             self._sleep(verdict.delay_ms / 1000)
         fields = rules.fields(verdict, self._now_ms)
@@ -128,7 +133,8 @@ def deny(response: Denial, request: Request, start_response: StartResponse) -> I
 
 
 def _as_text(field: Field) -> tuple[str, str]:
-    return field[0].decode("latin-1"), field[1].decode("latin-1")
+    name, value = field
+    return name.decode("latin-1"), value.decode("latin-1")
 
 
 def request_of(rules: RuleSet, environ: Environ, user: str | None = None) -> Request:

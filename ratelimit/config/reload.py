@@ -66,9 +66,12 @@ class RulesFile(WatchedFile):
 
     def keep_small(self, store: MemoryStore) -> None:
         """Let `store` forget unused limits at each reload.  The previous rules' limits stay, so an edit can be undone."""
-        self.on_change(
-            lambda before, now: store.keep_only({one.limit for rules in (before, now) for one in rules.policies()})
-        )
+
+        def forget_unused(before: RuleSet, now: RuleSet) -> None:
+            policies = before.policies() + now.policies()
+            store.keep_only({policy.limit for policy in policies})
+
+        self.on_change(forget_unused)
 
     def current(self) -> RuleSet:
         """Return the current rules.  About once a second, first check whether the file has changed."""
@@ -91,6 +94,7 @@ class RulesFile(WatchedFile):
                 logger.error("The old rules stay, since the new ones cannot be used:\n%s", reason)
             self.trouble = reason
             return False
+
         before = self.rules
         self.rules = rules
         self.trouble = None

@@ -48,7 +48,9 @@ class Answer(NamedTuple):
 
     def replayed(self, replay_status: int | None) -> "Answer":
         """Return the response for a duplicate.  A success gets `replay_status`: the textbook has 201 first, then 200."""
-        status = self.status if replay_status is None or not 200 <= self.status < 300 else replay_status
+        status = self.status
+        if replay_status is not None and 200 <= status < 300:
+            status = replay_status
         return Answer(status, [*self.headers, REPLAYED], self.body)
 
 
@@ -108,7 +110,8 @@ def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: in
     title = kind.title
     detail = detail or kind.detail
     if documentation == "about:blank":  # RFC 9457 §4.2.1: then the title is the status's own
-        title, detail = HTTPStatus(kind.status).phrase, f"{title}. {detail}"
+        detail = f"{title}. {detail}"
+        title = HTTPStatus(kind.status).phrase
     members = {"type": documentation, "title": title, "status": kind.status, "detail": detail}
     body = json.dumps(members).encode()
     headers = [

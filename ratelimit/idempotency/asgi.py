@@ -65,6 +65,8 @@ class IdempotencyMiddleware:
             return await fail_the_start(f"IdempotencyMiddleware: {self._mistake}", receive, send)
         if scope["type"] == "lifespan":
             return await self.app(scope, partial(self._lifespan_event, receive), send)
+
+        # Only a request with a guarded method and a valid key goes on.
         handler = self.handler
         if scope["type"] != "http" or not handler.guards(scope["method"]):
             return await self.app(scope, receive, send)
@@ -74,6 +76,8 @@ class IdempotencyMiddleware:
             return await self.app(scope, receive, send)
         if isinstance(key, Answer):
             return await say(key, send)
+
+        # The body is a part of the fingerprint, so it is read before the key is acquired.
         body = await whole_body(receive, handler.policy.request_bytes)
         if body is None:
             return await say(handler.too_large(), send)
@@ -139,6 +143,7 @@ class Answering:
             await self._execution.complete(problem(answers.FAILED, self._policy.documentation))
 
     async def _until_over(self) -> Message:
+        """Report a disconnect only once the response is complete, so that the application always finishes."""
         await self._over.wait()
         return DISCONNECT
 
@@ -171,16 +176,18 @@ class Answering:
         return any(name == b"content-type" and value.startswith(b"text/event-stream") for name, value in self._head())
 
     async def _complete(self) -> None:
+        """Store the whole response, and only then send it."""
         response = Answer(self._start["status"], self._head(), b"".join(self._pieces))
         to_send = await self._execution.complete(response)
         self._over.set()
         await say(to_send, self._send)
 
     async def _pass_on(self) -> None:
+        """Mark the request as executed without storing its body, and begin to stream the response."""
         response = Answer(self._start["status"], self._head(), None)
         to_send = await self._execution.complete(response)
         self._passing = True
-        if to_send is not response:
+        if to_send is not response:  # another worker has taken over
             self._over.set()
             await say(to_send, self._send)
             return

@@ -25,8 +25,10 @@ class AllowList:
     def lets(self, request: Request) -> bool:
         """Return whether `request` is on the allow list, and so is not limited."""
         if self.networks:
-            known = self._addresses.get(request.client)
-            if known or (known is None and self._has(request.client)):
+            is_listed = self._addresses.get(request.client)
+            if is_listed is None:  # it is not cached
+                is_listed = self._has(request.client)
+            if is_listed:
                 return True
         if self.users and (request.user or request.headers.get(self.user_header)) in self.users:
             return True
@@ -34,12 +36,15 @@ class AllowList:
             return True
         if self.where is None:
             return False
+
+        # If servers disagree about the page that a path means, each of those pages must be exempt.
         for paths in readings(request.path, request.root, request.target):
             if not self.where.matches(request.method, *paths):
                 return False
         return True
 
     def _has(self, address: str) -> bool:
+        """Return whether `address` is in one of the networks, and cache the result."""
         if len(self._addresses) >= ADDRESSES_MOST:
             self._addresses.clear()
         packed = pack(address)

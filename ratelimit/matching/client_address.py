@@ -41,6 +41,7 @@ UNIX_SOCKET = "unix"
 """The address of all clients on a Unix socket.  They are on this machine, and so count as one caller."""
 
 MAPPED = b"\0" * 10 + b"\xff\xff"
+"""The first twelve bytes of an IPv6 address that stands for an IPv4 address, such as ::ffff:203.0.113.9."""
 
 
 class AddressError(ValueError):
@@ -55,7 +56,7 @@ def pack(text: str) -> Packed | None:
         packed = socket.inet_pton(socket.AF_INET6, text.partition("%")[0])
     except (OSError, ValueError):  # ValueError: a zero byte or a letter that no address has
         return None
-    return packed[12:] if packed.startswith(MAPPED) else packed
+    return packed.removeprefix(MAPPED)
 
 
 def unpack(packed: Packed) -> str:
@@ -82,18 +83,20 @@ class Network:
         bits = len(packed) * 8
         if slash and (not length.isdecimal() or int(length) > bits):
             raise AddressError(f"{text!r}: the prefix length must be 0 to {bits}")
+
+        prefix_bits = int(length) if slash else bits
         self._size = len(packed)
-        self._shift = bits - (int(length) if slash else bits)
-        self._prefix = int.from_bytes(packed, "big") >> self._shift
-        if int.from_bytes(packed, "big") != self._prefix << self._shift:
-            cut = unpack((self._prefix << self._shift).to_bytes(self._size, "big"))
-            raise AddressError(f"{text!r} has bits beyond its prefix; do you mean {cut}/{length}?")
-        self.text = f"{unpack(packed)}/{bits - self._shift}"
+        self._host_bits = bits - prefix_bits
+        self._prefix = int.from_bytes(packed, "big") >> self._host_bits
+        first_address = (self._prefix << self._host_bits).to_bytes(self._size, "big")
+        if packed != first_address:
+            raise AddressError(f"{text!r} has bits beyond its prefix; do you mean {unpack(first_address)}/{length}?")
+        self.text = f"{unpack(packed)}/{prefix_bits}"
 
     def __contains__(self, packed: Packed) -> bool:
         if len(packed) != self._size:  # one is IPv4, and the other IPv6
             return False
-        prefix = int.from_bytes(packed, "big") >> self._shift
+        prefix = int.from_bytes(packed, "big") >> self._host_bits
         return prefix == self._prefix
 
     def __repr__(self) -> str:
@@ -165,20 +168,22 @@ class Proxies:
         """
         if not chain or self.field == "none" or not (believe_peer or self.trusted):
             return peer
-        asked = peer, chain, believe_peer
-        client = self._known.get(asked)
+        cache_key = peer, chain, believe_peer
+        client = self._known.get(cache_key)
         if client is None:
             is_trusted = believe_peer or not peer or self._trusts(peer)
             client = self._walk(peer, chain) if is_trusted else peer
             if len(chain) <= CHAIN_KNOWN_MOST:
                 if len(self._known) >= CACHE_MOST:
                     self._known.clear()
-                self._known[asked] = client
+                self._known[cache_key] = client
         return client
 
     def _walk(self, peer: str, chain: str) -> str:
+        """Follow the chain from the nearest hop, and return the first address that is not a trusted proxy."""
+        parse = ELEMENTS.get(self.field, one_address)
         client = peer
-        for element in ELEMENTS.get(self.field, one_address)(chain):
+        for element in parse(chain):
             packed = pack(without_port(element))
             if packed is None:
                 break
@@ -220,7 +225,9 @@ def forwarded_for(value: str) -> Sequence[str]:
             continue
         match = FOR.search(element)
         node = match[1] if match else ""
-        found.append(re.sub(r"\\(.)", r"\1", node[1:-1]) if node.startswith('"') else node)
+        if node.startswith('"'):
+            node = re.sub(r"\\(.)", r"\1", node[1:-1])  # without its quotes and escapes
+        found.append(node)
     return found
 
 

@@ -81,7 +81,7 @@ class Denial(NamedTuple):
     @property
     def limits(self) -> Sequence[Field]:
         """The header fields that tell about limits; they do not depend on the body."""
-        return self.fields[len(FIELDS) + 1 :]
+        return self.fields[len(FIELDS) + 1 :]  # `answer` puts them after FIELDS and Content-Length
 
 
 def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **members: Any) -> Denial:

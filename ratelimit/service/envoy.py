@@ -135,7 +135,7 @@ class RateLimitService:
         # Separate the descriptors that count from those that only peek.  Give negative hits back at once.
         askeds: list[Asked] = []
         counted: list[Asked] = []
-        looking: list[Asked] = []
+        peeking: list[Asked] = []
         for descriptor in question["descriptors"]:
             own = descriptor["hits_addend"]
             hits = cost if own is None else own["value"]
@@ -144,19 +144,23 @@ class RateLimitService:
                 await self._require_store().give_back(asked.asks if hits else [])
                 asked = NOTHING
             askeds.append(asked)
-            (counted if hits else looking).append(asked)
+            if hits:
+                counted.append(asked)
+            else:
+                peeking.append(asked)
 
         # Decide all together, and report a status for each descriptor.
-        verdict, decided = await self._decided(rules, together(counted), together(looking))
-        statuses = [
-            status_of([(policy, decided[ask[:2]]) for policy, ask in zip(asked.policies, asked.asks, strict=True)])
-            for asked in askeds
-        ]
+        verdict, decided = await self._decided(rules, together(counted), together(peeking))
+        statuses = []
+        for asked in askeds:
+            pairs = zip(asked.policies, asked.asks, strict=True)
+            statuses.append(status_of([(policy, decided[ask.limit, ask.key]) for policy, ask in pairs]))
+
         answer: dict[str, Any] = {"overall_code": OK if verdict.allowed else OVER_LIMIT, "statuses": statuses}
         fields = rules.fields(verdict, self._now_ms)
         if not verdict.allowed:
             denial = problem.denial(rules, verdict, self._now_ms)
-            fields = [field for field in denial.fields if field[0] != b"content-length"]
+            fields = [(name, value) for name, value in denial.fields if name != b"content-length"]
             answer["raw_body"] = denial.body
         answer["response_headers_to_add"] = [{"key": name.decode(), "value": value.decode()} for name, value in fields]
         return answer
@@ -168,11 +172,11 @@ class RateLimitService:
         return self._store
 
     async def _decided(
-        self, rules: RuleSet, counted: Asked, looking: Asked
-    ) -> tuple[Verdict, dict[tuple[Any, ...], Decision]]:
+        self, rules: RuleSet, counted: Asked, peeking: Asked
+    ) -> tuple[Verdict, dict[tuple[Limit, str], Decision]]:
         """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
-        seen = await self._require_store().peek(looking.asks) if looking.asks else []
-        verdict = RuleSet.verdict(looking.policies, seen)
+        seen = await self._require_store().peek(peeking.asks) if peeking.asks else []
+        verdict = RuleSet.verdict(peeking.policies, seen)
         if not verdict.allowed:
             decisions = await self._require_store().peek(counted.asks) if counted.asks else []
         elif counted.asks or counted.shadows:
@@ -180,8 +184,8 @@ class RateLimitService:
             decisions = [decision for _, decision in verdict.parts]
         else:
             decisions = []
-        asks = [ask[:2] for ask in (*looking.asks, *counted.asks)]
-        return verdict, dict(zip(asks, [*seen, *decisions], strict=True))
+        counters = [(ask.limit, ask.key) for ask in (*peeking.asks, *counted.asks)]
+        return verdict, dict(zip(counters, [*seen, *decisions], strict=True))
 
 
 def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:

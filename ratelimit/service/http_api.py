@@ -140,10 +140,12 @@ class HttpApi:
         return json_response(details, rules.fields(verdict, self._server.now_ms))
 
     async def _post_batch(self, request: web.Request) -> web.Response:
+        """Serve POST /check/batch: decide each check by itself, and answer 200 with a status for each."""
         rules = self._server.rules_file.rules
         results = []
-        for check in questions.batch_of(questions.json_of(await self._body_of(request))):
-            if not next(self._batched) % CHECKS_PER_TURN:
+        body = await self._body_of(request)
+        for check in questions.batch_of(questions.json_of(body)):
+            if next(self._batched) % CHECKS_PER_TURN == 0:
                 await asyncio.sleep(0)
             try:
                 asked = questions.asked_by(rules, check)
@@ -170,6 +172,7 @@ class HttpApi:
             name = raw.decode("latin-1").lower()
             text = value.decode("latin-1")
             headers[name] = f"{headers[name]}, {text}" if name in headers else text
+
         asked = rules.asks(questions.forwarded_request(rules, request.remote or "", headers))
         verdict = await self._server.decide(rules, asked)
         if verdict.allowed:
@@ -252,7 +255,7 @@ class HttpApi:
         busy = self._server.busiest.top(int(text), self._server.now_ms())
         rows = []
         for key, passed, denied in busy:
-            who, _, rule = key[1:].rpartition("}:")
+            who, _, rule = key[1:].rpartition("}:")  # a key is `{who}:rule`
             rows.append({"key": who, "rule": rule, "passed_per_s": round(passed, 2), "denied_per_s": round(denied, 2)})
         return json_response({"busiest": rows})
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from difflib import get_close_matches
 from typing import Any
 
+from ..config.toml_reading import meant
 from ..decision import Ask
 from ..matching.callers import Request, hashed, short
 from ..matching.client_address import pack
@@ -120,28 +120,26 @@ def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any
     """Return the members of a JSON object, each checked by its function in `known`.  Raises BadQuestion."""
     for name in value:
         if name not in known:
-            near = get_close_matches(name, list(known), 1)
-            hint = f"; do you mean {near[0]}?" if near else ""
-            raise BadQuestion(f"{name}: unknown{hint}")
+            raise BadQuestion(f"{name}: unknown{meant(name, known)}")
     return {name: known[name](name, one) for name, one in value.items()}
 
 
 def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
     """Return the asks that count `key` under the rule or route called `name`.  Raises BadQuestion."""
     for rule in rules.rules:
-        for its_name, policies in (
-            (rule.name, rule.policies),
-            *((route.name, route.policies) for route in rule.routes),
-        ):
-            if its_name == name and policies:
-                stored = key_of(who_of(rule, key), its_name)
+        named_policies = [(rule.name, rule.policies)]
+        named_policies += [(route.name, route.policies) for route in rule.routes]
+        for candidate, policies in named_policies:
+            if candidate == name and policies:
+                stored = key_of(who_of(rule, key), name)
                 asks = [Ask(policy.limit, stored, rule.cost * cost) for policy in policies]
                 if rule.shadow:
                     return Asked([], [], [(policies, asks)])
                 return Asked(list(policies), asks, [])
-    names = [policy_name for rule in rules.rules for policy_name in (rule.name, *(route.name for route in rule.routes))]
-    near = get_close_matches(name, names, 1)
-    raise BadQuestion(f"there is no rule {name!r}" + (f"; do you mean {near[0]}?" if near else ""), 404)
+
+    names = [rule.name for rule in rules.rules]
+    names += [route.name for rule in rules.rules for route in rule.routes]
+    raise BadQuestion(f"there is no rule {name!r}{meant(name, names)}", 404)
 
 
 def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int = 1) -> Asked:
@@ -152,7 +150,8 @@ def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int
         return asked
     if all(rule != one.name for one in rules.rules):
         raise BadQuestion(f"there is no rule {rule!r}", 404)
-    kept = [pair for pair in zip(asked.policies, asked.asks, strict=True) if pair[0].rule.name == rule]
+    pairs = zip(asked.policies, asked.asks, strict=True)
+    kept = [(policy, ask) for policy, ask in pairs if policy.rule.name == rule]
     shadows = [(policies, asks) for policies, asks in asked.shadows if policies[0].rule.name == rule]
     return Asked([policy for policy, _ in kept], [ask for _, ask in kept], shadows)
 

@@ -30,6 +30,8 @@ class Outage:
     logger      gets warnings, which Python shows even where nobody has set up logging
     meanwhile   what happens to requests while the store is down, as the end of a sentence
     answers     counts the calls that the store has answered; its user adds to it
+    lasts       whether there is an outage now
+    decided     counts the requests of this outage that were decided without the store; its user adds to it
     """
 
     def __init__(self, logger: logging.Logger, meanwhile: str, now_ms: Callable[[], int]) -> None:
@@ -49,14 +51,17 @@ class Outage:
         answers_before  the value of `answers` when the call began
         """
         cause = "timeout" if isinstance(error, TimeoutError) else getattr(error, "cause", "store")
-        if cause == "store" or (cause == "timeout" and self.answers == answers_before):
+        has_answered_nobody = self.answers == answers_before
+        if cause == "store" or (cause == "timeout" and has_answered_nobody):
             self.failed(error)
             return True
+
         if cause == "node":
             text = "A node of the store does not answer: %s.  For its keys, %s."
         else:
             text = "Too many calls wait for the store: %s.  For those that fail, %s."
-        if text not in self._logged_ms or self._now_ms() - self._logged_ms[text] >= OVERLOAD_LOG_MS:
+        last_logged_ms = self._logged_ms.get(text)
+        if last_logged_ms is None or self._now_ms() - last_logged_ms >= OVERLOAD_LOG_MS:
             self._logged_ms[text] = self._now_ms()
             self._logger.warning(text, str(error) or "no answer in time", self._meanwhile)
         return False

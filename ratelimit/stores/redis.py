@@ -144,11 +144,13 @@ class RedisStore:
         cluster = self.cluster
         try:
             # Single asks that come while Redis is busy share one call of the script.
-            if len(asks) == 1 and now_ms is None and not cluster and asks[0].limit.rate:
+            may_share_a_script = len(asks) == 1 and now_ms is None and not cluster
+            if may_share_a_script and asks[0].limit.rate:
                 link = self.link.here()
                 if link.idle:
                     return await self._evaluate(asks, None, "hit")
                 return await self._gather(asks[0], link)
+
             if closed(asks):  # a rate of 0 denies the request, so the other limits are only read
                 others = await self.peek([ask for ask in asks if ask.limit.rate], now_ms)
                 return with_closed(asks, others)
@@ -205,10 +207,10 @@ class RedisStore:
             if ask.limit.rate:
                 await self._call_node(ask.key, "EVAL", *giving_back(self.prefix, ask))
 
-    async def _call_node(self, key: str, *limit_arguments: str | bytes | int) -> Any:
+    async def _call_node(self, key: str, *words: str | bytes | int) -> Any:
         """Send one command to the node that holds `key`, and return its reply."""
         try:
-            return await self.nodes.call(tag_of(key), *limit_arguments)
+            return await self.nodes.call(tag_of(key), *words)
         except ReplyError as error:
             raise StoreUnavailable(f"Redis at {self.link.address}: {error}") from error
 
@@ -238,6 +240,7 @@ class RedisStore:
     async def _evaluate_all(
         self, batch: Sequence[Sequence[Ask]], now_ms: int | None, mode: Mode
     ) -> list[list[Decision]]:
+        """Send a script call for each group of asks without waiting, and then return the decisions of each."""
         commands = [self._command(asks, now_ms, mode) for asks in batch]  # build all before any is sent
         sent = [self._send(command, asks) for command, asks in zip(commands, batch, strict=True)]
         decided: list[list[Decision]] = []
@@ -262,7 +265,8 @@ class RedisStore:
                 raise
         self.cluster = True
         if mode == "each":
-            return [decision for [decision] in await self._evaluate_all([[ask] for ask in asks], now_ms, "hit")]
+            decided = await self._evaluate_all([[ask] for ask in asks], now_ms, "hit")
+            return [decision for [decision] in decided]
         return await self.hit(asks, now_ms)
 
     def _command(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> Command:
@@ -304,8 +308,13 @@ class RedisStore:
         return caller
 
     def _send_gathered(self) -> None:
+        """Send this turn's batch as one script call, without the hits whose callers have given up."""
         batch = self._gathered.pop(asyncio.get_running_loop(), [])
-        gathered = [asked for asked in batch if not asked[3].done()]  # the others have given up already
+        gathered = []
+        for hit in batch:
+            _algorithm, _key, _arguments, caller = hit
+            if not caller.done():
+                gathered.append(hit)
         if not gathered:
             return
         now_ms = self._time_ms(None)
@@ -331,7 +340,7 @@ class Evaluation:
     callers  one caller that gets all decisions, or one caller for each ask
     """
 
-    __slots__ = ("_by_name", "_callers", "_command", "_link", "_over", "_redirections", "_store")
+    __slots__ = ("_by_digest", "_callers", "_command", "_link", "_over", "_redirections", "_store")
 
     def __init__(
         self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None = None
@@ -340,7 +349,7 @@ class Evaluation:
         self._command = command
         self._callers = callers
         self._link = link or store.link
-        self._by_name = True
+        self._by_digest = True
         self._over = False
         self._redirections = 0
         store.asking += len(callers)
@@ -376,8 +385,8 @@ class Evaluation:
         cause: Cause = getattr(error, "cause", "store")
         if isinstance(error, ReplyError):
             text = str(error)
-            if self._by_name and text.startswith("NOSCRIPT"):
-                self._by_name = False
+            if self._by_digest and text.startswith("NOSCRIPT"):
+                self._by_digest = False
                 self._link.here().send_for(self, self._command.packed(whole=True))
                 return
             if text.startswith(("MOVED ", "ASK ")) and self._redirections < REDIRECTIONS_MOST:
@@ -395,7 +404,7 @@ class Evaluation:
         self._redirections += 1
         self._store.cluster = True
         self._link = self._store.nodes.follow(refusal)
-        self._by_name = False
+        self._by_digest = False
         self._link.here().send_for(self, self._command.packed(whole=True))
 
     def _end(self) -> None:

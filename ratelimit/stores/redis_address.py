@@ -50,7 +50,10 @@ class RedisAddress:
             port = parts.port or 6379
             options = dict(parse_qsl(parts.query, strict_parsing=bool(parts.query)))
             unix = parts.scheme == "unix"
-            database = options.pop("db", "0" if unix else parts.path.strip("/") or "0")
+            database_in_path = "" if unix else parts.path.strip("/")
+
+            # Each known option is removed as it is read, so that only unknown ones are left.
+            database = options.pop("db", database_in_path or "0")
             if parts.scheme != "rediss" and any(name.startswith("ssl_") for name in options):
                 raise ValueError("the options of TLS need the scheme rediss")
             ca, certificate, key = (
@@ -58,6 +61,7 @@ class RedisAddress:
             )
             verifies_certificate = _is_on(options, "ssl_cert_reqs", ("required", "optional"), ("none",))
             verifies_name = _is_on(options, "ssl_check_hostname", ("true", "yes", "1"), ("false", "no", "0"))
+
             if parts.scheme not in ("redis", "rediss", "unix"):
                 raise ValueError("the scheme is redis, rediss or unix")
             if options:
@@ -135,4 +139,8 @@ def _is_on(options: dict[str, str], name: str, on: tuple[str, ...], off: tuple[s
 def without_password(url: str) -> str:
     """Return `url` without user, password and options, for messages.  redis-py takes passwords as options too."""
     scheme, _, rest = url.partition("://")
-    return f"{scheme}://{rest.rpartition('@')[2].partition('?')[0]}" if rest else url
+    if not rest:
+        return url
+    _credentials, _, rest = rest.rpartition("@")
+    server, _, _options = rest.partition("?")
+    return f"{scheme}://{server}"

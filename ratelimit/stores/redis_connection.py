@@ -62,6 +62,7 @@ class Connection(asyncio.Protocol):
             self._end("more replies than commands")
 
     def _greeted(self, replies: list[Any]) -> None:
+        """Take replies to the greeting.  An error fails it, unless that answers one of the probes, which come last."""
         assert self._greeting is not None
         required = replies[: max(0, self._unanswered - self._probes)]
         self._unanswered -= len(replies)
@@ -79,6 +80,7 @@ class Connection(asyncio.Protocol):
         self.connection_lost(ConnectionError(reason))
 
     def connection_lost(self, error: Exception | None) -> None:
+        """Fail an unfinished greeting, and tell the link, which connects again."""
         reason = str(error or "the server hung up")
         if self._greeting is not None and not self._greeting.done():
             self._greeting.set_exception(ConnectionError(reason))

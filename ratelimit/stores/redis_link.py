@@ -120,7 +120,7 @@ class RedisLink:
         self._closed = False
         self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # the copies for other loops
 
-        # Oldest first; the last len(_unsent) of them have not left yet.
+        # Each call's waiter and deadline, the oldest first.  The last len(_unsent) of them have not left yet.
         self._waiting: deque[tuple[Waiter, float]] = deque()
         self._unsent: list[bytes] = []
         self._before_write: list[Callable[[], None]] = []
@@ -219,7 +219,8 @@ class RedisLink:
 
     def is_silent(self, seconds: float) -> bool:
         """Return whether the link cannot connect, or whether calls have waited for `seconds` without any reply."""
-        if self._connection is None and self._first is not None and self._first.done():
+        has_tried = self._first is not None and self._first.done()
+        if self._connection is None and has_tried:
             return True
         if not self._waiting:
             return False
@@ -244,6 +245,7 @@ class RedisLink:
             cause: Cause = "store" if self._closed else "own limit"
             waiter.set_exception(StoreUnavailable(f"Redis at {self.address}: {reason}", cause=cause))
             return
+
         now = self._awake_time(loop)
         idle = not self._waiting
         self._waiting.append((waiter, now + self._timeout_s))
@@ -251,6 +253,8 @@ class RedisLink:
             self._heard_at = now
         if self._timer is None:
             self._set_timer(loop, self._timeout_s)
+
+        # A lone command leaves at once.  Others wait for the end of the turn, or for a connection.
         if self._connection is not None and idle:
             self._connection.transport.write(packed)
             return
@@ -358,11 +362,13 @@ class RedisLink:
 
     def _flush_pending(self) -> None:
         """Send the commands that waited for a connection, except those whose callers have given up."""
-        count = len(self._unsent)
-        tail = [self._waiting.pop() for _ in range(count)][::-1]
-        kept = [(slot, packed) for slot, packed in zip(tail, self._unsent, strict=True) if not slot[0].done()]
-        self._waiting += [slot for slot, _ in kept]
-        self._unsent = [packed for _, packed in kept]
+        newest_first = [self._waiting.pop() for _ in self._unsent]
+        commands = self._unsent
+        self._unsent = []
+        for (waiter, deadline), packed in zip(reversed(newest_first), commands, strict=True):
+            if not waiter.done():
+                self._waiting.append((waiter, deadline))
+                self._unsent.append(packed)
         self.flush()
 
     # Replies
@@ -377,8 +383,8 @@ class RedisLink:
             return False
 
         # Remove all waiters first, because a waiter may send or reconnect when it gets its reply.
-        answered = [waiting.popleft()[0] for _ in replies]
-        for waiter, reply in zip(answered, replies, strict=True):
+        answered = [waiting.popleft() for _ in replies]
+        for (waiter, _deadline), reply in zip(answered, replies, strict=True):
             if waiter.done():  # its caller has given up
                 continue
             if isinstance(reply, ReplyError):
@@ -409,10 +415,12 @@ class RedisLink:
         self._timer = None
         self._step_ends_at = inf
         self._paused_s = self._loop.time() - now
+
         in_flight = len(self._waiting) - len(self._unsent)
         if in_flight and self._connection is not None and now - self._heard_at >= self._silence_s:
             self.redial(f"no reply for {self._silence_s:g} s")
             in_flight = 0
+
         overdue = 0
         wake_at = now + self._timeout_s
         for future, deadline in self._waiting:
@@ -421,16 +429,19 @@ class RedisLink:
                 break
             if not future.done():
                 reason = f"no reply within {self.timeout_ms} ms"
-                future.set_exception(self._unavailable(reason, overdue < in_flight, "timeout"))
+                was_sent = overdue < in_flight
+                future.set_exception(self._unavailable(reason, was_sent, "timeout"))
             overdue += 1
         if not in_flight:  # a sent command stays in the queue, as its reply may still come; an unsent one does not
             del self._unsent[:overdue]
             for _ in range(overdue):
                 self._waiting.popleft()
+
         if self._waiting and self._timer is None:
             self._set_timer(self._loop, max(wake_at - now, TICK_S))
 
     def _fail(self, count: int, reason: str, *, sent: bool) -> None:
+        """Remove the `count` oldest calls, and fail those whose callers still wait."""
         for _ in range(count):
             future, _ = self._waiting.popleft()
             if not future.done():
@@ -445,6 +456,7 @@ class RedisLink:
     # Connecting
 
     def _begin_dialling(self) -> None:
+        """Start the task that connects, unless it runs already or the link is closed."""
         if self._dialling is None and not self._closed:
             loop = self._event_loop()
             if self._first is None:
@@ -492,13 +504,13 @@ class RedisLink:
         """Open a connection, greet the server, and return the connection.  Raises OSError, TimeoutError, ReplyError."""
         loop = asyncio.get_running_loop()
         address = self.address
-        made = partial(Connection, self)
+        new_protocol = partial(Connection, self)
         opening: Awaitable[tuple[asyncio.Transport, Connection]]
         if address.path is not None:
-            opening = loop.create_unix_connection(made, address.path)
+            opening = loop.create_unix_connection(new_protocol, address.path)
         else:
             dial = self._create_connection or loop.create_connection
-            opening = dial(made, address.host, address.port, ssl=address.context())
+            opening = dial(new_protocol, address.host, address.port, ssl=address.context())
         _, connection = await opening
         try:
             await connection.greet(address.greeting(), self.probes)
@@ -514,7 +526,8 @@ class RedisLink:
             return
         self._connection = None
         self.last_error = reason
-        self._fail(len(self._waiting) - len(self._unsent), f"the connection was lost: {reason}", sent=True)
+        in_flight = len(self._waiting) - len(self._unsent)
+        self._fail(in_flight, f"the connection was lost: {reason}", sent=True)
         self._begin_dialling()
 
 

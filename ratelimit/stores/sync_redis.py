@@ -88,6 +88,7 @@ class SyncRedisStore:
             raise TypeError(
                 f"a SyncRedisStore asks through redis.Redis, not {client!r}; on an event loop use RedisStore"
             )
+
         self.client = client
         self.prefix = prefix
         self._has_nodes = isinstance(client, redis.RedisCluster | LazyCluster)
@@ -96,6 +97,7 @@ class SyncRedisStore:
         self._errors = redis.exceptions
         self._plain_client: object = None  # a client that `_hit_one` may bypass
         self._failures = (redis.RedisError, redis.exceptions.RedisClusterException)  # they have no common base
+
         settings = {} if isinstance(client, LazyCluster) else _connection_settings(client)
         if settings and _socket_timeout(settings) is None:
             logger.warning("The client of a SyncRedisStore has no socket_timeout, so a frozen Redis blocks its callers")
@@ -142,7 +144,8 @@ class SyncRedisStore:
 
     def hit(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Consume from all asks if all allow it, or else from none.  No two asks may have the same limit and key."""
-        if len(asks) == 1 and self.client is self._plain_client and asks[0].limit.rate and _is_unpatched(self.client):
+        may_use_fast_path = len(asks) == 1 and self.client is self._plain_client
+        if may_use_fast_path and asks[0].limit.rate and _is_unpatched(self.client):
             return self._hit_one(asks[0], now_ms)
         if closed(asks):
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
@@ -181,23 +184,25 @@ class SyncRedisStore:
                 self._call(ask.key, self.client.eval, *giving_back(self.prefix, ask))
 
     def _decide(self, asks: Sequence[Ask], now_ms: int | None, mode: Mode) -> list[Decision]:
+        """Let Redis decide `asks` in one call of the script.  It gets all keys, then the time, and then each limit."""
         if now_ms is None and self._now_ms is not None:
             now_ms = self._now_ms()
         program = script(algorithms_of(asks), mode, now_ms is not None)
-        limit_arguments: list[Word] = [
-            f"{self.prefix}{tagged(ask.key)}{packed_words(ask.limit, ask.cost)[0]}" for ask in asks
-        ]
-        limit_arguments.append("" if now_ms is None else now_ms)
+        arguments: list[Word] = []
         for ask in asks:
-            limit_arguments += words_of(ask.limit, ask.cost)
-        return decisions_of(self._evaluate(program, asks, limit_arguments))
+            key_suffix, _ = packed_words(ask.limit, ask.cost)
+            arguments.append(f"{self.prefix}{tagged(ask.key)}{key_suffix}")
+        arguments.append("" if now_ms is None else now_ms)
+        for ask in asks:
+            arguments += words_of(ask.limit, ask.cost)
+        return decisions_of(self._evaluate(program, asks, arguments))
 
-    def _evaluate(self, program: Script, asks: Sequence[Ask], limit_arguments: list[Word]) -> Any:
+    def _evaluate(self, program: Script, asks: Sequence[Ask], arguments: list[Word]) -> Any:
         key = asks[0].key if asks else ""
         try:
-            return self._call(key, self.client.evalsha, program.sha, len(asks), *limit_arguments)
+            return self._call(key, self.client.evalsha, program.sha, len(asks), *arguments)
         except self._errors.NoScriptError:
-            return self._call(key, self.client.eval, program.text, len(asks), *limit_arguments)
+            return self._call(key, self.client.eval, program.text, len(asks), *arguments)
 
     def _call(self, key: str, command: Callable[..., Any], *arguments: Any) -> Any:
         """Run a command about `key` when it is its turn, and return its reply.  Raises StoreUnavailable, NoScriptError."""
@@ -264,10 +269,11 @@ class SyncRedisStore:
         """
         if now_ms is None and self._now_ms is not None:
             now_ms = self._now_ms()
-        head = packed_head(script(ALONE[ask.limit.algorithm], "hit", now_ms is not None), 1, 1, False)
-        key, limit_arguments = named(self.prefix, ask)
+        program = script(ALONE[ask.limit.algorithm], "hit", now_ms is not None)
+        head = packed_head(program, 1, 1, False)  # EVALSHA with one key and one limit
+        key, arguments = named(self.prefix, ask)
         try:
-            return [self._call(ask.key, self._send_packed, head + key + moment(now_ms) + limit_arguments)]
+            return [self._call(ask.key, self._send_packed, head + key + moment(now_ms) + arguments)]
         except self._errors.NoScriptError:
             return self._decide([ask], now_ms, "hit")
 
