@@ -21,7 +21,8 @@ def words_for(number: float, plural: str) -> str:
     if number != 1 or not found:
         return plural
     stem, ending, space, verb, rest = found.groups()
-    return stem + "y" * (ending == "ies") + space + SINGULARS.get(verb, verb) + rest
+    noun = stem + "y" if ending == "ies" else stem
+    return noun + space + SINGULARS.get(verb, verb) + rest
 
 
 def listed(names: Iterable[object]) -> str:

@@ -40,7 +40,8 @@ def console(stderr: bool = False) -> "Console":
     """Return a console that prints every text as it is, without reading markup in it."""
     from rich.console import Console
 
-    width = None if (sys.stderr if stderr else sys.stdout).isatty() else WIDTH
+    stream = sys.stderr if stderr else sys.stdout
+    width = None if stream.isatty() else WIDTH
     return Console(stderr=stderr, width=width, markup=False, emoji=False, highlight=False)
 
 
@@ -88,7 +89,9 @@ def drawable(text: str) -> str:
 
 def printable(text: str) -> str:
     """Return a user's text with its control characters escaped, so that it cannot command the terminal."""
-    return text if text.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    if text.isprintable():
+        return text
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
 
 
 @contextmanager

@@ -106,7 +106,9 @@ class Inboxes:
                     await subscription.subscribe("grown")
                     while True:
                         notice = await subscription.get_message(timeout=HEARTBEAT_SECONDS)
-                        for user in notice["data"].split() if notice else ():
+                        if not notice:
+                            continue
+                        for user in notice["data"].split():
                             for grown in self._waiting.get(user, ()):
                                 grown.set()
             except RedisError as error:

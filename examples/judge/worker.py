@@ -46,7 +46,9 @@ async def judge(channel: AbstractChannel, node: str, message: AbstractIncomingMe
     else:
         verdict = submission.model_copy(update={"outcome": outcome, "worker": node})
         await publish(channel, "verdicts", f"{submission.puzzle}.{outcome}", verdict)
-        said = f"has judged {about}{', which was delivered again' * bool(message.redelivered)}"
+        said = f"has judged {about}"
+        if message.redelivered:
+            said += ", which was delivered again"
     await message.ack()
     return said
 

@@ -125,8 +125,15 @@ def cell(content: str | float | None) -> str:
     """Return the text of a cell.  A fraction gets three significant digits, and a gap gets a dash."""
     if content is None or isinstance(content, str):
         return content or "-"
-    is_whole = isinstance(content, int) or content >= 100 or not content
-    return f"{content:,.{0 if is_whole else 1 if content >= 10 else 2 if content >= 1 else 3}f}"
+    if isinstance(content, int) or content >= 100 or not content:
+        decimals = 0
+    elif content >= 10:
+        decimals = 1
+    elif content >= 1:
+        decimals = 2
+    else:
+        decimals = 3
+    return f"{content:,.{decimals}f}"
 
 
 def table(caption: str, lines: Mapping[str, Line]) -> list[str]:

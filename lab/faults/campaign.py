@@ -130,14 +130,20 @@ def run_bug(
 
     def record(result: SeedResult) -> None:
         results.append(result)
-        outcome = "catches it" if bug.caught_in(result.failure) else "fails otherwise" if result.failure else "passes"
+        if bug.caught_in(result.failure):
+            outcome = "catches it"
+        elif result.failure:
+            outcome = "fails otherwise"
+        else:
+            outcome = "passes"
         print(f"seed {result.seed} {outcome}", file=sys.stderr, flush=True)
         if campaign is not None:
             campaign.record(result)
 
     # A search runs its first seed alone, since that one usually catches the bug.
     first = bug.seed if first_seed is None else first_seed
-    for batch in [range(first, first + seeds)] if seeds else search_from(first):
+    batches = [range(first, first + seeds)] if seeds else search_from(first)
+    for batch in batches:
         summary = runner.run_seeds(
             partial(judge_planted, server=server, name=bug.name),
             campaign.remaining(batch) if campaign else batch,

@@ -88,7 +88,8 @@ def traced_in(world: World) -> Iterator[Line]:
     entries = worth_telling(line.split(" ", 2) for line in world.trace.lines)
     for (time, callbacks, are_cuts), group in groupby(entries, lambda each: (*each[:2], each[2].startswith("cut "))):
         events = [event for _, _, event in group]
-        for text in cuts_as_sentences(events) if are_cuts else map(sentence_for, events):
+        sentences = cuts_as_sentences(events) if are_cuts else map(sentence_for, events)
+        for text in sentences:
             yield Line(float(time), int(callbacks), text)
 
 

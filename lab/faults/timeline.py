@@ -99,7 +99,8 @@ def rounds_of(default: int, rounds: int | None = None, seconds: float | None = N
         rounds = default
     now = asyncio.get_running_loop().time
     began = now()
-    for number in count() if rounds is None else range(rounds):
+    numbers = count() if rounds is None else range(rounds)
+    for number in numbers:
         paragraph()
         yield number
         if seconds is not None and now() - began >= seconds:

@@ -255,11 +255,12 @@ def kept_for_a_server(ports: Iterable[int]) -> Iterator[None]:
     That takes a socket which is bound and does not listen.  The server can still listen there.
     """
     with ExitStack() as sockets:
-        for port in ports if CAN_RESERVE_PORTS else ():
-            with suppress(OSError):
-                holder = sockets.enter_context(socket.socket())
-                holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                holder.bind(("127.0.0.1", port))
+        if CAN_RESERVE_PORTS:
+            for port in ports:
+                with suppress(OSError):
+                    holder = sockets.enter_context(socket.socket())
+                    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                    holder.bind(("127.0.0.1", port))
         yield
 
 

@@ -59,11 +59,14 @@ class DemoConnection(asyncio.Protocol):
     def on_message_complete(self) -> None:
         body = b"hello from %b%b\n" % (self._name, b", who read %d bytes" % self._received if self._received else b"")
         last = not self._parser.should_keep_alive()
-        response = HEAD % (len(body), b"Connection: close\r\n" * last)
+        response = HEAD % (len(body), b"Connection: close\r\n" if last else b"")
         if self._target.startswith(b"/cached/"):
             response = response.replace(b"no-store", b"max-age=5")
-        response += body * (self._parser.get_method() != b"HEAD")
-        delay = self._delay * (self._target != b"/health") + 2 * self._ordered("slow_ms") / 1000  # there and back
+        if self._parser.get_method() != b"HEAD":
+            response += body
+        delay = 2 * self._ordered("slow_ms") / 1000  # there and back
+        if self._target != b"/health":
+            delay += self._delay
         if delay:
             asyncio.get_running_loop().call_later(delay, self._send, response, last)
         else:

@@ -36,17 +36,25 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
     port = port_of(base_port, number)
     copies = min(nodes, 3)
     is_controller = number <= nodes
+    listeners = f"PLAINTEXT://127.0.0.1:{port}"
+    if is_controller:
+        listeners += f",CONTROLLER://127.0.0.1:{port + 1}"
+
+    def dial(other: int, port_name: str) -> int:
+        broker_port = port_of(base_port, other)
+        return broker_port + 1 if port_name == CONTROLLER else broker_port
+
     return {
         "process.roles": "broker,controller" if is_controller else "broker",
         "node.id": str(number),
-        "listeners": f"PLAINTEXT://127.0.0.1:{port}" + f",CONTROLLER://127.0.0.1:{port + 1}" * is_controller,
+        "listeners": listeners,
         folder_setting(directory): str(directory),
         "default.replication.factor": str(copies),
         "min.insync.replicas": str(max(copies - 1, 1)),
         "transaction.state.log.replication.factor": str(copies),
         "transaction.state.log.min.isr": str(max(copies - 1, 1)),
         "offsets.topic.replication.factor": str(copies),
-        **dialling(number, nodes, lambda other, port_name: port_of(base_port, other) + (port_name == CONTROLLER)),
+        **dialling(number, nodes, dial),
     }
 
 

@@ -44,7 +44,9 @@ redis_cluster_answers = redis_answers
 
 def masters_among(nodes: int, replicas: int | None) -> int:
     """Return how many of the nodes are masters if each has `replicas`.  None means one each, from six nodes on."""
-    return nodes // (1 + (nodes >= 6 if replicas is None else replicas))
+    if replicas is None:
+        replicas = 1 if nodes >= 6 else 0
+    return nodes // (1 + replicas)
 
 
 def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = "") -> bool:

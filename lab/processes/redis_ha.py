@@ -69,7 +69,9 @@ def redis_ha_command(
         file.write_text("\n".join([f"port {own_port}", f"bind {HOST}", *first_lines, *lines, ""]))
     words = [str(file.absolute()), "--dir", str(directory.absolute())]
     if real:
-        return [redis_server_binary(), *words, *["--sentinel"] * (number in SENTINELS)]
+        if number in SENTINELS:
+            words.append("--sentinel")
+        return [redis_server_binary(), *words]
     if number in SERVERS and not re.search(r"(?m)^shutdown-timeout ", file.read_text()):
         words += ["--shutdown-timeout", str(SHUTDOWN_TIMEOUT_S)]
     for other in range(1, nodes + 1):

@@ -254,9 +254,11 @@ async def moves_of(nodes: Nodes, controller: int) -> dict[TopicPartition, tuple[
     """Return the replicas that each moving partition gains, and those that it loses."""
     broker = controller if controller in nodes.brokers else max(nodes.brokers, key=nodes.answers)
     response = await nodes.ask(broker, ListPartitionReassignmentsRequest(topics=None))
+    if not response:
+        return {}
     return {
         (topic.name, each.partition_index): (each.adding_replicas, each.removing_replicas)
-        for topic in (response.topics if response else ())
+        for topic in response.topics
         for each in topic.partitions
     }
 
@@ -264,7 +266,10 @@ async def moves_of(nodes: Nodes, controller: int) -> dict[TopicPartition, tuple[
 async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:
     """Return all of the status except the controller."""
     # Learn the partitions and the groups, and choose what is shown.
-    topics = [each for each in await nodes.topics() if (each.name == topic if topic else not each.is_internal)]
+    if topic:
+        topics = [each for each in await nodes.topics() if each.name == topic]
+    else:
+        topics = [each for each in await nodes.topics() if not each.is_internal]
     partitions = {(found.name or "", each.partition_index): each for found in topics for each in found.partitions}
     shown = sorted(partitions)[:limit]
     listed = await asyncio.gather(*(groups_of(nodes, broker) for broker in nodes.brokers))
@@ -326,7 +331,9 @@ async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:
 async def full_log_dirs(nodes: Nodes, broker: int) -> list[str]:
     """Return the paths of a broker's log directories whose disks are full."""
     response = await nodes.ask(broker, DescribeLogDirsRequest(topics=[])) if nodes.answers(broker) else None
-    return [each.log_dir for each in (response.results if response else ()) if each.usable_bytes == 0]
+    if not response:
+        return []
+    return [each.log_dir for each in response.results if each.usable_bytes == 0]
 
 
 async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
@@ -368,9 +375,11 @@ async def offsets_of(
     asked = [Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
     request = ListOffsetsRequest(replica_id=asker, topics=asked, timeout_ms=int(nodes.patience_s * 1000))
     response = await nodes.ask(broker, request) if asked else None
+    if not response:
+        return {}
     return {
         (topic.name, each.partition_index): each.offset
-        for topic in (response.topics if response else ())
+        for topic in response.topics
         for each in topic.partitions
         if not each.error_code
     }
@@ -392,8 +401,10 @@ async def tails_of(nodes: Nodes, leader: int, topic: MetadataResponse.Topic, cou
     ]
     asked = Topic(topic=name, topic_id=topic.topic_id, partitions=wanted)
     response = await nodes.ask(leader, FetchRequest(max_bytes=FETCH_BYTES, topics=[asked]))
+    if not response:
+        return []
     records: list[Consumed] = []
-    for data in (each for found in (response.responses if response else ()) for each in found.partitions):
+    for data in (each for found in response.responses for each in found.partitions):
         place = name, data.partition_index
         with suppress(BadBatch):
             records += records_of(Fetched(place, offsets[place], data), read_committed=False) if data.records else ()

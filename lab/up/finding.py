@@ -42,10 +42,11 @@ def running_lab(name: str = "") -> Path | None:
     If several labs run, the one that has the server or node `name` is preferred.
     """
     running = [data for data in usual_folders() if control.is_held(data)]
-    for data in running if name and len(running) > 1 else ():
-        with suppress(control.NotRunning):
-            if any(name in (row["name"], row["server"]) for row in _rows(data)):
-                return data
+    if name and len(running) > 1:
+        for data in running:
+            with suppress(control.NotRunning):
+                if any(name in (row["name"], row["server"]) for row in _rows(data)):
+                    return data
     return running[0] if running else None
 
 

@@ -208,9 +208,10 @@ class Lab:
         If it has stopped because of a broken invariant, the row has that `error`.
         """
         row = member.row()
-        for line in member.child.last_lines(50).splitlines() if member.child.exit_code == 1 else ():
-            if (event := event_in(member.name, line)) and event.kind == "broken invariant":
-                row["error"] = event.text
+        if member.child.exit_code == 1:
+            for line in member.child.last_lines(50).splitlines():
+                if (event := event_in(member.name, line)) and event.kind == "broken invariant":
+                    row["error"] = event.text
         obstacle = self.obstacle_of(member) if row["state"] == "starting" else ""
         return row | {"waits": obstacle} if obstacle else row
 

@@ -67,7 +67,11 @@ def table(rows: Sequence[Row]) -> list[str]:
 
 def state_of(row: Row) -> str:
     """Return the state of a process and of its links in words."""
-    faults = ["isolated"] * row.get("cut", False) + [f"slow by {row.get('slow_ms')} ms"] * bool(row.get("slow_ms"))
+    faults = []
+    if row.get("cut"):
+        faults.append("isolated")
+    if row.get("slow_ms"):
+        faults.append(f"slow by {row['slow_ms']} ms")
     state = "killed" if row.get("killed") else doing(row).removeprefix("is ")
     return ", ".join([state, *faults])
 

@@ -389,16 +389,24 @@ def _redis_ha_tables(reading: _Reading, section: Any) -> dict[str, dict[str, Any
     names = ROWS["redis-ha"].names()
     port = found.get("port", 0)
     servers: Any = [f"{{{name}.port}}" for name in names[:3]]
-    firsts = port, found.get("sentinel_port", port and port + 3)
+    sentinel_port = found.get("sentinel_port", port and port + 3)
     password = json.dumps(found.get("password", ""), ensure_ascii=False)  # redis.conf has the same quotes
-    secrets = ["requirepass", "masterauth"], ["requirepass", f"sentinel auth-pass {redis_ha.MASTER_NAME}"]
     tables = {}
     for position, name in enumerate(names):
-        is_sentinel, step = divmod(position, 3)
-        lines = redis_ha.sentinel_lines(servers) if is_sentinel else redis_ha.server_lines(servers, servers[step])
-        lines += [f"{directive} {password}" for directive in secrets[is_sentinel] if found.get("password")]
-        first = firsts[is_sentinel]
-        tables[name] = {"kind": "sentinel" if is_sentinel else "redis", "port": first and first + step, "lines": lines}
+        step = position % 3
+        if position < 3:
+            kind = "redis"
+            first = port
+            lines = redis_ha.server_lines(servers, servers[step])
+            secrets = ["requirepass", "masterauth"]
+        else:
+            kind = "sentinel"
+            first = sentinel_port
+            lines = redis_ha.sentinel_lines(servers)
+            secrets = ["requirepass", f"sentinel auth-pass {redis_ha.MASTER_NAME}"]
+        if found.get("password"):
+            lines += [f"{directive} {password}" for directive in secrets]
+        tables[name] = {"kind": kind, "port": first and first + step, "lines": lines}
     return tables
 
 
@@ -455,9 +463,10 @@ def _with_path(reading: _Reading, place: Place, setting: str, words: list[str], 
 
 def _read_entry(reading: Reading, place: Place, entry: Any, keys: dict[str, Reader]) -> dict[str, Any]:
     """Return the keys of a topic or a queue.  TOML makes a nested table of a name with dots, which is a mistake here."""
-    for key, value in list(entry.items()) if isinstance(entry, dict) else ():
-        if key not in keys and isinstance(value, dict):
-            quoted = f'; a name with dots needs quotes, as in {place[-2]}."{place[-1]}.{key}"'
-            reading.error((*place, key), f"unknown{quoted}{meant(key, keys)}")
-            del entry[key]
+    if isinstance(entry, dict):
+        for key, value in list(entry.items()):
+            if key not in keys and isinstance(value, dict):
+                quoted = f'; a name with dots needs quotes, as in {place[-2]}."{place[-1]}.{key}"'
+                reading.error((*place, key), f"unknown{quoted}{meant(key, keys)}")
+                del entry[key]
     return reading.section(place, entry, keys)

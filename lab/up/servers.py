@@ -77,7 +77,9 @@ class Server:
         if self.name == "redis-cluster" and not self.role:
             return "shard"
         if self.name == "redis-ha" and not self.role:
-            return "redis" if name == "ha-1" else "replica" if name.startswith("ha-") else "sentinel"
+            if name == "ha-1":
+                return "redis"
+            return "replica" if name.startswith("ha-") else "sentinel"
         return self.role or self.kind
 
     def with_written_ports_only(self) -> "Server":

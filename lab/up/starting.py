@@ -14,7 +14,7 @@ from functools import partial
 from itertools import chain
 from typing import Any
 
-from lab.plurals import listed
+from lab.plurals import listed, words_for
 from lab.processes import demo
 from lab.processes.child import PORT_TAKEN, SUPERVISED, Child, ChildError, free_ports, kept_for_a_server
 from lab.processes.forker import ForkedChild
@@ -65,7 +65,8 @@ class Start:
                 for text in dict.fromkeys(IGNORED_SETTING.findall(members[0].child.last_lines(100))):
                     self.say(f"{server.name}: {text}")
                 ports = ", ".join(str(member.port) for member in members)
-                self.say(f"{server.name}: ready on port{'s' * (len(members) > 1)} {ports} after {now() - since:.1f} s")
+                noun = words_for(len(members), "ports")
+                self.say(f"{server.name}: ready on {noun} {ports} after {now() - since:.1f} s")
             ready[server.name].set()
 
         lab.servers |= {server.name: server for server in servers}
@@ -184,7 +185,8 @@ class Start:
             before = mark.read_text().strip() if mark.exists() else str(usual)
             if before != str(server.nodes) and any(data.glob(f"{server.kind}-[0-9]")):
                 advice = f"to begin again with {server.nodes}, delete {data}/{server.kind}-[0-9]"
-                raise ChildError(f"{server.name}: was bootstrapped with {before} node{'s' * (before != '1')}; {advice}")
+                noun = "node" if before == "1" else "nodes"
+                raise ChildError(f"{server.name}: was bootstrapped with {before} {noun}; {advice}")
             mark.write_text(f"{server.nodes}\n")
 
     def _free(self, name: str, wanted: int, size: int, is_main: bool = True, exact: bool = False) -> int:

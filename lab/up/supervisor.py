@@ -180,7 +180,8 @@ class Supervisor:
 
         async def stop_cluster(last: Member) -> None:
             nodes = self.lab.cluster_of(last)[::-1]
-            for group in [[node] for node in nodes] if last.server.stops_in_turn else self.lab.in_stop_order(nodes):
+            groups = [[node] for node in nodes] if last.server.stops_in_turn else self.lab.in_stop_order(nodes)
+            for group in groups:
                 await asyncio.gather(*map(stop, group))
 
         members = list(self.members.values())
@@ -190,8 +191,9 @@ class Supervisor:
             member.child.resume()
         stopping = asyncio.gather(*map(stop_cluster, reversed({member.links: member for member in members}.values())))
         while not stopping.done():
-            for member in members if self._hurried else ():
-                member.child.kill()
+            if self._hurried:
+                for member in members:
+                    member.child.kill()
             await asyncio.wait([stopping], timeout=POLL_S)
         for member in members:
             member.links.close()

@@ -87,7 +87,7 @@ class Connection:
             entry.text, entry.reply = reply.sent.removeprefix(address)[:TEXT_MAX], reply.received[:TEXT_MAX]
 
         entry = self.cluster.log.add("request", [self.node], sent)
-        address = f"to node {self.node}{', in pieces' * split}: "
+        address = f"to node {self.node}, in pieces: " if split else f"to node {self.node}: "
         sent = address + sent
         cuts = [2, len(data) // 2, len(data) - 1] if split else []
         kind: type[Failure] = NoReply

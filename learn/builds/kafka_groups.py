@@ -32,7 +32,8 @@ class Group:
             address = expect(await ask(self.cluster, bootstrap(self.cluster), "FindCoordinator", group=self.name))
             reply = await ask(self.cluster, node_at(self.cluster, address), api, group=self.name, **fields)
             is_nested = partitions and not reply.value.get("error")
-            for each in [partition.within(reply) for partition in partitions] if is_nested else [reply]:
+            parts = [partition.within(reply) for partition in partitions] if is_nested else [reply]
+            for each in parts:
                 expect(each, **expected)
             return reply
 

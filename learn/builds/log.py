@@ -74,7 +74,8 @@ class Log:
             if entry.reply_time_s is not None:
                 lines.append((entry.reply_time_s, entry.who, f"reply {number}", entry.reply))
         lines.sort(key=lambda line: line[0])
-        head = f"The oldest {self.left_out():,} entries of the busiest nodes are left out.\n" * bool(self.left_out())
+        left_out = self.left_out()
+        head = f"The oldest {left_out:,} entries of the busiest nodes are left out.\n" if left_out else ""
         return head + "".join(
             f"{time_s:8.3f}  {who:8}  {kind:13} {printable(text)}\n" for time_s, who, kind, text in lines
         )

@@ -76,7 +76,9 @@ class Node:
     def set_frozen(self, is_frozen: bool) -> None:
         """Send SIGSTOP or SIGCONT to the group.  The lifeline stays awake, so that it can still end a frozen node."""
         self.is_frozen = is_frozen
-        for pid in members_of(self.process.pid) if self.process else []:
+        if not self.process:
+            return
+        for pid in members_of(self.process.pid):
             with suppress(psutil.Error):
                 if "mini-lifeline" not in (member := psutil.Process(pid)).cmdline():
                     member.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)

@@ -60,7 +60,9 @@ class Output:
             if text := line[:TEXT_MAX].decode(errors="replace").expandtabs(4).rstrip():
                 count = len(list(repeats))
                 is_traceback = self._is_in_traceback(text)
-                self.last_lines.append(text + f"  ({count:,} times)" * (count > 1))
+                if count > 1:
+                    text += f"  ({count:,} times)"
+                self.last_lines.append(text)
                 self._log.add("traceback" if is_traceback else "output", [self._node], self.last_lines[-1])
 
     def end(self) -> None:

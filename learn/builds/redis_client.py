@@ -42,7 +42,7 @@ class Client(Connection):
         words = wire.as_bytes(command)
         is_error = gives.startswith(b"-")
         sent = " ".join(as_text(word) or '""' for word in words)
-        expected = as_text(gives + b" ...\r\n" * is_error)
+        expected = as_text(gives + b" ...\r\n" if is_error else gives)
 
         async def attempt() -> Reply[Any]:
             reply = await self.exchange(sent, wire.encode(words), read_reply, expected, split)

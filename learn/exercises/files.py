@@ -60,7 +60,7 @@ def solution_of(exercise: "Exercise") -> str:
 
 def begin(name: str, exercise: "Exercise") -> bool:
     """Write the learner's file unless it exists, and return whether it is new."""
-    ours = "yours may differ from our " * bool(exercise.score)
+    ours = "yours may differ from our " if exercise.score else ""
     examples = [
         f"    print({exercise.blank.__name__}({', '.join(map(repr, each))}))  # {ours}{exercise.rule(*each)!r}"
         for each in exercise.examples

@@ -109,7 +109,7 @@ def _wrapped(text: str, lines_max: int, further: str = "") -> list[str]:
 def story_stage(exercise: Exercise, answer: Answer) -> str:
     """Play all scenes on the learner's function."""
     calls = sum(play(exercise, answer, scene) for scene in exercise.scenes)
-    scenes = f"{len(exercise.scenes)} scene{'s' * (len(exercise.scenes) > 1)}"
+    scenes = count_of(len(exercise.scenes), "scenes")
     return f"{scenes} went well, with {count_of(calls, 'calls')} of your function."
 
 

@@ -69,8 +69,9 @@ class Strips:
 
     def __str__(self) -> str:
         rows = [[label, letters, self.notes.get(label, "")] for label, letters in self.rows.items()]
-        for index in range(len(rows) - 1, 0, -1) if self.parent else ():
-            rows.insert(index, ["", fork(rows[index - 1][1].index(self.parent), rows[index][1]), ""])
+        if self.parent:
+            for index in range(len(rows) - 1, 0, -1):
+                rows.insert(index, ["", fork(rows[index - 1][1].index(self.parent), rows[index][1]), ""])
         if self.axis:
             rows.append(["", spread(self.axis, max(map(len, self.rows.values()))), ""])
         legend = [f"  {letter} = {meaning}" for letter, (_, meaning) in self.legend.items() if meaning]

@@ -149,7 +149,8 @@ class Cluster(ABC, Generic[Node]):
         If no others are left, each node is isolated from all others.  Raises ValueError in a cluster of one.
         """
         names = self._linked(nodes)
-        for side in [names] if len(names) < len(self.nodes) else [[name] for name in names]:
+        sides = [names] if len(names) < len(self.nodes) else [[name] for name in names]
+        for side in sides:
             self._links("cut", side)
 
     cut = partition  # the released name

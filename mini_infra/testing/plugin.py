@@ -204,7 +204,7 @@ def _mini_start(request: pytest.FixtureRequest, _mini_servers: dict[str, Any], m
         server.reset()
         if is_chaos_test:
             request.getfixturevalue("_mini_chaos").adopt(server)
-        for node in server.nodes if isinstance(server, Cluster) else [server]:
+        for node in _nodes_of(server):
             node._how_to_link = how_to_link
         request.node.stash.setdefault(STARTED, []).append(server)
         return server
@@ -220,8 +220,12 @@ def _require_engine(package: str) -> None:
         raise ServerError(f"--mini-real-strict: {missing}") from None
 
 
+def _nodes_of(server: Server | Cluster[Any]) -> list[Server]:
+    return list(server.nodes) if isinstance(server, Cluster) else [server]
+
+
 def _kill(server: Server | Cluster[Any]) -> None:
-    for node in server.nodes if isinstance(server, Cluster) else [server]:
+    for node in _nodes_of(server):
         if node.pid:
             node.kill()
 
@@ -243,9 +247,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
             report.sections += [(f"Captured log of {server.name}", server.log) for server in servers]
         for server in servers:
             if isinstance(server, Advancing) and server.ahead:
-                shared = "  A session server keeps the jumps of earlier tests." * (
-                    server not in item.stash.get(STARTED, [])
-                )
+                is_own = server in item.stash.get(STARTED, [])
+                shared = "" if is_own else "  A session server keeps the jumps of earlier tests."
                 report.sections.append(
                     (f"Clock of {server.name}", f"advance() has moved it {server.ahead} ahead.{shared}")
                 )

@@ -39,7 +39,12 @@ def find_redis() -> str:
 def become_redis(settings: Pairs, *mode: str) -> NoReturn:
     words = []
     for name, value in settings:  # a configuration file comes first, and has no name
-        words += [value] if name == "file" else [f"--{name}", *(value.split() if name == "user" else [value])]
+        if name == "file":
+            words.append(value)
+        elif name == "user":
+            words += ["--user", *value.split()]
+        else:
+            words += [f"--{name}", value]
     os.execv(find_redis(), ["redis-server", *words, *mode])
 
 

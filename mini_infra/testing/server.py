@@ -187,7 +187,11 @@ class Server(ABC):
     def _resolved(self, given: object, purpose: str) -> str:
         """Return the `host:port` that reaches the address `given`.  If that has no port, ours for `purpose` is taken."""
         host, _, port = str(given).rpartition(":")
-        host = self.host if (host := host.strip("[]")) in EVERY_ADDRESS else f"[{host}]" if ":" in host else host
+        host = host.strip("[]")
+        if host in EVERY_ADDRESS:
+            host = self.host
+        elif ":" in host:
+            host = f"[{host}]"
         if port and not (port.isdecimal() and int(port)):
             raise ServerError(f"{self.name} has no address for {purpose}, because its settings give the port {port}")
         return f"{host}:{port or self._port(purpose)}"
@@ -202,7 +206,8 @@ class Server(ABC):
         """Return settings as arguments.  A setting whose value is a list is repeated for each item."""
         words = []
         for name, value in settings.items():
-            for item in value if isinstance(value, list | tuple) else [value]:
+            items = value if isinstance(value, list | tuple) else [value]
+            for item in items:
                 words += [f"--{name}", cls.booleans[item] if isinstance(item, bool) else str(item)]
         return words
 

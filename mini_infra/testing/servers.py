@@ -28,12 +28,19 @@ class Redis(ServerWithClock):
         """The URL for clients.  It logs in as the default user, or as the first other user if that one is off."""
         users = {"default": ["on", *([f">{password}"] if (password := self.settings.get("requirepass")) else [])]}
         lines = self.settings.get("user", [])
-        for line in lines if isinstance(lines, list | tuple) else [lines]:
+        if not isinstance(lines, list | tuple):
+            lines = [lines]
+        for line in lines:
             name, _, rules = str(line).partition(" ")
             users[name] = rules.split()
         name = next((name for name, words in users.items() if "on" in words), "default")
         password = next((_quoted(word[1:]) for word in users[name] if word.startswith(">")), "")
-        login = f"{_quoted(name)}:{password or 'any'}@" if name != "default" else f":{password}@" if password else ""
+        if name != "default":
+            login = f"{_quoted(name)}:{password or 'any'}@"
+        elif password:
+            login = f":{password}@"
+        else:
+            login = ""
         url = self.url_format.format(login + self.address)
         return url.replace("redis", "rediss", 1) if self._port_setting() == "tls-port" else url
 

@@ -59,7 +59,8 @@ async def _crowd(outcome: Outcome, balancer: Child, port: int, admin: int, new_b
             body = await read_body(streams[0], (await read_head(streams[0]))[1])
         except BROKEN:
             body = b""
-        outcome.lost += text.encode() not in body
+        if text.encode() not in body:
+            outcome.lost += 1
 
     async def upload() -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)

@@ -97,30 +97,41 @@ ORIGIN = """server {{ {listen} root .; sendfile on;
 
 
 def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm: str = "round_robin") -> list[str]:
-    listener = f'listen = {port}\nmode = "{row.mode}"\npool = "web"\n' + 'tls.certificate = "localhost.pem"\n' * row.tls
-    listener += 'cache.size = "64MB"\n' * (row is HITS)
-    listener += "http2 = true\n" * row.http2
+    listener = f'listen = {port}\nmode = "{row.mode}"\npool = "web"\n'
+    if row.tls:
+        listener += 'tls.certificate = "localhost.pem"\n'
+    if row is HITS:
+        listener += 'cache.size = "64MB"\n'
+    if row.http2:
+        listener += "http2 = true\n"
     pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"'
     return mini_lb_command(folder, f"[[listeners]]\n{listener}[pools.web]\n{pool}", 0)
 
 
 def _haproxy(folder: Path, row: Row, port: int, backends: Sequence[int], plain: bool = False) -> list[str]:
-    lines = ["listen web", f"mode {row.mode}", f"bind 127.0.0.1:{port}" + f" ssl crt {folder}/localhost.pem" * row.tls]
-    lines[-1] += " proto h2" * row.http2
-    lines += ["balance roundrobin", *["http-reuse always"] * (row.mode == "http")]
+    bind = f"bind 127.0.0.1:{port}"
+    if row.tls:
+        bind += f" ssl crt {folder}/localhost.pem"
+    if row.http2:
+        bind += " proto h2"
+    lines = ["listen web", f"mode {row.mode}", bind, "balance roundrobin"]
+    if row.mode == "http":
+        lines.append("http-reuse always")
     if not plain:
         lines += ["log global", f"option {row.mode}log", "option httpchk GET /small"]
-        lines += ["option forwardfor", "http-request set-header X-Forwarded-Proto http"] * (row.mode == "http")
+        if row.mode == "http":
+            lines += ["option forwardfor", "http-request set-header X-Forwarded-Proto http"]
     lines += [f"server s{each} 127.0.0.1:{each}{'' if plain else ' check'}" for each in backends]
     return haproxy_command(folder, "\n ".join(lines))
 
 
 def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int], tuning: str = "") -> list[str]:
     servers = " ".join(f"server 127.0.0.1:{each};" for each in backends)
-    tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" * row.tls
-    cache = f"proxy_cache_path cache{port} keys_zone=web:8m; proxy_cache web; {tuning}" * (row is HITS)
+    tls = " ssl; ssl_certificate localhost.pem; ssl_certificate_key localhost.pem" if row.tls else ""
+    http2 = " http2" if row.http2 else ""
+    cache = f"proxy_cache_path cache{port} keys_zone=web:8m; proxy_cache web; {tuning}" if row is HITS else ""
     http = f"""{cache} upstream web {{ {servers} keepalive 256; keepalive_requests 100000000; }}
-    server {{ listen 127.0.0.1:{port}{tls}{" http2" * row.http2}; access_log nginx-access.log combined buffer=64k;
+    server {{ listen 127.0.0.1:{port}{tls}{http2}; access_log nginx-access.log combined buffer=64k;
         location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffers 8 64k;
             proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; }} }}"""
     return nginx_command(folder, "proxy", http) if row.mode == "http" else []  # its TCP proxy is a separate package
@@ -233,7 +244,8 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
     options = [each.replace("{folder}", str(folder)) for each in row.options]
 
     def measure(proxy: tuple[Child, int], row: Row) -> dict[str, float]:
-        url = f"http{'s' * row.tls}://127.0.0.1:{proxy[1]}{row.path}"
+        scheme = "https" if row.tls else "http"
+        url = f"{scheme}://127.0.0.1:{proxy[1]}{row.path}"
         count, cpu_s = with_cpu([proxy[0]], lambda: load(url, seconds, *options))
         return {"rates": count / max(cpu_s, 0.01)}
 

@@ -245,8 +245,9 @@ def prepared(port: int, row: Row) -> Iterator[None]:
             client.queue(name, row.durable)
         if row.exchange:
             client.exchange("load", row.exchange)
-        for number in range(TOPICS if row.exchange == "topic" else row.queues if row.exchange else 0):
-            client.bind(names[number % len(names)], "load", f"*.k{number}.#" if row.exchange == "topic" else "")
+            bindings = TOPICS if row.exchange == "topic" else row.queues
+            for number in range(bindings):
+                client.bind(names[number % len(names)], "load", f"*.k{number}.#" if row.exchange == "topic" else "")
         try:
             yield
         finally:

@@ -381,7 +381,7 @@ def middleware(results: Results) -> list[str]:
         bare = results.rate(section, "bare", "")
         if name == MINI and rate and bare:
             added = 1e6 / rate - 1e6 / bare
-            aims = [Aim("added_us", MIDDLEWARE_MAX_US)] * (section == "middleware")
+            aims = [Aim("added_us", MIDDLEWARE_MAX_US)] if section == "middleware" else []
             found[f"{section}, {case}"] = {"bare application": 1e6 / bare, "added": added}
             found[f"{section}, {case}"] |= judged({MINI: Samples(added_us=[added])}, *aims)
     return table("Microseconds for an ASGI request. A round has five runs, and the fastest counts.", found)

@@ -41,7 +41,12 @@ def measure(peers: list[Peer], row: Row, requests: int) -> dict[str, float]:
     """Return the requests a second, and the CPU time of all `peers` for each request."""
     name, depth = row
     requests = max(requests * (5 if depth > 1 else 1), CLIENTS * depth)
-    test = ["--cluster", "-t", name] if len(peers) > 1 else [name, KEY, *(["xxx"] if name == "SET" else [])]
+    if len(peers) > 1:
+        test = ["--cluster", "-t", name]
+    elif name == "SET":
+        test = [name, KEY, "xxx"]
+    else:
+        test = [name, KEY]
     options = ["-c", str(CLIENTS), "-n", str(requests), "-P", str(depth), "-r", str(KEYS), *test]
     rate, cpu_s = with_cpu([peer.child for peer in peers], lambda: redis_benchmark(peers[0].port, *options))
     return {"rate": rate, "cpu_us": 1e6 * cpu_s / requests}

@@ -282,7 +282,11 @@ def write_sets(path: str, keys: int) -> None:
 
 def aim(depth: int, test: str) -> tuple[str, float]:
     """Return the server that a test is compared with, and the share of its rate that ours should reach."""
-    return REAL.name, 0.6 if any(test == each.name for each in STREAM_TESTS) else 0.95 if depth == 1 else 0.35
+    if any(test == each.name for each in STREAM_TESTS):
+        return REAL.name, 0.6
+    if depth == 1:
+        return REAL.name, 0.95
+    return REAL.name, 0.35
 
 
 def lines(results: Results) -> list[str]:

@@ -24,7 +24,8 @@ class Client(Preparing):
             if kind == METHOD:
                 name = NAMES[int.from_bytes(payload[:2]), int.from_bytes(payload[2:4])]
                 assert not name.endswith(".close"), payload
-                count -= name == reply
+                if name == reply:
+                    count -= 1
 
     def call(self, name: str, calls: Iterable[tuple[Any, ...]]) -> None:
         """Send a method once for each tuple of arguments, and wait for all replies."""

@@ -74,7 +74,11 @@ def _of_age(visit: Visit, note: Note, tiers: int, is_troubled: bool, drift: floa
     age = (visit.began - note.made_at) * (1 - drift)
     if age <= 0:
         return
-    staleness = max(kind.while_revalidating, kind.if_error * is_troubled, 4 * (visit.habit == "frugal"))
+    staleness = kind.while_revalidating
+    if is_troubled:
+        staleness = max(staleness, kind.if_error)
+    if visit.habit == "frugal":
+        staleness = max(staleness, 4)
     allowed = kind.lifetime + (0 if kind.must_revalidate else staleness)
     allowed = min(allowed, {"reloads": 0, "picky": 2}.get(visit.habit, allowed))
     if age >= allowed + (tiers - 1 if allowed else 0):

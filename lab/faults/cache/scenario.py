@@ -77,7 +77,7 @@ class Run:
         self._pages = list(site.pages.values())
         self._history = checker.History(moves=[(0, "shop1")])
         self._host = "shop1"
-        self._history.drift = DRIFT_MAX * (plan.clocks == "drift")
+        self._history.drift = DRIFT_MAX if plan.clocks == "drift" else 0.0
         self._tags: dict[str, str] = {}
         self._visiting: list[asyncio.Task[clients.Visit]] = []
 

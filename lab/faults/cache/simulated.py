@@ -43,8 +43,12 @@ class SimulatedStage(Stage):
         row = [*self._plan.caches, SITE]
         size = self._plan.size
         keys = [] if size is None else [f"size = {size}", f"max_object = {size // 2}"]
-        cache = "{" + ", ".join(keys + ["guess_lifetimes = true"] * self._plan.guesses) + "}"
-        route = f'routes = [{{ path = "/**", pool = "next", backend_host = "{self._host}" }}]' * (name == row[0])
+        if self._plan.guesses:
+            keys.append("guess_lifetimes = true")
+        cache = "{" + ", ".join(keys) + "}"
+        route = ""
+        if name == row[0]:
+            route = f'routes = [{{ path = "/**", pool = "next", backend_host = "{self._host}" }}]'
         listener = f'[[listeners]]\nlisten = "{name}:{PORT}"\npool = "next"\ncache = {cache}\n{route}'
         return f'{listener}\n[pools.next]\nbackends = ["{row[row.index(name) + 1]}:{PORT}"]'
 
@@ -109,7 +113,7 @@ def draw_shape(world: World) -> Plan:
         habits=("plain", "plain", *random.sample(list(HABITS), 4)),
         events=tuple(random.sample([*random.sample(FAULTS, 2), random.choice(OPERATIONS)], 3)),
         # The first cache gives a body chunks if it has no length, so the second could not know that it may be cut.
-        framings=("length", "chunks", *["close"] * (tiers == 1)),
+        framings=("length", "chunks", "close") if tiers == 1 else ("length", "chunks"),
         guesses=guesses,
         clocks=draw_clocks(world),
         stops=world.draw("stops", STOPS),

@@ -125,7 +125,8 @@ class Site:
             return True
 
         # The response is decided at once and sent later, so that a write can overtake it.
-        self.versions[host, page.path] += line[0] == "PUT" or page.kind.is_live
+        if line[0] == "PUT" or page.kind.is_live:
+            self.versions[host, page.path] += 1
         language = asked["accept-language"] if "vary" in page.kind.fields else ""
         owner = asked["x-user"] if page.kind.personal_by in asked else ""
         note = Note(page, host, self.versions[host, page.path], language, owner, int(asked["x-visit"]), now())

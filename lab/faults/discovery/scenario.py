@@ -194,7 +194,8 @@ class Run:
         del self._protected[victim]
 
         # The nodes of a key-value store return one by one, so it may fail a few more times.
-        await self._removed_and_restarted(victim, 2 * self._plan.lease_s + 10 * bool(self._plan.kv_nodes), back_at)
+        extra_s = 10 if self._plan.kv_nodes else 0
+        await self._removed_and_restarted(victim, 2 * self._plan.lease_s + extra_s, back_at)
 
     async def _end(self, action: str, victim: str) -> None:
         del self._protected[victim]

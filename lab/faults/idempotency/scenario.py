@@ -158,8 +158,10 @@ class Answer(NamedTuple):
     again: bool = False
 
     def __str__(self) -> str:
-        body = f" ({self.body.decode()}{', replayed' if self.replayed else ''})" if self.status == 201 else ""
-        return f"{self.status}{body}"
+        if self.status != 201:
+            return f"{self.status}"
+        replayed = ", replayed" if self.replayed else ""
+        return f"{self.status} ({self.body.decode()}{replayed})"
 
     @property
     def final(self) -> bool:

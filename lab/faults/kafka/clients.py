@@ -272,7 +272,8 @@ class Producer(Client):
 
     def _send(self, connection: Connection, batch: Batch) -> None:
         identity = (*self.identity, batch.first) if self.idempotent else (-1, -1, -1)
-        self.retried += batch.attempts > 0
+        if batch.attempts > 0:
+            self.retried += 1
         batch.attempts += 1
         data = wire.batch_of(batch.values, self._timestamp_ms(batch), identity, self.pace.codec)
         body = wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms, self.acks)

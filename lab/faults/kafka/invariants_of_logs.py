@@ -34,7 +34,9 @@ class Indexes:
     def look(self, nodes: Mapping[int, Node]) -> None:
         """Check the logs of all running nodes.  Raises InvariantViolated."""
         for number, node in nodes.items():
-            for partition in node.broker.partitions.values() if node.broker is not None else ():
+            if node.broker is None:
+                continue
+            for partition in node.broker.partitions.values():
                 log = partition.log
                 truncations = log.mark().truncations
                 if self._truncations.get(log) != truncations and log.offline is None:

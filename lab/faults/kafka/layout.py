@@ -141,7 +141,9 @@ def draw_layout(world: World, moves: bool = False) -> Layout:
     replicas = world.draw("replication factor", [each for each in (1, 2, 2, 2, 3, 3, 3, 3, 4, 5) if each <= nodes])
     settings = world.draw("settings", ("defaults",) * 3 + ("unset",) + ("short",) * 7)
     moves = moves or world.draw("moves", ("no", "yes")) == "yes"
-    spare = world.draw("spare brokers", (1, 2) if nodes < 3 else (0, 1, 1, 2)) if moves else 0
+    spare = 0
+    if moves:
+        spare = world.draw("spare brokers", (1, 2) if nodes < 3 else (0, 1, 1, 2))
     if settings != "short":
         return Layout(nodes, controllers, replicas, settings, moves=moves, spare=spare)
     return Layout(

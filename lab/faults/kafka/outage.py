@@ -58,9 +58,13 @@ def can_work(cluster: Cluster, down: Collection[int], topic: str, index: int | N
     """Return whether a partition must take records while the nodes `down` are away.  None stands for all partitions."""
     voters = set(cluster.voters())
     partitions = cluster.replicas(topic)
-    return 2 * len(voters.difference(down)) > len(voters) and all(
-        len(set(replicas).difference(down)) >= min(cluster.min_isr(topic), len(replicas))
-        for replicas in (partitions if index is None else [partitions[index]])
+    has_quorum = 2 * len(voters.difference(down)) > len(voters)
+    if not has_quorum:
+        return False
+    if index is not None:
+        partitions = [partitions[index]]
+    return all(
+        len(set(replicas).difference(down)) >= min(cluster.min_isr(topic), len(replicas)) for replicas in partitions
     )
 
 

@@ -139,7 +139,8 @@ class RealCluster(RealNodes[int]):
 
         def dial(other: int, port_name: str) -> int:
             relayed = [relay.port for relay in self.links.get((node, other), ())]
-            return (relayed or [self.ports[other], self._controller_ports[other]])[port_name == kafka_nodes.CONTROLLER]
+            ports = relayed or [self.ports[other], self._controller_ports[other]]
+            return ports[1] if port_name == kafka_nodes.CONTROLLER else ports[0]
 
         controller = f",CONTROLLER://127.0.0.1:{self._controller_ports[node]}" if node in NODES else ""
         return {

@@ -160,7 +160,11 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
     layout = draw_layout(world, moves)
     chance = world.random("course").random()
     world.note(f"layout {layout}")
-    left_out = NOT_WITH_TRANSACTIONS if transactions else (*INCIDENTS, "crash_in_swap") if moves else ()
+    left_out: tuple[str, ...] = ()
+    if transactions:
+        left_out = NOT_WITH_TRANSACTIONS
+    elif moves:
+        left_out = (*INCIDENTS, "crash_in_swap")
     for kind, names in POSSIBLE.items():
         world.met[kind] = {name: False for name in names if name not in left_out}
     with patch.object(segment, "WALKED_BELOW", WALKED_BELOW[world.draw("indexes rebuilt", tuple(WALKED_BELOW))]):

@@ -44,6 +44,7 @@ async def stop_in_order(
 
     nodes = random.sample(cluster.nodes(), 1 if way == "one" else len(cluster.nodes()))
     await in_sync()
-    for stopping in [nodes] if way == "all" else [[node] for node in nodes]:
+    groups = [nodes] if way == "all" else [[node] for node in nodes]
+    for stopping in groups:
         await restart(stopping)
         await in_sync()

@@ -32,7 +32,9 @@ class Asked:
     @property
     def kind(self) -> str:
         """What the checker may expect of such a request."""
-        return STRICT if self.owners else WEAK if self.votes == 1 else SLOPPY
+        if self.owners:
+            return STRICT
+        return WEAK if self.votes == 1 else SLOPPY
 
 
 USUAL = "usual"

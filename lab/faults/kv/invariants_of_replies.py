@@ -72,7 +72,12 @@ class Promises:
             return [self._newest[key] for key in keys if key in self._newest]
 
         def on_reply(label: Any, result: Any) -> None:
-            owed = [] if isinstance(result, KvError) else places() if promised is None else promised
+            if isinstance(result, KvError):
+                owed = []
+            elif promised is None:
+                owed = places()
+            else:
+                owed = promised
             if message == PROGRESS.name and result is True and node.view.ring.is_moving:
                 owed = self._moved_in
             if not node.view.refilling:

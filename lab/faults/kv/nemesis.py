@@ -96,7 +96,8 @@ class Nemesis:
         self._unfit_to_leave = []
         spared = random.sample(self._members, len(self._members))
         chosen = dict[str, list[str]]()
-        copies = min(self.n // 2 + 1, len(spared) - ("leave" in faults))
+        staying = len(spared) - 1 if "leave" in faults else len(spared)
+        copies = min(self.n // 2 + 1, staying)
         for fault in faults:
             is_too_much = fault in self._destructive and (copies < 2 or not self._destructive.isdisjoint(chosen))
             lacks_members = fault in BETWEEN_MEMBERS and len(self._members) < MEMBERS_MIN

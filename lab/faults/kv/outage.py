@@ -60,8 +60,9 @@ class Outage:
         self._nemesis.record(kind, *victims, "as an outage")
         for path in paths:
             stage.cut(*path)
-        for name in victims if OUTAGES[kind] else ():
-            await stage.act(OUTAGES[kind][0], name)
+        if OUTAGES[kind]:
+            for name in victims:
+                await stage.act(OUTAGES[kind][0], name)
 
         # Both sides of a partition go on.  A node with a full disk still serves reads.
         for _ in range(REQUESTS):
@@ -72,8 +73,9 @@ class Outage:
 
         for path in paths:
             stage.heal(*path)
-        for name in victims if OUTAGES[kind] else ():
-            await stage.act(OUTAGES[kind][1], name)
+        if OUTAGES[kind]:
+            for name in victims:
+                await stage.act(OUTAGES[kind][1], name)
 
     async def _try_read(self, nodes: Sequence[str]) -> None:
         workload = self._workload

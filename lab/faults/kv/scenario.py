@@ -191,7 +191,9 @@ class Run:
         finally:
             await workload.close()
         report.histories, report.failed_reads = list(workload.histories.values()), workload.failed_reads
-        for key, history in workload.histories.items() if self._nemesis.timeline.settled else ():
+        if not self._nemesis.timeline.settled:
+            return report
+        for key, history in workload.histories.items():
             for anomaly in anomalies_of(history, self._nemesis.timeline):
                 report.violations.append(anomaly.told(key))
                 if anomaly.write and anomaly.gravity is Gravity.LOST:

@@ -108,9 +108,9 @@ class Clients:
         )
         if behaviour.endswith("slow_reader") and random.random() < 0.1:
             wanted = 1_200_000
-        self.calls.append(
-            Call(len(self.calls), behaviour, method, sent * (method in ("PUT", "POST")), wanted, self._loop.time())
-        )
+        if method not in ("PUT", "POST"):
+            sent = 0
+        self.calls.append(Call(len(self.calls), behaviour, method, sent, wanted, self._loop.time()))
         return self.calls[-1]
 
     async def _visit(self, behaviour: str) -> None:
@@ -161,8 +161,9 @@ class Clients:
                 call.ended = self._loop.time()
                 if behaviour != "leaves":
                     recording.answered(call.whole and call.status < 500)
-            for call in unanswered if behaviour == "pipelined" else ():
-                call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
+            if behaviour == "pipelined":
+                for call in unanswered:
+                    call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
             if reusable and forgotten == self._forgotten:
                 self._idle.append(((reader, writer), self._loop.time() + KEEP_ALIVE_S))
             else:

@@ -76,7 +76,12 @@ class Plan:
 
     def fault(self, kind: str, victim: str, now: float) -> Fault:
         """Return a fault that begins now, with what follows from it under these settings."""
-        victims = self.primaries if kind == "kill_all" else () if kind in VISITS else (victim,)
+        if kind == "kill_all":
+            victims = self.primaries
+        elif kind in VISITS:
+            victims = ()
+        else:
+            victims = (victim,)
         # A bad request is sent twice, and each time it may get a primary ejected.
         outage = victims == self.primaries or (kind == "bad_request" and len(self.primaries) <= 2)
         masked = victims != self.backends and (kind in OPERATIONS or self.attempts > len(victims))

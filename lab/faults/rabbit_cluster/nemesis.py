@@ -79,9 +79,11 @@ async def stop_and_start(cluster: Cluster, run: scenario.Run, kind: str, random:
     """Restart nodes in one of the ways in STOPS, while the clients go on."""
     nodes = random.sample(cluster.nodes, 1 if kind == "one node" else len(cluster.nodes))
     run.note(f"operator: a graceful restart, {kind}")
-    for group in [[node] for node in nodes] if kind == "each in turn" else [nodes]:
+    groups = [[node] for node in nodes] if kind == "each in turn" else [nodes]
+    for group in groups:
         await run.until_stable()
-        for stopped in [group] if kind == "all at once" else [[node] for node in group]:
+        stops = [group] if kind == "all at once" else [[node] for node in group]
+        for stopped in stops:
             await asyncio.sleep(random.uniform(0, 1))
             await cluster.strike("stop", stopped)
         for node in random.sample(group, len(group)):

@@ -183,7 +183,8 @@ class Run(Workload):
             # Of the nodes that still run, those of a majority must go on, and the others must give up.
             struck, spared = ([each for each in witnesses if (each.node in victims) is it] for it in (True, False))
             survivors: list[Witness] = []
-            for side in (struck, spared) if fault == "split" else (spared,):
+            running_sides = (struck, spared) if fault == "split" else (spared,)
+            for side in running_sides:
                 if 2 * len(side) > len(nodes):
                     survivors = side
                 else:

@@ -238,8 +238,9 @@ async def judge_shape(world: World, shape: Shape) -> Report:
 
     # Play, and note what this seed has met.
     with invariants.exceptions_logged_to(stage.violations), ExitStack() as patches:
-        for limit in SMALL_LIMITS if shape.small_limits else ():
-            patches.enter_context(patch.object(*limit))
+        if shape.small_limits:
+            for limit in SMALL_LIMITS:
+                patches.enter_context(patch.object(*limit))
         for node in stage.nodes:
             stage.start(node)
         report = await run.run(rage_and_stop, fuzzers)

@@ -169,7 +169,7 @@ class SimulatedRun(scenario.Run):
         plan = self.plan
         world = self.stage.world
         limiters = [name_of(each) for each in range(plan.limiters)]
-        hosts = limiters + [STORE] * plan.shared
+        hosts = [*limiters, STORE] if plan.shared else list(limiters)
 
         def next_victims() -> list[str]:
             """Return the hosts whose clock may go wrong now.  A jump of a limiter's wall clock excuses nothing."""

@@ -357,8 +357,9 @@ def matching_cuts(
     model = Model()
     cuts = []
     for count, unit in enumerate([None, *units]):
-        for command in unit.commands if unit else ():
-            model.apply(command)
+        if unit:
+            for command in unit.commands:
+                model.apply(command)
         if count >= floor and model.reading(prefix, field_expiry) == read:
             cuts.append(count)
     return cuts

@@ -156,7 +156,7 @@ class Model:
         ranked = sorted(scores.items(), key=lambda item: (item[1], item[0]))
         fields = cast(Hash, value(prefix + b"hash", {}))
         of_fields = self.field_deadlines.get(prefix + b"hash", {})
-        return [
+        replies: list[Reply] = [
             value(prefix + b"string"),
             value(prefix + b"counter"),
             list(cast(list[bytes], value(prefix + b"list", []))),
@@ -164,8 +164,10 @@ class Model:
             [part for item in sorted(fields.items()) for part in item],
             [part for member, score in ranked for part in (member, b"%d" % score)],
             *[self.deadlines.get(prefix + kind, -1) if prefix + kind in self.keys else -2 for kind in KINDS],
-            *([[of_fields.get(slot, -1) if slot in fields else -2 for slot in SLOTS]] if field_expiry else []),
         ]
+        if field_expiry:
+            replies.append([of_fields.get(slot, -1) if slot in fields else -2 for slot in SLOTS])
+        return replies
 
 
 KINDS = (b"string", b"counter", b"list", b"set", b"hash", b"zset")

@@ -136,7 +136,9 @@ class SimulatedStage(Stage):
             elif "partition" not in fault and self.running(name):
                 self.apply(fault, name)
         pairs = [(name, other) for name in side for other in self.admin.members if other not in side]
-        for source, target in pairs if fault == "one-way partition" else pairs + [pair[::-1] for pair in pairs]:
+        if fault != "one-way partition":
+            pairs += [(target, source) for source, target in pairs]
+        for source, target in pairs:
             if fault == "bus partition":
                 self._firewalled.add((source, ADDRESSES[target][1] + 10000))
             elif "partition" in fault:

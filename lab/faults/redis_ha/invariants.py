@@ -115,9 +115,10 @@ class Servers:
             self.promised[name].clear()
         elif name not in self.masters:
             self.masters.add(name)
-            for write in self.promised[name] if self.durable else ():
-                if b"%d" % write.number not in lists[write.writer]:
-                    self.violations.append(f"{name} has restarted without {write}, in spite of appendfsync always")
+            if self.durable:
+                for write in self.promised[name]:
+                    if b"%d" % write.number not in lists[write.writer]:
+                        self.violations.append(f"{name} has restarted without {write}, in spite of appendfsync always")
 
     def answered(self, write: Write) -> None:
         """Check a write that a client has seen acknowledged."""

@@ -277,7 +277,12 @@ def _ports(value: Any, _: Path) -> list[tuple[int, int]]:
         inside = numbers(target)
         outside = numbers(published)
         if (protocol or "tcp").lower() == "tcp":
-            chosen = [0] * len(inside) if not outside[0] else outside[:1] if len(inside) == 1 else outside
+            if not outside[0]:
+                chosen = [0] * len(inside)
+            elif len(inside) == 1:
+                chosen = [outside[0]]
+            else:
+                chosen = list(outside)
             pairs += zip(inside, chosen, strict=True)
     return pairs
 

@@ -80,7 +80,8 @@ def read(service: Service) -> None:
             if ports[key].isdecimal():
                 service.also_listens[int(ports[key])] = key
         elif each.name.startswith("environment."):
-            service.ignored += [each.where] * (each.where not in usual)
+            if each.where not in usual:
+                service.ignored.append(each.where)
         elif NOT_SERVED.fullmatch(each.name):
             site = each.name.partition(".")[0]
             if not any(line.name == f"{site}.tcp.port" for line in lines):

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from lab.plurals import listed
+from lab.plurals import listed, words_for
 from lab.processes.redis_cluster import masters_among
 from lab.up.compose import commands
 from lab.up.compose.files import Description, command_of
@@ -53,7 +53,8 @@ def _shape_of(service: Service) -> Shape:
     standalone = range(nodes.stop, nodes.stop + number("STANDALONE", 0))
     if not nodes or len(nodes) + len(standalone) > NODES_MAX:
         raise ComposeError(f"mini runs 1 to {NODES_MAX} servers for it")
-    return Shape(nodes, standalone, nodes[: masters * (service.environment.get("SENTINEL") == "true")], replicas)
+    sentinels = masters if service.environment.get("SENTINEL") == "true" else 0
+    return Shape(nodes, standalone, nodes[:sentinels], replicas)
 
 
 def read(service: Service) -> None:
@@ -125,7 +126,7 @@ def join(tables: Tables, descriptions: Mapping[str, Description], network: Netwo
         tables[names[0]]["cluster"] = {"nodes": names} | ({} if replicas is None else {"replicas": replicas})
         free = {name: service for name, service in free.items() if name not in names}
         why = f"as {by} would" if by else "although the file has no command for that"
-        yield f"Forming a cluster with {masters} master{'s' * (masters > 1)} of {listed(names)}, {why}"
+        yield f"Forming a cluster with {masters} {words_for(masters, 'masters')} of {listed(names)}, {why}"
     if free:
         yield f"In no cluster: {listed(list(free))}"
 
@@ -141,7 +142,12 @@ def _creation_of(name: str, description: Description, network: Network) -> Creat
     script = commands.script_of(words, Mounts(description.get("volumes", {}), description.get("working_dir", "/data")))
     if found := re.search(r"--cluster\s+create\s([^;&|\n]*)", script.replace("\\\n", " ")):
         replicas = re.search(r"--cluster-replicas\s+(\S+)", script)
-        count = int(replicas[1][0]) if replicas and re.match(r"[0-9]\b", replicas[1]) else None if replicas else 0
+        if not replicas:
+            count = 0
+        elif re.match(r"[0-9]\b", replicas[1]):
+            count = int(replicas[1][0])
+        else:
+            count = None
         return Creation(name, re.findall(r"[^\s'\"]+:[^\s'\"]+", found[1]), count)
     return None
 

@@ -179,8 +179,9 @@ class Network:
         for key, own in inside.listens.items():
             if str(own) == port and (name or asking.kind == "kafka"):  # a controller names itself as localhost
                 return inside.reference(key)
-        for service in () if name else self.services.values():
-            for key, own in service.listens.items():
-                if own and port in map(str, published_ports(service.description, own)):
-                    return service.reference(key)
+        if not name:
+            for service in self.services.values():
+                for key, own in service.listens.items():
+                    if own and port in map(str, published_ports(service.description, own)):
+                        return service.reference(key)
         raise ComposeError(f"its peer {host}:{port} is no port of a service that is started")

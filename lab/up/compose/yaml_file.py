@@ -86,7 +86,9 @@ class YamlFile:
             name = str(self._value(key, place))
             if name == "<<":
                 others = self._value(value, place)
-                for other in others if isinstance(others, list) else [others]:
+                if not isinstance(others, list):
+                    others = [others]
+                for other in others:
                     if not isinstance(other, dict):
                         raise ComposeError(f"{where}: << needs a mapping, or a list of them")
                     inherited = other | inherited

@@ -66,10 +66,11 @@ async def serving_page(
 
 def listen(port: int, strict: bool) -> socket.socket:
     """Listen on the loopback.  If the port is taken, use the next free one, or raise OSError if `strict` is true."""
-    for other in () if strict else range(port, min(port + 100, 65536)):
-        with suppress(OSError):
-            check_port("127.0.0.1", other)
-            return socket.create_server(("127.0.0.1", other))
+    if not strict:
+        for other in range(port, min(port + 100, 65536)):
+            with suppress(OSError):
+                check_port("127.0.0.1", other)
+                return socket.create_server(("127.0.0.1", other))
     check_port("127.0.0.1", port if strict else 0)
     return socket.create_server(("127.0.0.1", port if strict else 0))
 

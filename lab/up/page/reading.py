@@ -127,8 +127,9 @@ def _contents(name: str, tokens: list[Token], files: Mapping[str, Path], top: st
         for page in pages:
             current = ' aria-current="page"' if page == name else ""
             yield f'<a href="{top}{page}"{current}>{escape(title_of(files[page]))}</a>'
-            for each in headings if current else ():
-                yield f'<a class="{each.tag}" href="#{each.attrs["id"]}">{escape(each.meta["title"])}</a>'
+            if current:
+                for each in headings:
+                    yield f'<a class="{each.tag}" href="#{each.attrs["id"]}">{escape(each.meta["title"])}</a>'
 
 
 def _folder(name: str, files: Mapping[str, Path], top: str) -> str:

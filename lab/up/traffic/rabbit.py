@@ -151,7 +151,8 @@ class Rabbit(Client):
             tasks.create_task(crash_when_dropped())
             while (delivery := await self.amqp.receive()) and delivery.method == "basic.deliver":
                 _, tag, is_redelivered, *_ = delivery.arguments
-                self.ledger.redelivered += is_redelivered
+                if is_redelivered:
+                    self.ledger.redelivered += 1
                 tasks.create_task(pack(tag, delivery.body))
             dropped.set()  # the broker has cancelled the consumer
 

@@ -153,11 +153,8 @@ class Round:
         lost = figures["lost"]
         if lost is None or not acknowledged:
             return ""
-        loss = (
-            f"but at least {lost:,} {'is' if lost == 1 else 'are'} lost"
-            if lost
-            else "so it is unknown how many are lost"
-        )
+        verb = "is" if lost == 1 else "are"
+        loss = f"but at least {lost:,} {verb} lost" if lost else "so it is unknown how many are lost"
         return f"  Its {count_of(acknowledged, 'acknowledged orders were')} not read back at the end, {loss}."
 
     def _result(self, failed_before: int) -> dict[str, Any]:

@@ -75,7 +75,9 @@ class Stage:
                 while True:
                     try:
                         answer = holds()
-                        if await answer if isinstance(answer, Awaitable) else answer:
+                        if isinstance(answer, Awaitable):
+                            answer = await answer
+                        if answer:
                             return
                     except Exception as error:
                         why = f" ({reason(error)})"

@@ -26,7 +26,14 @@ def of_reading(reading: Reading, ledger: Ledger, acknowledged: int, retired: int
     found = len(reading.expected - reading.missing)
     unreadable = len(reading.missing & ledger.acknowledged - ledger.lost)
     newer = acknowledged - retired - len(reading.expected)
-    verdict = "lost" if lost else "unreadable" if unreadable else "ok" if reading.expected else "unexamined"
+    if lost:
+        verdict = "lost"
+    elif unreadable:
+        verdict = "unreadable"
+    elif reading.expected:
+        verdict = "ok"
+    else:
+        verdict = "unexamined"
     sentences = {
         "Nothing was examined, because no order had been acknowledged.": verdict == "unexamined",
         "Nothing was lost.": verdict == "ok",

@@ -70,9 +70,11 @@ class PlainCounter(Plain):
         admitted, previous, current = plain.count_hit(previous, current, last_ms, now_ms, rate, per_ms)
         rest_ms = per_ms - now_ms % per_ms
         left = min(rate, max(0, int(rate - current - previous * rest_ms / per_ms)))
-        wait_ms = (
-            0 if admitted else rest_ms + (ceil(per_ms / rate) if current >= rate else 0)
-        )  # enough, but not the least
+        wait_ms = 0
+        if not admitted:  # this wait is enough, but not the least
+            wait_ms = rest_ms
+            if current >= rate:
+                wait_ms += ceil(per_ms / rate)
         return (now_ms, previous, current), Decision(admitted, left, wait_ms, rest_ms + per_ms)
 
     def give_back(self, state: State, cost: int) -> State:

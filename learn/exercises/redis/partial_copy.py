@@ -73,9 +73,8 @@ class Stage:
         await asyncio.sleep(0.1)
         for name in replicas:
             await self.cluster.ask(name, "REPLICAOF", master, PORT)
-        self.story.turning_point(
-            f"{master} is the master, and {' and '.join(replicas)} follow{'s' * (len(replicas) < 2)} it."
-        )
+        verb = "follows" if len(replicas) < 2 else "follow"
+        self.story.turning_point(f"{master} is the master, and {' and '.join(replicas)} {verb} it.")
         await asyncio.sleep(2)
         await self.append(master, "apple")
         for name in replicas:

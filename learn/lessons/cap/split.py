@@ -72,7 +72,15 @@ class History:
     def fate_of_writes(self, side: str) -> str:
         """Return a letter of WRITES for each write of one side."""
         kept = set().union(*self.at_the_end)
-        return "".join("-" if value is None else "+" if value in kept else "L" for value in self.writes[side])
+        letters = ""
+        for value in self.writes[side]:
+            if value is None:
+                letters += "-"
+            elif value in kept:
+                letters += "+"
+            else:
+                letters += "L"
+        return letters
 
 
 async def write_and_read(store: Store, host: str, side: str, history: History) -> None:

@@ -73,12 +73,12 @@ class Stage:
         """Add the logs of all brokers to the picture.  Green is the leader's, and grey is that of a dead broker."""
         running = self.partitions()
         leader = self.leader()
-        logs = [
-            Cell(shown(running[node]).strip(), "green" if node == leader else "none")
-            if node in running
-            else Cell("dead", "grey")
-            for node in NODES
-        ]
+        logs = []
+        for node in NODES:
+            if node in running:
+                logs.append(Cell(shown(running[node]).strip(), "green" if node == leader else "none"))
+            else:
+                logs.append(Cell("dead", "grey"))
         self.moments.append([Cell(moment), Cell(f"{leader}, epoch {running[leader or 0].leader_epoch}"), *logs])
 
     def partitions(self) -> dict[int, Any]:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from hashring import Ring, position_of
+from lab.plurals import words_for
 
 from ..picture import Bars, Part, Rings, Tone
 
@@ -77,7 +78,7 @@ def lesson() -> Iterator[Part]:
     shares: dict[str, float] = {}
     for points, tone in POINTS.items():
         for name, count in sorted(Counter(by_ring(5, points)).items()):
-            label = f"{points} point{'s' * (points > 1)}, {name}"
+            label = f"{points} {words_for(points, 'points')}, {name}"
             shares[label] = count / len(KEYS)
             tones[label] = tone
     yield Bars("The share of the keys that each node holds", shares, "{:.0%}", tones=tones)

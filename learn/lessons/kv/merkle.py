@@ -32,7 +32,9 @@ number of differences, and hardly with the number of keys."""
 
 def letter(ours: Mapping[Any, int], theirs: Mapping[Any, int], name: object) -> str:
     """Return how two nodes' hashes of one branch or key compare."""
-    return "X" if ours.get(name) != theirs.get(name) else "e" if name in ours else "."
+    if ours.get(name) != theirs.get(name):
+        return "X"
+    return "e" if name in ours else "."
 
 
 def indented(rows: Mapping[str, str]) -> dict[str, str]:

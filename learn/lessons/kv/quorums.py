@@ -62,7 +62,8 @@ async def quorums(cluster: SimulatedCluster) -> AsyncIterator[Part]:
             for label, (w, r) in pairs.items()
         ]
         for label, result in zip(pairs, await asyncio.gather(*tries), strict=True):
-            stale[label] += result != "fresh"
+            if result != "fresh":
+                stale[label] += 1
     yield Bars(f"Stale reads, of {TRIALS}", stale, tones=dict.fromkeys(pairs, "red"))
 
     yield SPLIT

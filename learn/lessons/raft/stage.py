@@ -222,13 +222,20 @@ class Stage:
         origin = self._column(source)
         lost = all(map(self._is_cut, messages))
         nearest = min(messages, key=lambda each: abs(each.to - source))
-        for message in [nearest] if lost else sorted(messages, key=lambda each: -abs(each.to - source)):
+        drawn = [nearest] if lost else sorted(messages, key=lambda each: -abs(each.to - source))
+        for message in drawn:
             target = self._column(message.to)
             step = 1 if target > origin else -1
             stop = target - step * LANE // 2 if self._is_cut(message) else target
             for column in range(origin + step, stop, step):
-                row[column] = "┼" if row[column] in BARS.values() else "─" if row[column] == " " else row[column]
-            row[stop - step if stop == target else stop] = ("▶" if step > 0 else "◀") if stop == target else "╳"
+                if row[column] in BARS.values():
+                    row[column] = "┼"
+                elif row[column] == " ":
+                    row[column] = "─"
+            if stop == target:
+                row[stop - step] = "▶" if step > 0 else "◀"
+            else:
+                row[stop] = "╳"
         row[origin] = "●"
         self._note_step(source, [message.to for message in messages], text.partition("\n")[0])
 

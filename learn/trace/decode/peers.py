@@ -176,7 +176,8 @@ def _copies_in(content: object) -> Iterator[bytes]:
     if isinstance(content, bytes) and content.startswith(COPY_BEGINS):
         yield content
     elif isinstance(content, tuple | dict):
-        for item in content.values() if isinstance(content, dict) else content:
+        items = content.values() if isinstance(content, dict) else content
+        for item in items:
             yield from _copies_in(item)
 
 

@@ -338,7 +338,8 @@ class Chaos:
         lines = []
         for sentence, events in groupby(self._supervisor.timeline(), key=lambda event: event[1]):
             first, *others = events
-            lines.append(f"{first[0]:8.3f} s  {sentence}" + f"  ({len(others) + 1} times)" * bool(others))
+            repeats = f"  ({len(others) + 1} times)" if others else ""
+            lines.append(f"{first[0]:8.3f} s  {sentence}{repeats}")
         if len(lines) > TIMELINE_LINES_MAX:
             half = TIMELINE_LINES_MAX // 2
             lines[half:-half] = [f"     ...    {len(lines) - 2 * half} more"]

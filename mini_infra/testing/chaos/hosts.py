@@ -107,7 +107,8 @@ class Hosts:
             self._to_undo.discard((name, Verb.RESUME))
         elif undo:
             self._to_undo.add((name, undo))
-        self.faults += bool(undo)
+        if undo:
+            self.faults += 1
         if name in self.nodes:
             self._apply_to_node(verb, name, *delay_ms)
         else:

@@ -118,11 +118,14 @@ class WatchedSide(Side):
         if self.worker.process is not self._process:  # the requests of an earlier run must not kill the present one
             return data
         try:
-            for event, start, end in self.stream.receive(data) if self.stream else ():
+            events = self.stream.receive(data) if self.stream else ()
+            for event, start, end in events:
                 observer.on_event(self, event)
                 if self.is_dropping:
+                    if not self._is_from_worker:
+                        return b""
                     is_before = getattr(event, "when", None) is When.BEFORE
-                    return data[: start if is_before else end] if self._is_from_worker else b""
+                    return data[:start] if is_before else data[:end]
         except Unreadable as reason:
             for side in (self, self.other):
                 side.stream = None

@@ -150,7 +150,9 @@ def pattern_of(key: str) -> str:
 
 def shortened(name: str) -> str:
     """Return a printable name that fits a row of the table.  A checksum keeps two long names apart."""
-    text = name if name.isprintable() else "".join(each if each.isprintable() else "?" for each in name)
+    text = name
+    if not name.isprintable():
+        text = "".join(each if each.isprintable() else "?" for each in name)
     if len(text) <= NAME_WIDTH:
         return text
     return f"{text[: NAME_WIDTH - 5]}~{crc32(name.encode(errors='replace')) % 65536:04x}"

@@ -201,7 +201,8 @@ class Supervisor(Network):
         return kills
 
     def _on_moment(self, worker: Worker, moment: Moment) -> None:
-        self._kills.activity += moment.when is When.AFTER
+        if moment.when is When.AFTER:
+            self._kills.activity += 1
         is_victim = worker.name in self._kills.victims and not worker.is_cut and not worker.is_paused
         if is_victim and self._kills.is_due(moment):
             self.crash(worker.name)

@@ -95,10 +95,11 @@ class Databases:
     def host_died(self, host: str) -> None:
         """Close the connections that a host has opened.  Roll back what it has begun on a connection of the test."""
         own = [each for each in self._connections if each.mini.owner == host]
-        for cursor in gc.get_referrers(*own) if own else ():
-            if isinstance(cursor, sqlite3.Cursor):  # a half-read cursor holds a lock
-                with suppress(sqlite3.ProgrammingError):
-                    cursor.close()
+        if own:
+            for cursor in gc.get_referrers(*own):
+                if isinstance(cursor, sqlite3.Cursor):  # a half-read cursor holds a lock
+                    with suppress(sqlite3.ProgrammingError):
+                        cursor.close()
         for connection in list(self._connections):
             with suppress(sqlite3.ProgrammingError):  # it is closed already
                 if connection in own:

@@ -93,7 +93,8 @@ class Hosts:
         self.kill(name)
 
         # A shutdown often ends with an exit code or a cancellation.  Those are no `Exception`.
-        if isinstance(error, Exception) if was_stopped else not is_clean:
+        has_crashed = isinstance(error, Exception) if was_stopped else not is_clean
+        if has_crashed:
             lives = self.lives[name]
             lives.crashes, lives.last_error = lives.crashes + 1, repr(error)
             lives.longest_s = max(lives.longest_s, self.world.loop.now - lives.started_at)

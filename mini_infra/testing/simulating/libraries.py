@@ -175,9 +175,10 @@ def install() -> None:
 def import_late_modules() -> None:
     """Import what the imported libraries would import at their first use."""
     for library, modules in IMPORTED_LATE.items():
-        for module in modules.split() if library in sys.modules else ():
-            with suppress(Exception):  # a run that needs the module meets the error itself
-                import_module(module)
+        if library in sys.modules:
+            for module in modules.split():
+                with suppress(Exception):  # a run that needs the module meets the error itself
+                    import_module(module)
 
 
 def check_shims() -> None:

@@ -104,7 +104,12 @@ def _check(options: dict[str, Any]) -> None:
 
 
 def _refusing(name: str) -> Callable[..., NoReturn]:
-    what = PROCESS if name.startswith("subprocess") else TLS if name == "start_tls" else (f"loop.{name}", ONLY_TCP)
+    if name.startswith("subprocess"):
+        what = PROCESS
+    elif name == "start_tls":
+        what = TLS
+    else:
+        what = (f"loop.{name}", ONLY_TCP)
     return lambda *args, **options: refuse(*what)
 
 

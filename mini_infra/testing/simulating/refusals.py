@@ -78,7 +78,9 @@ class Guards:
     def _check(self, event: str, args: tuple[Any, ...]) -> None:
         if self._only_hosts is None:
             refuse(*AUDITED[event])
-        for each in args if event.startswith("socket.") else ():
+        if not event.startswith("socket."):
+            return
+        for each in args:
             name = each[0] if isinstance(each, tuple) and each else each
             name = name.decode(errors="replace") if isinstance(name, bytes) else name
             if isinstance(name, str) and name in self._only_hosts:

@@ -48,7 +48,8 @@ class Search:
         ask = partial(self._link.ask, name_in_file(item))
         seeds = self._option.mini_seeds or options.seeds
         outcomes = []
-        for run in [replay] if replay else map(Run, seeds):
+        runs = [replay] if replay else map(Run, seeds)
+        for run in runs:
             outcome = ask(run)
             if outcome.verdict == "skipped":
                 pytest.skip(outcome.text)
@@ -120,7 +121,11 @@ def _told(run: Run, outcome: Outcome, drawn: int) -> str:
 def _replay_command(item: pytest.Item, run: Run) -> str:
     config = item.config
     program = ["python", "-m", "pytest"] if sys.argv[0].endswith("__main__.py") else ["pytest"]
-    more = ["-n0"] * hasattr(config, "workerinput") + ["--runxfail"] * config.option.runxfail
+    more = []
+    if hasattr(config, "workerinput"):
+        more.append("-n0")
+    if config.option.runxfail:
+        more.append("--runxfail")
     return shlex.join([*program, "-s", *more, name_to_type(item), f"--mini-replay={run}"])
 
 

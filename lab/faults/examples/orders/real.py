@@ -81,7 +81,8 @@ async def place(stage: Stage, report: Report, key: str, request: Request) -> str
         with suppress(OSError):
             response = await asyncio.to_thread(http, stage.address, "POST", "/orders", body, fields)
             if response.status in (200, 201):
-                report.repeated += response.status == 200
+                if response.status == 200:
+                    report.repeated += 1
                 recording.answered(write=(order_id := str(response.json()["id"])))
                 return order_id
 

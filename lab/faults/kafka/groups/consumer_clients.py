@@ -117,7 +117,8 @@ class ConsumerMember(Member):
             self.before = [(self.me, partition, self.positions[partition]) for partition in self.owned] or self.before
             self.me = replace(self.me, generation=epoch)
         if assignment is not None:
-            self.joined += assignment != self.assigned
+            if assignment != self.assigned:
+                self.joined += 1
             self.assigned, self.topic_id = assignment, assignment.topic_id or self.topic_id
             self.held.update(assignment.partitions)
 

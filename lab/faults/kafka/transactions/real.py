@@ -130,9 +130,10 @@ class Course:
         with closing(kafka.Consumer(client | reading)) as consumer:
             consumer.assign([kafka.TopicPartition(OUTPUT, partition, 0) for partition in range(PARTITIONS)])
             while True:
-                for partition in range(PARTITIONS) if self.feeding else ():
-                    producer.produce(INPUT, b"record %d" % report.inputs, partition=partition)
-                    report.inputs += 1
+                if self.feeding:
+                    for partition in range(PARTITIONS):
+                        producer.produce(INPUT, b"record %d" % report.inputs, partition=partition)
+                        report.inputs += 1
                 producer.poll(0)
                 for record in consumer.consume(1000, 0):
                     if not record.error():

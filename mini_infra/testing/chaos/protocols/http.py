@@ -48,7 +48,12 @@ class Http(Protocol):
         request = self._awaited.popleft()
         if request.general != "HEAD" and status not in (204, 304):
             self._bodies[stream] = headers if headers.keys() & {b"content-length", b"transfer-encoding"} else None
-        outcome = Outcome.ERROR if status >= 400 else Outcome.EMPTY if status in (204, 304) else Outcome.DATA
+        if status >= 400:
+            outcome = Outcome.ERROR
+        elif status in (204, 304):
+            outcome = Outcome.EMPTY
+        else:
+            outcome = Outcome.DATA
         return [Passage(When.AFTER, request, outcome)]
 
     def _skip_body(self, stream: Stream) -> Parser[list[Event]]:

@@ -49,7 +49,11 @@ class Redis(Protocol):
         elif self._queued is not None:
             self._queued.append(commands.pop())
         operations = [operation for each in commands for operation in _operations_of(each[0].upper())]
-        step = _transaction_of(commands) if name == b"EXEC" else _step_of(words) if commands else None
+        step = None
+        if name == b"EXEC":
+            step = _transaction_of(commands)
+        elif commands:
+            step = _step_of(words)
         self._awaited.append((operations, step))
         events: list[Event] = [Moment(When.BEFORE, operation) for operation in operations]
         return [*events, Passage(When.BEFORE, step)] if step else events
@@ -65,7 +69,12 @@ class Redis(Protocol):
         if kind == b"-":  # an error, such as NOSCRIPT
             return []
         events: list[Event] = [Moment(When.AFTER, each) for each in operations if strings or each != REDIS_POP]
-        outcome = Outcome.DATA if any(strings) else Outcome.CHANGED if has_changed else Outcome.EMPTY
+        if any(strings):
+            outcome = Outcome.DATA
+        elif has_changed:
+            outcome = Outcome.CHANGED
+        else:
+            outcome = Outcome.EMPTY
         return [*events, Passage(When.AFTER, step, outcome)] if step else events
 
 
