@@ -19,8 +19,9 @@ def grants_vote(
 
 def commit_index(match_indexes: list[int], committed: int, term_start: int) -> int:
     """Return a leader's new commit index.  `term_start` is the index of the first entry of its own term."""
+    # Of five servers, for example, three have reached the third highest index.
     highest_first = sorted(match_indexes, reverse=True)
-    on_a_majority = highest_first[len(match_indexes) // 2]  # of five servers, three have the third highest index
+    on_a_majority = highest_first[len(match_indexes) // 2]
     if on_a_majority > committed and on_a_majority >= term_start:
         return on_a_majority
     return committed

@@ -186,7 +186,7 @@ class RateLimitMiddleware:
             elapsed_ms = self._now_ms() - began_ms
             refunds = []
             for (limit, key, paid), (policy, decision) in hits:
-                owed = paid * extra // cost  # `paid` is `cost` times the rule's own cost
+                owed = paid * extra // cost  # in proportion, because a rule may multiply the cost
                 if owed > 0:
                     await self._take_up_to(policy, key, min(owed, limit.capacity))
                 elif refund := limit.still_counted(-owed, decision.reset_ms - elapsed_ms):

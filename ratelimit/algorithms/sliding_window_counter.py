@@ -44,28 +44,28 @@ class SlidingWindowCounter(Algorithm):
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
 
-        # The stored counts matter for two periods.  They are also forgotten if the clock went back by more than one.
-        has_counts = False
-        if state is not None:
+        if state is None:
+            elapsed = 2 * per  # a new key is like one whose counts have expired
+        else:
             window_start = state >> self._start_shift
             elapsed = now_ms - window_start
-            has_counts = -per <= elapsed < 2 * per
 
-        # Find the current window and both counts.
-        if has_counts:
+        # Stored counts matter for two periods.  They are also forgotten if the clock went back by more than one.
+        if -per <= elapsed < 2 * per:
             assert state is not None
             previous = (state >> self._count_bits) & self._count_mask
             current = state & self._count_mask
             if elapsed >= per:  # the next window has begun
                 previous = current
                 current = 0
+                window_start += per
                 elapsed -= per
             elif elapsed < 0:  # the clock went back a little, and is held at the window's start
-                now_ms = window_start
                 elapsed = 0
         else:
             previous = current = 0
             elapsed = now_ms % per if self._aligned else 0
+            window_start = now_ms - elapsed
 
         # Apply the formula above.  One hit is `per` units of room.
         weighted_previous = previous * (per - elapsed)
@@ -73,7 +73,6 @@ class SlidingWindowCounter(Algorithm):
         left = room - cost * per
         if left >= 0:
             current += cost
-            window_start = now_ms - elapsed
             state = (window_start << self._start_shift) | (previous << self._count_bits) | current
             remaining = left // per
             reset_ms = 2 * per - elapsed  # this hit counts until the end of the next window
@@ -81,9 +80,7 @@ class SlidingWindowCounter(Algorithm):
 
         remaining = max(0, room // per)
         retry_after_ms = self._retry_after_ms(current, previous, elapsed, cost)
-        reset_ms = per - elapsed
-        if current:
-            reset_ms += per
+        reset_ms = (2 * per - elapsed) if current else (per - elapsed)  # the end of the next window, or of this one
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def _retry_after_ms(self, current: int, previous: int, elapsed: int, cost: int) -> int:

@@ -210,9 +210,9 @@ class Reading:
         """Return the file, the line and the key path of a value, as a message about it begins."""
         where = self.name
         if line := self._line(place):
-            where += f", line {line}"
+            where = f"{where}, line {line}"
         if title := self.title(place):
-            where += f": {title}"
+            where = f"{where}: {title}"
         return where
 
     def _line(self, place: Place) -> int:

@@ -237,8 +237,7 @@ class GuardedStore(Guard):
         check_for_loops(store)
 
         link_ms = _link_timeout_ms(store)
-        longest_hit_ms = 2 * link_ms  # a hit may need two round trips
-        if link_ms and timeout_ms is not None and timeout_ms > max(TIMEOUT_MS, longest_hit_ms):
+        if link_ms and timeout_ms and timeout_ms > max(TIMEOUT_MS, 2 * link_ms):  # a hit may need two round trips
             logger.warning("GuardedStore: timeout_ms has no effect, since its RedisLink gives up after %d ms", link_ms)
 
         self.store = store
@@ -286,8 +285,7 @@ class GuardedStore(Guard):
             error = node_failure(asks, waited_s) or error
 
         link: Any = getattr(self.store, "link", None)
-        is_connected = getattr(link, "connected", True)
-        if isinstance(error, TimeoutError) and not is_connected:
+        if isinstance(error, TimeoutError) and not getattr(link, "connected", True):
             return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
         return error
 

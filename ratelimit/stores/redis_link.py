@@ -219,9 +219,8 @@ class RedisLink:
 
     def is_silent(self, seconds: float) -> bool:
         """Return whether the link cannot connect, or whether calls have waited for `seconds` without any reply."""
-        has_tried = self._first is not None and self._first.done()
-        if self._connection is None and has_tried:
-            return True
+        if self._connection is None and self._first is not None and self._first.done():
+            return True  # the first attempt to connect is over
         if not self._waiting:
             return False
         silent_s = self._awake_time(self._event_loop()) - self._heard_at

@@ -139,8 +139,8 @@ class RealCluster(RealNodes[int]):
 
         def dial(other: int, port_name: str) -> int:
             relayed = [relay.port for relay in self.links.get((node, other), ())]
-            ports = relayed or [self.ports[other], self._controller_ports[other]]
-            return ports[1] if port_name == kafka_nodes.CONTROLLER else ports[0]
+            broker_port, controller_port = relayed or [self.ports[other], self._controller_ports[other]]
+            return controller_port if port_name == kafka_nodes.CONTROLLER else broker_port
 
         controller = f",CONTROLLER://127.0.0.1:{self._controller_ports[node]}" if node in NODES else ""
         return {
