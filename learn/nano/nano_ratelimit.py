@@ -253,7 +253,8 @@ class Journal:
         self.path = path
         path.touch()
         if os.name == "posix":  # Windows cannot open a folder
-            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            folder = os.open(path.parent, os.O_RDONLY)
+            os.fsync(folder)  # a file's own fsync does not make its name durable
             os.close(folder)
 
     def recover(self) -> list[Any]:
