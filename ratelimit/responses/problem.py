@@ -81,7 +81,7 @@ class Denial(NamedTuple):
     @property
     def limits(self) -> Sequence[Field]:
         """The header fields that tell about limits; they do not depend on the body."""
-        return self.fields[len(FIELDS) + 1 :]
+        return self.fields[len(FIELDS) + 1 :]  # `answer` puts them after FIELDS and Content-Length
 
 
 def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **members: Any) -> Denial:
@@ -99,4 +99,5 @@ def denial(rules: RuleSet, verdict: Verdict, now_ms: Callable[[], int], **member
 def answer(content: Mapping[str, Any], fields: Sequence[Field] = ()) -> Denial:
     """Return a whole response with the problem document `content` and the extra header `fields`."""
     written = body(content)
-    return Denial(content["status"], [*FIELDS, (b"content-length", b"%d" % len(written)), *fields], written)
+    content_length = (b"content-length", b"%d" % len(written))
+    return Denial(content["status"], [*FIELDS, content_length, *fields], written)
