@@ -1,9 +1,10 @@
-"""A hash ring with virtual nodes.  It has no clock and does no I/O.
+"""Consistent hashing: a hash ring with virtual nodes.  It has no clock and does no I/O.
 
     0 ──── b ──── a ── key ──▶ c ──── c ──── a ──── b ──── 2**64, which is 0 again
 
-Every node has many points on a circle.  A key belongs to the node of the next point, and its replicas to the next other
-nodes: c, a, b above.  If a node leaves, only the keys before its points move, and they spread over all other nodes.
+Every node has many points on a circle, which are its virtual nodes.  A key belongs to the node of the next point, and its
+replicas to the next other nodes: c, a, b above.  If a node leaves, only the keys before its points move, and they spread
+over all other nodes.
 
 Sources: Karger et al., "Consistent Hashing and Random Trees" (1997); DeCandia et al., "Dynamo" (2007), §4.2 and §4.3.
 """
@@ -13,6 +14,7 @@ from collections.abc import Generator, Iterator, Mapping
 
 from xxhash import xxh64_intdigest
 
+POSITION_BITS = 64
 ARC_BITS = 6
 """The circle is sorted in 2**ARC_BITS arcs, one after the other, so that no step of building a large ring takes long."""
 
@@ -44,7 +46,7 @@ class Ring:
 
     def __init__(self, weights: Mapping[str, int], points: int = 160) -> None:
         """Raises ValueError if a weight is negative or `points` is less than 1."""
-        for _ in self._place(weights, points):
+        for _ in self._place(weights, points):  # run all steps without a pause
             pass
 
     @classmethod
@@ -58,12 +60,17 @@ class Ring:
         """Hash each node's points onto the ring, and sort them.  It yields now and then, so that other work can run."""
         if points < 1 or any(weight < 0 for weight in weights.values()):
             raise ValueError("a ring needs 1 or more points, and weights of 0 or more")
+
+        # Put each point into its arc.  The first bits of a position are the number of that arc.
         arcs: list[list[tuple[int, str]]] = [[] for _ in range(2**ARC_BITS)]
         for node, weight in weights.items():
             for number in range(weight * points):
                 position = position_of(f"{node}#{number}".encode())
-                arcs[position >> (64 - ARC_BITS)].append((position, node))
+                arc_number = position >> (POSITION_BITS - ARC_BITS)
+                arcs[arc_number].append((position, node))
             yield
+
+        # The arcs are in order, so sorting each of them sorts the whole circle.
         self.positions: list[int] = []
         self.nodes: list[str] = []
         for arc in arcs:
@@ -71,7 +78,7 @@ class Ring:
             self.positions += [position for position, _ in arc]
             self.nodes += [node for _, node in arc]
             yield
-        self._node_count = sum(weight > 0 for weight in weights.values())
+        self._node_count = sum(1 for weight in weights.values() if weight > 0)
 
     def owners(self, key: bytes, count: int) -> list[str]:
         """Return the first `count` distinct nodes after `key`, or all nodes if the ring has fewer."""
@@ -88,9 +95,10 @@ class Ring:
 
         Most callers stop at the first node.  So only one is looked up at first, and then four times as many each time.
         """
-        done = 0
+        yielded = 0
         count = 1
-        while done < self._node_count:
-            yield from nodes_after(self.positions, self.nodes, position, count)[done:]
-            done = count
+        while yielded < self._node_count:
+            first_nodes = nodes_after(self.positions, self.nodes, position, count)
+            yield from first_nodes[yielded:]
+            yielded = count
             count = min(4 * count, self._node_count)

@@ -64,3 +64,4 @@ BY_NAME = {
     kind.__name__: kind
     for kind in (BadRequest, NotFound, Conflict, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
 }
+"""The errors that travel between nodes, by the name under which they are sent."""

@@ -29,21 +29,31 @@ def status_of(node: Node) -> dict[str, Any]:
     view = node.view
     unreachable = _unreachable(node)
     quorum = quorum_of(view.properties(UNTYPED), {})
+
+    # Each tree is either of a range that this node must hold, or of hints for other nodes.
     roots: dict[Names, dict[int, int]] = defaultdict(lambda: defaultdict(int))
     hints: Counter[Names] = Counter()
     for (partition, n), tree in node.replica.trees.items():
-        if tree.keys and view.name in (holders := view.preference(partition, n).holders):
+        if not tree.keys:
+            continue
+        holders = view.preference(partition, n).holders
+        if view.name in holders:
             roots[holders][partition] ^= tree.root
-        elif tree.keys:
+        else:
             hints[holders] += tree.keys
+
+    # A hint waits for its unreachable owners.  If there are none, it is about to go to all owners.
     hints_for: Counter[str] = Counter()
     for holders, count in hints.items():
-        hints_for.update(dict.fromkeys(unreachable.intersection(holders) or holders, count))
+        awaited = unreachable.intersection(holders) or holders
+        for name in awaited:
+            hints_for[name] += count
+
     first_owners = [view.preference(partition, quorum.n).owners[0] for partition in range(PARTITIONS)]
+    ring = ring_of(node) | {"r": quorum.r, "w": quorum.w, "points": view.ring.points, "first_owners": first_owners}
     return {
         "name": view.name,
-        "ring": ring_of(node)
-        | {"r": quorum.r, "w": quorum.w, "points": view.ring.points, "first_owners": first_owners},
+        "ring": ring,
         "refilling": view.refilling,
         "keys": len(node.store),
         "tombstones": len(node.replica.tombstones),
@@ -69,7 +79,8 @@ def copy_of(node: Node, key: bytes) -> dict[str, Any]:
     unreachable = _unreachable(node)
     properties = view.properties(bucket_prefix_of(key))
     owners, _, holders, fallbacks = view.preference(partition_of(key), properties["n_val"])
-    missing = [name for name in owners if name in unreachable and properties["sloppy_quorum"]]
+    replaced_owners = [name for name in owners if name in unreachable and properties["sloppy_quorum"]]
+    reachable_fallbacks = without(fallbacks, unreachable)
     vector, siblings = decode(node.replica.read(key))
     return {
         "name": view.name,
@@ -80,7 +91,7 @@ def copy_of(node: Node, key: bytes) -> dict[str, Any]:
         "owners": holders,
         "fallbacks": fallbacks,
         "unreachable": sorted(unreachable),
-        "stand_ins": dict(zip(without(fallbacks, unreachable), missing, strict=False)),
+        "stand_ins": dict(zip(reachable_fallbacks, replaced_owners, strict=False)),
         "first_actor": f"{node.peers.process:x}",
         "vector": {f"{actor:x}": counter for actor, (counter, _) in vector.items()},
         "sibling_count": len(siblings),
@@ -90,7 +101,8 @@ def copy_of(node: Node, key: bytes) -> dict[str, Any]:
 
 def _unreachable(node: Node) -> set[str]:
     """Return the members for which this node would ask a fallback."""
-    return {*node.peers.down, *node.peers.slow, *without(node.view.ring.members, node.view.up)}
+    dead = without(node.view.ring.members, node.view.up)
+    return {*node.peers.down, *node.peers.slow, *dead}
 
 
 def _shown(sibling: Sibling) -> dict[str, Any]:

@@ -2,22 +2,27 @@
 
     bucket type  00  bucket  00  name        the name may hold any bytes
 
-The circle of hashes is cut into 1,024 equal partitions, whose borders never move.  Source: Dynamo §6.2.
+A key's hash is its position on the ring of consistent hashing.  The ring is cut into 1,024 equal partitions, whose borders
+never move.  Source: Dynamo §6.2.
 """
 
 from xxhash import xxh64_intdigest
 
 from .errors import BadRequest, TooLarge
 
+POSITION_BITS = 64
 PARTITION_BITS = 10
 PARTITIONS = 1 << PARTITION_BITS
-PARTITION_SHIFT = 64 - PARTITION_BITS
+PARTITION_SHIFT = POSITION_BITS - PARTITION_BITS
+"""The first bits of a position are its partition: `position >> PARTITION_SHIFT`."""
+SEPARATOR = 0
+"""The byte that follows the bucket type and the bucket."""
 DEFAULT_TYPE = b"default"
 KEY_BYTES_MAX = 4096
 """The most bytes of type, bucket and name together.  Every key is kept in memory."""
 
 position_of = xxh64_intdigest
-"""Returns a key's position on the circle.  It is `hashring.position_of` without the cost of a call in Python."""
+"""Returns a key's position on the ring.  It is `hashring.position_of` without the cost of a call in Python."""
 
 
 def prefix_of(*names: bytes) -> bytes:
@@ -37,12 +42,15 @@ def key_of(bucket_prefix: bytes, name: bytes) -> bytes:
 
 def type_prefix_of(key: bytes) -> bytes:
     """Return the beginning of `key` that names its bucket type."""
-    return key[: key.index(0) + 1]
+    type_end = key.index(SEPARATOR)
+    return key[: type_end + 1]
 
 
 def bucket_prefix_of(key: bytes) -> bytes:
     """Return the beginning of `key` that names its type and bucket."""
-    return key[: key.index(0, key.index(0) + 1) + 1]
+    type_end = key.index(SEPARATOR)
+    bucket_end = key.index(SEPARATOR, type_end + 1)
+    return key[: bucket_end + 1]
 
 
 def partition_of(key: bytes) -> int:

@@ -41,11 +41,24 @@ def place_of(folder: str) -> str:
 
 def normalised(argv: Sequence[str]) -> list[str]:
     """Return `argv` as `serving` reads it: the file first, no `--name=value`, and a value after each switch."""
-    words = [part for word in argv for part in (word.split("=", 1) if word.startswith("--") else [word])]
-    if len(words) > 1 and words[-1].endswith(".toml") and (words[-2] in SWITCHES or words[-2][:2] != "--"):
-        words.insert(0, words.pop())
+    words: list[str] = []
+    for word in argv:
+        if word.startswith("--"):
+            words += word.split("=", 1)
+        else:
+            words.append(word)
+
+    # A file at the end moves to the front, unless it is the value of an option.
+    if len(words) > 1 and words[-1].endswith(".toml"):
+        previous = words[-2]
+        is_value = previous.startswith("--") and previous not in SWITCHES
+        if not is_value:
+            words.insert(0, words.pop())
+
+    # This goes backwards, so that an inserted word does not move those that are still to be looked at.
     for index in reversed(range(len(words))):
-        if words[index] in SWITCHES and (index + 1 == len(words) or words[index + 1].startswith("--")):
+        has_value = index + 1 < len(words) and not words[index + 1].startswith("--")
+        if words[index] in SWITCHES and not has_value:
             words.insert(index + 1, "true")
     return words
 

@@ -56,6 +56,10 @@ IDLE_TICK_S = 1.0
 """While nothing is awaited, a tick only closes unused connections and logs summaries."""
 FOUND_WITHIN_S = 10.0
 """A running cluster finds a member with a new folder within this time.  Later, the data in it counts as its own."""
+FSYNC_INTERVAL_S = 1.0
+MERGE_INTERVAL_S = 1.0
+WITHHELD_INTERVAL_S = 1.0
+SEEDS_INTERVAL_S = 2.0
 
 
 class Node:
@@ -84,9 +88,9 @@ class Node:
         if view.is_dismissed:
             raise UnusableFolder(DISMISSED.format(name=view.name))
         self._open_store(disk)
-        self._live_bytes_when_full = -1
+        self._live_bytes_when_full = -1  # at the last search for the emptiest files; -1 before the first
         self._n_values = view.n_values
-        process = 1 + random.getrandbits(63)
+        process = 1 + random.getrandbits(63)  # it identifies this process, and is its first actor in vector clocks
         n_of = n_finder(view.n_values)
         summaries = Summaries(view.name)
         self.replica = replica = Replica(
@@ -96,7 +100,9 @@ class Node:
 
         # The parts that talk to other nodes.
         self.peers = peers = Peers(view, settings, process, self.background, self.counts)
-        new_until = peers.now() + (0 if self._has_data() else FOUND_WITHIN_S)
+        new_until = peers.now()
+        if not self._has_data():
+            new_until += FOUND_WITHIN_S
         peers.is_new = lambda: peers.now() < new_until or not self._has_data()
         self.coordinator = Coordinator(peers, replica, clock, settings.sync == "always")
         self.listing = Listing(self.coordinator, replica)
@@ -107,6 +113,8 @@ class Node:
         self.repairs = Repairs(peers, self.hints, self.anti_entropy)
         self.gossip = Gossip(peers)
         self.changes = Changes(peers, self.gossip, self.anti_entropy, self.hints)
+
+    # The data folder
 
     def _open_store(self, disk: Disk) -> None:
         """Open the data files.  If records are lost, a member of a cluster refills, and a single node refuses to start."""
@@ -169,6 +177,7 @@ class Node:
                     self.store.remove_markers()
 
     def _has_data(self) -> bool:
+        """Return whether this node holds any key, or any property that a client has set."""
         return len(self.store) > 0 or self.view.has_properties
 
     def _last_write_wins(self, key: bytes) -> bool:
@@ -180,19 +189,26 @@ class Node:
         except KvError:
             return False
 
+    # Starting and stopping
+
     async def find_cluster(self) -> None:
         """Greet the seeds and the known members, and give them a moment to answer.  The peer port must be open."""
-        if self.view.ring.version and self.view.last_address != self.view.membership.table[self.view.name].address:
-            self.view.save()  # a copy of this folder looks for its original at the saved address
-        self.peers.on_wake = self.background.every(self._until_tick, self._tick, "tick").reschedule
-        await asyncio.wait([self.background.start(self._ask_seeds(), "seeds")], timeout=SLOW_AFTER_S)
-        await self.gossip.spread(self.view.others, SLOW_AFTER_S)
+        view = self.view
+        if view.ring.version and view.last_address != view.membership.table[view.name].address:
+            view.save()  # a copy of this folder looks for its original at the saved address
+
+        ticks = self.background.every(self._until_tick, self._tick, "tick")
+        self.peers.on_wake = ticks.reschedule
+
+        asking_seeds = self.background.start(self._ask_seeds(), "seeds")
+        await asyncio.wait([asking_seeds], timeout=SLOW_AFTER_S)
+        await self.gossip.spread(view.others, SLOW_AFTER_S)
 
     def begin_work(self) -> None:
         """Start the background work.  A new node asks to join only now, when all its ports are open."""
         settings = self.settings
         self.background.every(lambda: settings.gossip_interval, self.gossip.round, "gossip")
-        self.background.every(lambda: 1.0, self._make_durable, "fsync")
+        self.background.every(lambda: FSYNC_INTERVAL_S, self._make_durable, "fsync")
         self.background.start(self.changes.run(), "ring changes", vital=True)
         self.background.start(self._watch_seeds(), "seeds", vital=True)
         if self.view.trusted_from:
@@ -201,9 +217,9 @@ class Node:
             ("anti-entropy", settings.anti_entropy_interval, self.anti_entropy.round),
             ("hinted handoff", settings.hint_interval, self.hints.round),
             ("tombstones", settings.request_timeout, self.tombstones.round),
-            ("merge", 1.0, self._merge_files),
+            ("merge", MERGE_INTERVAL_S, self._merge_files),
         ):
-            if seconds:
+            if seconds:  # the interval 0 turns the work off
                 self.background.start(self._repeat(seconds, work), name, vital=True)
 
     async def stop(self) -> None:
@@ -221,8 +237,13 @@ class Node:
         links = [link for link in self.peers.connections if isinstance(link, Answering)]
         for link in links:
             link.send_goaway()
+
         began = now()
-        while (waited := now() - began) < self.settings.drain_seconds:
+        while True:
+            waited = now() - began
+            if waited >= self.settings.drain_seconds:
+                return
+            # Another node may send requests until it has read the GOAWAY.  A slow one is not awaited.
             expects_requests = waited < SLOW_AFTER_S and not all(link.closing for link in links)
             if not expects_requests and not self.coordinator.operations:
                 return
@@ -230,7 +251,8 @@ class Node:
 
     async def set_properties(self, prefix: bytes, changes: Mapping[str, Any], n: int) -> None:
         """Change the properties of a bucket or type whose N is `n`, and tell all members that are up.  Raises KvError."""
-        self.view.change(self.view.ring, self.view.catalog.rows_for(prefix, changes, n))
+        rows = self.view.catalog.rows_for(prefix, changes, n)
+        self.view.change(self.view.ring, rows)
         if self.view.unsaved:
             self.view.save()
         is_saved = not self.view.unsaved
@@ -247,10 +269,11 @@ class Node:
             await work()
 
     def _until_tick(self) -> float:
-        """Return the seconds until the next tick.  After a rest, it comes when it would have come without the rest."""
+        """Return the seconds until the next tick.  A busy node ticks at multiples of TICK_S, also after it was idle."""
         return IDLE_TICK_S if self.peers.is_idle else aligned(TICK_S, self._loop.time())
 
     def _tick(self) -> None:
+        """Check all timeouts, and note whether anything is still awaited."""
         self.peers.is_idle = False  # a request that this tick sends must not set a second timer
         self.peers.tick()
         self.coordinator.tick()
@@ -258,28 +281,32 @@ class Node:
         self.peers.is_idle = not self.peers.needs_ticks() and not self.coordinator.operations
 
     def _make_durable(self) -> None:
+        """Begin the periodic fsync, and save node.state if it is out of date."""
         self.store.sync()
         self.store.keep_reserve()
         if error := self.store.write_error:
             self.peers.warn_once(f"Cannot write {error.filename}: {error.strerror}")
-        if self.view.unsaved or self.store.files.keys() != {listed.number for listed in self.view.inventory}:
+        listed_files = {listed.number for listed in self.view.inventory}
+        if self.view.unsaved or self.store.files.keys() != listed_files:
             self._save_inventory()
 
     async def _check_withheld(self) -> None:
+        """Ask the other members until each withheld copy is restored or discarded, and then trust the files again."""
         while True:
             with suppress(KvError, OSError):  # if the disk is full, the next round tries again
                 await check_withheld(self.peers, self.replica)
             if not self.store.withheld:
                 break
-            await asyncio.sleep(1.0)
-        await self.anti_entropy.until_durable()
+            await asyncio.sleep(WITHHELD_INTERVAL_S)
+        await self.anti_entropy.until_durable()  # or a power failure could bring the discarded copies back
         self.view.trust_all_files()
         self.view.save()
 
     async def _watch_seeds(self) -> None:
+        """Greet the seeds again and again while this node has no cluster, or while a member is down."""
         view = self.view
         while True:
-            await asyncio.sleep(2.0 if view.ring.version else TICK_S)
+            await asyncio.sleep(SEEDS_INTERVAL_S if view.ring.version else TICK_S)
             if view.is_unattached or len(view.up) < len(view.ring.members):
                 await self._ask_seeds()
 
@@ -291,6 +318,7 @@ class Node:
             self._fail(str(error))
 
     async def _merge_files(self) -> None:
+        """Compact the data files if enough of their records are dead.  storage/merge.py explains the order."""
         store = self.store
         was_full = self.store.write_error is not None
         if store.withheld:  # the merge would take those records for dead ones
@@ -302,15 +330,19 @@ class Node:
                 for number in await merge.emptiest_files(store):
                     with suppress(OSError):  # another file may need less room
                         await self._merge_file(number)
-            newest = store.active  # under a steady load, some bytes are always dead
+
+            # After a full disk the merge is eager, but only until it has passed the file that is active now.
+            # Under a steady load some bytes are always dead, so it would never end otherwise.
+            newest = store.active
             while merge.is_due(store, was_full and newest in store.files):
-                if len(store.files) == 1:
+                if len(store.files) == 1:  # only a closed file can be merged
                     store.begin_next_file()
                 await self._merge_file(min(store.files))
         except OSError as error:
             self.peers.warn_once(f"Cannot merge the data files: {error.strerror}")
 
     async def _merge_file(self, number: int) -> None:
+        """Move the live records out of a data file, and delete it when they are durable.  Raises OSError."""
         for _ in merge.move_live_records(self.store, number, self.replica.read):
             await asyncio.sleep(0)
         await self.anti_entropy.until_durable()
@@ -325,10 +357,12 @@ class Node:
         view = self.view
         old = self._n_values
         new = self.view.n_values
-        self.replica.regroup(n_finder(new), tuple(prefix for prefix in old | new if old.get(prefix) != new.get(prefix)))
+        changed_prefixes = tuple(prefix for prefix in old | new if old.get(prefix) != new.get(prefix))
+        self.replica.regroup(n_finder(new), changed_prefixes)
         self._n_values = new
         if self.replica.is_regrouping:
             self.background.start(finish_regrouping(self.replica), "regroup the trees", vital=True)
+
         if view.is_dismissed and view.leaving:
             logger.info("%s has left the cluster", view.name)
             self._request_stop(0)
@@ -348,5 +382,6 @@ class Node:
         self._fail(f"An fsync has failed, so nobody knows what is on the disk: {error}")
 
     def _fail(self, reason: str) -> None:
+        """Log why this node cannot go on, and stop it with the exit code 1."""
         logger.error("%s", reason)
         self._request_stop(1)

@@ -11,21 +11,32 @@ from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
 from serving.readers import Include, read_toml
 
 from .cluster.buckets import N_MAX, count_of
-from .cluster.membership import Address
+from .cluster.membership import Address, address_text
 from .errors import BadRequest
 from .typed_settings import KvSettings
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
-ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]:|((?:[\w-]{1,63}\.)*[\w-]{1,63}):)?([0-9]{1,5})", re.ASCII)
+ADDRESS = re.compile(
+    r"""
+    (?: \[ (?P<ipv6> [0-9A-Fa-f:.]+ ) \] :                  # [::1]:
+      | (?P<host> (?: [\w-]{1,63} \. )* [\w-]{1,63} ) :     # a name or an IPv4 address, and a colon
+    )?
+    (?P<port> [0-9]{1,5} )
+    """,
+    re.ASCII | re.VERBOSE,
+)
+PORT_MAX = 65535
+YEAR_S = 365 * 86400
 EVERYWHERE = ("0.0.0.0", "::")
 
 
 def address_of(text: str) -> Address:
     """Return the host and port in `host:port`.  A port alone is on 127.0.0.1.  Raises ValueError."""
     match = ADDRESS.fullmatch(text)
-    if not match or int(match[3]) > 65535:
+    if not match or int(match["port"]) > PORT_MAX:
         raise ValueError("expected a port or host:port")
-    return match[1] or match[2] or "127.0.0.1", int(match[3])
+    host = match["ipv6"] or match["host"] or "127.0.0.1"
+    return host, int(match["port"])
 
 
 class Place(Kind):
@@ -37,7 +48,7 @@ class Place(Kind):
         return address_of(text) if text else None
 
     def text(self, value: Address | None) -> str:
-        return f"{value[0]}:{value[1]}" if value else ""
+        return address_text(value) if value else ""
 
 
 class RequiredPlace(Place):
@@ -90,7 +101,7 @@ class Duration(Real):
 
     def read(self, text: str, option: Option) -> float:
         seconds = super().read(text, option)
-        if not 0.01 <= seconds <= 365 * 86400 and seconds != option.minimum:
+        if not 0.01 <= seconds <= YEAR_S and seconds != option.minimum:
             raise ValueError("expected seconds, from 0.01 to a year")
         return seconds
 
@@ -103,12 +114,17 @@ def _check_name(name: str) -> None:
 def _complete_and_check(settings: KvSettings) -> None:
     """Choose the default folder, and refuse options that do not fit together.  Raises SettingError."""
     settings.dir = settings.dir or f"data/kv/{settings.name}"
-    if (settings.advertise or settings.peer)[0] in EVERYWHERE:
-        raise SettingError(
-            "peer", settings.text("peer"), "", "say with --advertise where the other nodes reach this one"
-        )
-    for name in ("r", "w", "dw", "pr", "pw") if "n-val" in settings.where or not settings.join else ():
-        if isinstance(count := getattr(settings, name), int) and count > settings.n_val:
+
+    advertised_host, _ = settings.advertise or settings.peer
+    if advertised_host in EVERYWHERE:
+        advice = "say with --advertise where the other nodes reach this one"
+        raise SettingError("peer", settings.text("peer"), "", advice)
+
+    if settings.join and "n-val" not in settings.where:  # the node will take the N of its cluster, which is unknown yet
+        return
+    for name in ("r", "w", "dw", "pr", "pw"):
+        count = getattr(settings, name)
+        if isinstance(count, int) and count > settings.n_val:
             raise SettingError(name, str(count), settings.where[name], f"that is more than n-val, {settings.n_val}")
 
 
@@ -158,6 +174,8 @@ def read_file(text: str, file: str, include: Include) -> Iterator[Given]:
     """Yield the options in kv.toml.  Names may have underscores, and `[dial]` may be a table of names and addresses."""
     for name, words, where in read_toml(text, file):
         if name.startswith("dial."):
-            yield Given("dial", [f"{name.removeprefix('dial.')}={' '.join(words)}"], where)
+            member = name.removeprefix("dial.")
+            address = " ".join(words)
+            yield Given("dial", [f"{member}={address}"], where)
         else:
             yield Given(name.replace("_", "-"), words, where)

@@ -1,9 +1,11 @@
 """The copies that one node holds.  Every change goes through here, so the files and the Merkle trees always agree.
 
-This file also keeps dots unique.  A vector entry a:5 claims that all earlier writes of the actor a were seen.  So a node
-may go on under an actor only while it still holds all that it wrote under it.  It takes a new actor at its first write of a
-key since it started, or since it last dropped that key.  Actors are kept in memory only, so a wiped disk, an old backup or
-a lost tail cannot repeat a dot.
+A *copy* is the encoded vector clock and siblings of one key (versions.py), and its *digest* is a hash of key and copy.
+
+This file also keeps dots unique.  The entry a:5 in a vector clock claims that all earlier writes of the actor a were seen.
+So a node may go on under an actor only while it still holds all that it wrote under it.  It takes a new actor at its first
+write of a key since it started, or since it last dropped that key.  Actors are kept in memory only, so a wiped disk, an old
+backup or a lost tail cannot repeat a dot.
 
 Next: requests/write.py sends a new version to the other owners.
 """
@@ -23,7 +25,18 @@ from .errors import Conflict, TooLarge, Unavailable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
 from .storage.bitcask import SLICE_KEYS, Bitcask, CorruptRecord
-from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
+from .storage.record import (
+    DIGEST_BYTES,
+    DIGEST_FIELD,
+    DROPPED,
+    ENTRY,
+    ENTRY_DIGEST,
+    KIND_AT,
+    TOMBSTONE,
+    VALUE,
+    column,
+    unpack_entry,
+)
 from .summaries import Summaries
 from .versions import Headers, Vector
 from .wire.riak_http import dated_after
@@ -52,12 +65,12 @@ class Change(NamedTuple):
 
 
 as_change = partial(tuple.__new__, Change)
-"""Returns the Change with the four given fields.  It is `Change._make` without a call in Python."""
+"""`as_change(fields)` is a faster `Change(*fields)`.  It needs all four fields."""
 
 
 def digest_in(entry: bytes | None) -> int:
     """Return the digest in an entry of the keydir, or 0 if there is no entry."""
-    return int.from_bytes(entry[-8:]) if entry else 0
+    return int.from_bytes(entry[-DIGEST_BYTES:]) if entry else 0
 
 
 class Replica:
@@ -86,18 +99,23 @@ class Replica:
         self._n_of = n_of
         self._siblings_max = siblings_max
         self._on_loss = on_loss
-        self._n_in = [n_of] * PARTITIONS  # during `regroup`, some partitions still use a former function
-        self._regrouped_prefixes: tuple[bytes, ...] = ()
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
-        self._actors: dict[bytes, int] = {}
+        self._actors: dict[bytes, int] = {}  # the actor under which this node writes each key
         self._new_actors = count(first_actor)
-        done = 0
+
+        # When a bucket's N changes, the partitions switch to the new `n_of` one after the other.  See `regroup`.
+        self._n_of_by_partition = [n_of] * PARTITIONS
+        self._regrouped_prefixes: tuple[bytes, ...] = ()
+
+        loaded = 0
         for partition, entries in store.keydir.items():
             self._load_partition(partition, entries)
-            done += len(entries)
-            if done % PROGRESS_KEYS < len(entries):
-                logger.info("Built the Merkle trees for %d of %d keys", done, len(store))
+            loaded += len(entries)
+            if loaded % PROGRESS_KEYS < len(entries):  # the count has just passed a multiple of PROGRESS_KEYS
+                logger.info("Built the Merkle trees for %d of %d keys", loaded, len(store))
+
+    # Loading
 
     def _load_partition(self, partition: int, entries: dict[bytes, bytes]) -> None:
         """Build one tree for each N that the keys of a partition have, and note their tombstones."""
@@ -112,14 +130,20 @@ class Replica:
         n_values = list(map(self._n_of, keys))
         distinct = sorted(set(n_values))
         for n in distinct:
-            copies: Iterator[tuple[int, int]] = zip(map(position_of, keys), column(ENTRY_DIGEST, joined), strict=True)
+            positions = map(position_of, keys)
+            digests = column(ENTRY_DIGEST, joined)
+            copies: Iterator[tuple[int, int]] = zip(positions, digests, strict=True)
             if len(distinct) > 1:
                 has_this_n = map(n.__eq__, n_values)  # unlike a comprehension, it runs no Python for each key
                 copies = compress(copies, has_this_n)
             self.trees[partition, n].add_all(copies)
-        if TOMBSTONE in joined[:: ENTRY.size]:  # the first byte of an entry is its kind
+
+        kinds = joined[KIND_AT :: ENTRY.size]  # one byte of each entry
+        if TOMBSTONE in kinds:
             pairs = zip(keys, entries, strict=True)
-            self.tombstones |= {key: digest_in(entry) for key, entry in pairs if entry[0] == TOMBSTONE}
+            self.tombstones |= {key: digest_in(entry) for key, entry in pairs if entry[KIND_AT] == TOMBSTONE}
+
+    # Reading
 
     def read(self, key: bytes) -> bytes:
         """Return the encoded copy of `key`, or no bytes.  A corrupt copy is forgotten, so that repair brings it back."""
@@ -130,7 +154,7 @@ class Replica:
         except CorruptRecord as error:
             logger.error("A record is lost on this node: %s", error)
             self.store.forget(position >> PARTITION_SHIFT, key)
-            self._changed(key, position, DROPPED, digest_in(entry), 0)
+            self._changed(key, position, DROPPED, old=digest_in(entry), new=0)
             self._on_loss()
             return b""
 
@@ -139,14 +163,16 @@ class Replica:
         entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
         if not entry:
             return 0
-        digest: int = unpack_entry(entry)[-1]
+        digest: int = unpack_entry(entry)[DIGEST_FIELD]
         return digest
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""
         entries = self.store.keydir[partition]
-        n_of = self._n_in[partition]
+        n_of = self._n_of_by_partition[partition]
         return ((key, digest_in(entry)) for key, entry in entries.items() if n_of(key) == n)
+
+    # Writing
 
     def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:
         """Give a client's write its dot and store it.  Return the new copy, and the digest of the copy before it.
@@ -155,10 +181,13 @@ class Replica:
         """
         value, context, overwrites, headers = change
         held = self.read(key)
-        if held and (headers or value is None):  # a Redis client's SET does not pay for HTTP's dates
+        # HTTP's Last-Modified must not go back.  A Redis client's SET has no headers, and skips the cost of that check.
+        if held and (headers or value is None):
             headers += dated_after(versions.decode(held).siblings, stamp_us)
         actor = self._actors.get(key) or next(self._new_actors)
-        if overwrites or (not context and held[:1] != versions.LIVE):  # a key created again replaces its tombstones
+
+        # A write without a context creates a missing or deleted key, and so replaces its tombstones.
+        if overwrites or (not context and held[:1] != versions.LIVE):
             copy = versions.overwrite(held, context, actor, stamp_us, headers, value)
         else:
             new = versions.write(versions.decode(held), context, actor, stamp_us, headers, value)
@@ -166,14 +195,14 @@ class Replica:
                 raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
             copy = versions.encode(new)
             if len(new.siblings) > 1:
-                self.summaries.note(
-                    "siblings", "{node} made siblings of {count} write{s} that had not seen all values", key
-                )
+                sentence = "{node} made siblings of {count} write{s} that had not seen all values"
+                self.summaries.note("siblings", sentence, key)
         if len(copy) > COPY_BYTES_MAX:
             raise TooLarge(f"the siblings would pass {COPY_BYTES_MAX} bytes: read the key, and write with its context")
-        before = self._put(key, copy)
+
+        old_digest = self._put(key, copy)
         self._actors[key] = actor
-        return copy, before
+        return copy, old_digest
 
     def merge(self, key: bytes, copy: bytes, made_from: int = 0) -> None:
         """Merge another node's copy into ours.  Raises Unavailable if the disk refuses.
@@ -185,9 +214,13 @@ class Replica:
             received = copy
             copy = versions.merge_encoded(held, received)
             if copy not in (held, received):  # neither copy had seen all writes of the other
-                fate = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
-                self.summaries.note("siblings", "{node} found concurrent writes in {count} merge{s}, and " + fate, key)
-            if versions.NIL in copy and self._last_write_wins(key):  # or the hidden value would stay forever
+                outcome = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
+                sentence = "{node} found concurrent writes in {count} merge{s}, and " + outcome
+                self.summaries.note("siblings", sentence, key)
+
+            # If the last write wins, a delete hides a concurrent value.  Unless it is removed here, it stays forever.
+            may_have_tombstone = versions.NIL in copy
+            if may_have_tombstone and self._last_write_wins(key):
                 copy = versions.without_deleted_values(copy)
             if copy == held:
                 return
@@ -202,15 +235,20 @@ class Replica:
 
     def restore(self, key: bytes) -> None:
         """Hold the withheld copy of `key` again, if there is one.  Raises Unavailable if the disk refuses."""
-        if (entry := self.store.withheld.get(key)) is None:
+        entry = self.store.withheld.get(key)
+        if entry is None:
             return
         if not self.digest(key):
             self.store.restore(key)
-            self._changed(key, position_of(key), entry[0], 0, digest_in(entry))
+            self._changed(key, position_of(key), entry[KIND_AT], old=0, new=digest_in(entry))
             return
-        with suppress(CorruptRecord):  # another copy has arrived meanwhile
+
+        # Another copy has arrived meanwhile, so the two are merged.
+        with suppress(CorruptRecord):
             self.merge(key, self.store.read(key, entry))
         del self.store.withheld[key]
+
+    # Regrouping: when the N of a bucket changes, its keys move to other Merkle trees
 
     def regroup(self, n_of: Callable[[bytes], int], prefixes: tuple[bytes, ...]) -> None:
         """Use `n_of` from now on.  The keys that begin with one of `prefixes` move to the tree of their new N.
@@ -218,7 +256,8 @@ class Replica:
         Only the first slice of keys moves now.  While `is_regrouping`, the caller must call `regroup_slice`.
         """
         if prefixes:
-            self._n_of, self._regrouped_prefixes = n_of, self._regrouped_prefixes + prefixes
+            self._n_of = n_of
+            self._regrouped_prefixes += prefixes
             self.regroup_slice()
 
     @property
@@ -228,20 +267,25 @@ class Replica:
 
     def regroup_slice(self) -> None:
         """Move the keys of the next few partitions to the trees of their new N."""
-        seen = 0
-        n_of = self._n_of
-        for partition, former in enumerate(self._n_in):
-            if seen >= SLICE_KEYS:
+        keys_seen = 0
+        new_n_of = self._n_of
+        for partition, old_n_of in enumerate(self._n_of_by_partition):
+            if keys_seen >= SLICE_KEYS:
                 return
-            if former is not n_of:
-                entries = self.store.keydir[partition]
-                for key in [key for key in entries if key.startswith(self._regrouped_prefixes)]:
-                    position = position_of(key)
-                    digest = digest_in(entries[key])
-                    self.trees[partition, former(key)].replace(position, digest, 0)
-                    self.trees[partition, n_of(key)].replace(position, 0, digest)
-                self._n_in[partition], seen = n_of, seen + len(entries)
+            if old_n_of is new_n_of:  # an earlier slice has done this partition
+                continue
+            entries = self.store.keydir[partition]
+            moving = [key for key in entries if key.startswith(self._regrouped_prefixes)]
+            for key in moving:
+                position = position_of(key)
+                digest = digest_in(entries[key])
+                self.trees[partition, old_n_of(key)].replace(position, old=digest, new=0)
+                self.trees[partition, new_n_of(key)].replace(position, old=0, new=digest)
+            self._n_of_by_partition[partition] = new_n_of
+            keys_seen += len(entries)
         self._regrouped_prefixes = ()
+
+    # The last steps of every change
 
     def _put(self, key: bytes, copy: bytes) -> int:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
@@ -253,7 +297,7 @@ class Replica:
             kind = TOMBSTONE
         elif not copy:
             kind = DROPPED
-        else:  # as a tombstone, it would be removed everywhere
+        else:  # if such a copy were taken for a tombstone, it would be removed everywhere
             raise Unavailable("a copy is of an unknown kind: a newer release has made it, so upgrade this node")
         try:
             old, new = self.store.put(partition, key, kind, copy)
@@ -265,7 +309,8 @@ class Replica:
     def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
         """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
         partition = position >> PARTITION_SHIFT
-        n = self._n_in[partition](key)  # keys with another N have other owners, and so a tree of their own
+        n_of = self._n_of_by_partition[partition]
+        n = n_of(key)  # keys with another N have other owners, and so a tree of their own
         self.trees[partition, n].replace(position, old, new)
         if kind == TOMBSTONE:
             self.tombstones[key] = new

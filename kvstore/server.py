@@ -81,7 +81,8 @@ class Server:
         logged = ""
         while awaited := await self._why_not_ready():
             if awaited != logged:
-                logger.info("Not ready: waiting for %s", logged := awaited)
+                logger.info("Not ready: waiting for %s", awaited)
+                logged = awaited
             await asyncio.sleep(TICK_S)
 
     def needed_peers(self) -> NeededPeers:
@@ -89,27 +90,40 @@ class Server:
         return self._needed
 
     async def _why_not_ready(self) -> str:
-        """Return in words what this node lacks to serve, or "".  Keep the addresses of those peers."""
+        """Return in words what this node waits for, or "" if it is ready.  This also updates `needed_peers`."""
         node = self.node
         view = self.node.view
+
+        # First, any one seed must tell this node the ring.
         if not view.ring.version or view.refusal:
-            self._needed = NeededPeers([each for each in self._settings.join if each not in node.peers.seeds_up], 1)
+            silent_seeds = [seed for seed in self._settings.join if seed not in node.peers.seeds_up]
+            self._needed = NeededPeers(silent_seeds, 1)
             return "a cluster"
-        reached = {view.name, *await node.gossip.spread(view.others, SLOW_AFTER_S)} - node.peers.down
+
+        # Then it must receive its ranges from the members.
+        replied = await node.gossip.spread(view.others, SLOW_AFTER_S)
+        reached = {view.name, *replied} - node.peers.down
         if not view.ring.has_joined(view.name):
             silent = sorted(set(view.others) - reached)
             addresses = self._addresses_of(silent)
             self._needed = NeededPeers(addresses, len(addresses))  # any one of them may hold up the join
-            return "its share of the ring" + (f", with no reply from {', '.join(silent)}" if silent else "")
+            if silent:
+                return f"its share of the ring, with no reply from {', '.join(silent)}"
+            return "its share of the ring"
+
+        # Last, it must reach enough members for the default quorums.
         members = set(view.ring.before)
         quorum = Keyspace(node).quorum()
-        lacking = min(max(quorum.r, quorum.w, quorum.pr, quorum.pw), len(members)) - len(members & reached)
+        largest_quorum = max(quorum.r, quorum.w, quorum.pr, quorum.pw)
+        needed = min(largest_quorum, len(members))
+        lacking = needed - len(members & reached)
         missing = sorted(members - reached)
         addresses = self._addresses_of(missing)
         self._needed = NeededPeers(addresses, lacking)
         return f"{lacking} more of the members {', '.join(missing)}" if lacking > 0 else ""
 
     def _addresses_of(self, names: list[str]) -> list[Address]:
+        """Return the addresses of these members, as far as gossip knows them."""
         return [self.node.peers.address_of(name) for name in names if name in self.node.view.membership.table]
 
     async def stop(self) -> None:
@@ -144,6 +158,7 @@ class Server:
             raise StartError(str(error)) from None
 
     def _accept_peer(self) -> asyncio.Protocol:
+        """Return the protocol for a new connection to the peer port.  A node that is still starting hangs up."""
         return Answering(self.node.peers) if self._answers_peers else HangUp()
 
     async def _open_ports(self) -> None:
@@ -156,12 +171,14 @@ class Server:
             from .api import sites
         if settings.admin_port:
             import_module("serving.admin")
+
         await look_for_original(node.peers, settings.advertise or settings.peer)
         self._answers_peers = True
         node.view.membership.listen_at(settings.advertise or self.places["peer"])
         await node.find_cluster()
         if node.view.refusal:  # the node is about to stop, and no client may write to it meanwhile
             return
+
         clients = OpenConnections(settings.max_connections, b"-ERR max number of clients reached\r\n")
         if settings.resp:
             keyspace = Keyspace(node)
@@ -175,7 +192,8 @@ class Server:
     async def _listen(self, name: str, address: Address, make_connection: Callable[[], asyncio.Protocol]) -> Listener:
         """Open one port, and remember its address under `name`."""
         listener = Listener(make_connection)
-        await listener.start([Tcp(*address)])
+        host, port = address
+        await listener.start([Tcp(host, port)])
         self._to_stop.callback(listener.stop_accepting)
-        self.places[name] = address[0], listener.port
+        self.places[name] = (host, listener.port)  # for the port 0, the kernel has chosen one
         return listener

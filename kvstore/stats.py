@@ -2,10 +2,10 @@
 
 from collections import Counter
 from collections.abc import Callable
-from itertools import chain
 from typing import Any
 
 from .cluster.membership import STATUS_NAMES
+from .cluster.ring import Ring
 from .keys import PARTITIONS
 from .node import Node
 
@@ -42,7 +42,9 @@ GAUGES: dict[str, tuple[str, Callable[[Node], int]]] = {
 
 def figures_of(node: Node) -> dict[str, int]:
     """Return the value of every gauge and counter."""
-    return {name: read(node) for name, (_, read) in GAUGES.items()} | {name: node.counts[name] for name in COUNTERS}
+    gauges = {name: read(node) for name, (_, read) in GAUGES.items()}
+    counters = {name: node.counts[name] for name in COUNTERS}
+    return gauges | counters
 
 
 def stats_of(node: Node) -> dict[str, Any]:
@@ -68,14 +70,18 @@ def ring_of(node: Node) -> dict[str, Any]:
     """Return the response to `/admin/ring`: each member with its state and the number of partitions that it owns."""
     view = node.view
     ring = node.view.ring
+    owned: Counter[str] = Counter()
+    for partition in range(PARTITIONS):
+        for owner in view.preference(partition, ring.n_val).owners:
+            owned[owner] += 1
+
     members = []
-    owned = Counter(chain.from_iterable(view.preference(each, ring.n_val).owners for each in range(PARTITIONS)))
     for name in sorted(view.membership.table.keys() & ring.members):
         incarnation, status, (host, port) = view.membership.table[name]
         members.append(
             {
                 "name": name,
-                "state": "leaving" if name not in ring.after else "valid" if name in ring.before else "joining",
+                "state": _state_of(name, ring),
                 "status": STATUS_NAMES[status],
                 "incarnation": incarnation,
                 "address": f"{host}:{port}",
@@ -92,10 +98,22 @@ def ring_of(node: Node) -> dict[str, Any]:
     }
 
 
+def _state_of(name: str, ring: Ring) -> str:
+    """Return whether the member `name` is "leaving", "joining", or "valid", which is neither."""
+    if name not in ring.after:
+        return "leaving"
+    if name not in ring.before:
+        return "joining"
+    return "valid"
+
+
 def trouble_of(node: Node) -> str | None:
     """Return why the node is not healthy, or None if it is."""
     if not node.view.ring.version:
         return "it has not found its cluster"
     if not node.view.ring.has_joined(node.view.name):
         return "it has not joined the ring"
-    return f"it cannot write: {error.strerror}" if (error := node.store.write_error) else None
+    error = node.store.write_error
+    if error:
+        return f"it cannot write: {error.strerror}"
+    return None

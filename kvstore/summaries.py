@@ -24,9 +24,9 @@ class Series:
     """Events of one kind that follow each other closely.  `count`, `key` and `names` are of those not logged yet."""
 
     kind: str
-    source: tuple[str, int]
-    lines: int = 0
-    due: float = 0.0
+    source: tuple[str, int]  # the file and the line that noted the first event
+    lines: int = 0  # how many lines were logged
+    due: float = 0.0  # when the current pause ends
     count: int = 0
     key: bytes = b""
     names: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
@@ -47,7 +47,8 @@ class Summaries:
         """
         series = self._series.get(sentence)
         if series is None:
-            series = Series(kind, logger.findCaller(stacklevel=2)[:2])
+            file, line, _, _ = logger.findCaller(stacklevel=2)
+            series = Series(kind, (file, line))
             self._series[sentence] = series
         series.count += count
         series.key = key
@@ -60,30 +61,50 @@ class Summaries:
         """Log what was counted during each pause that is over."""
         self._now = now
         for sentence, series in list(self._series.items()):
-            if now >= series.due and series.count:
+            if now < series.due:
+                continue
+            if series.count:
                 self._log(sentence, series)
-            elif now >= series.due:
+            else:
                 del self._series[sentence]
 
     def _log(self, sentence: str, series: Series) -> None:
         """Log one line for the events of a series since its last line, and set when the next may follow."""
-        names = {role: listed(nodes) for role, nodes in series.names.items()}
-        count = f"{series.count:,}{' more' if series.lines else ''}"
-        is_one = series.count == 1
-        text = sentence.format(node=self._node, count=count, s="" if is_one else "s", **names)
-        text += f" ({'' if is_one else 'such as '}{key_text(series.key)})"
+        text = self._text_of(sentence, series)
         if logger.isEnabledFor(logging.INFO):
-            extra = {"event": series.kind}
-            logger.handle(logger.makeRecord(logger.name, logging.INFO, *series.source, text, (), None, extra=extra))
-        series.due = self._now + PAUSES_S[min(series.lines, len(PAUSES_S) - 1)]
+            # `logger.info` would name this function as the source of the line.
+            file, line = series.source
+            record = logger.makeRecord(
+                logger.name, logging.INFO, file, line, text, args=(), exc_info=None, extra={"event": series.kind}
+            )
+            logger.handle(record)
+
+        pause_s = PAUSES_S[min(series.lines, len(PAUSES_S) - 1)]  # the last pause repeats
+        series.due = self._now + pause_s
         series.lines += 1
         series.count = 0
         series.names.clear()
 
+    def _text_of(self, sentence: str, series: Series) -> str:
+        """Return `sentence` with its fields filled in, followed by the key of the last event."""
+        names = {role: listed(nodes) for role, nodes in series.names.items()}
+        count = f"{series.count:,}"
+        if series.lines:
+            count += " more"
+        plural = ""
+        example = key_text(series.key)
+        if series.count != 1:
+            plural = "s"
+            example = f"such as {example}"
+        text = sentence.format(node=self._node, count=count, s=plural, **names)
+        return f"{text} ({example})"
+
 
 def key_text(key: bytes) -> str:
     """Return the beginning of a key as in `carts/ann`.  Bytes that are not printable ASCII are escaped."""
-    return repr(key.removeprefix(UNTYPED).replace(b"\0", b"/")[:KEY_BYTES_SHOWN])[2:-1]
+    path = key.removeprefix(UNTYPED).replace(b"\0", b"/")
+    literal = repr(path[:KEY_BYTES_SHOWN])
+    return literal[2:-1]  # without the b and the quotes
 
 
 def listed(names: Iterable[str]) -> str:

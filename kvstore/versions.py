@@ -1,13 +1,17 @@
-"""Dotted version vectors: which writes of a key have replaced which, and which are concurrent.
+"""Vector clocks: which writes of a key have replaced which, and which are concurrent.
 
     vector     {a: 3, b: 2}                     the writes that this copy has seen: a's up to 3, and b's up to 2
     siblings   (b, 2) "milk"   (a, 3) "eggs"    those that no write has replaced, each with its dot
 
-A dot names one write: the actor that made it, and a counter.  A dot that the vector covers and that is not among the
-siblings has been replaced.  That one rule decides `write` and `surviving`; no clock takes part.
+A *dot* names one write by an actor and a counter.  The *actor* stands for the node that made the write.  A vector *covers*
+the dots that it has seen.  A dot that the vector covers and that is not among the siblings has been replaced.  That one
+rule decides `write` and `surviving`; the time of day takes no part.  A vector clock with dots is called a dotted version
+vector.
 
-A counter is one more than the highest in the vector, as in a Lamport clock.  So entries can be compared by age, and the
-oldest are pruned.
+A read gives the vector to the client, which sends it back as the *context* of its next write.
+
+A new counter is one more than the highest in the vector, as in a Lamport clock.  So entries can be compared by age, and
+the least recently used ones are pruned when a vector grows too long.
 
 Sources: Dynamo §4.4; Preguiça et al., "Dotted Version Vectors" (2010).  Next: replica.py chooses the actors.
 """
@@ -18,9 +22,11 @@ from typing import NamedTuple
 import msgpack
 
 Vector = dict[int, tuple[int, int]]
-"""Two numbers for each actor, such as `a: (3, 5)`.  The first is a's highest counter, and only it decides what is covered.
+"""A vector clock.  It has the entry `(counter, last_used)` for each actor.
 
-The second says when a sibling of a was last read or written: when the key's counter was 5.  It is never below the first.
+counter      the actor's highest counter; it alone decides which dots are covered
+last_used    the key's highest counter at the time when a sibling of this actor was last read or written; it decides
+             which entries are pruned, and is never below `counter`
 """
 Dot = tuple[int, int]
 """The name of one write: its actor and its counter."""
@@ -29,8 +35,10 @@ Headers = tuple[tuple[str, str], ...]
 ACTORS_MAX = 50
 """The entries that a vector keeps besides those of its siblings.  Riak has the same number."""
 UNSEEN = (0, 0)
-LIVE, DELETED = b"v", b"t"
-"""The first byte of an encoded copy.  It identifies a deleted key without decoding."""
+"""The entry for an actor that a vector does not have."""
+LIVE = b"v"
+DELETED = b"t"
+"""An encoded copy begins with LIVE or DELETED, so a deleted key is recognised without decoding."""
 NIL = b"\xc0"
 """How msgpack encodes None.  An encoded copy without this byte has no tombstone."""
 
@@ -40,7 +48,7 @@ class Sibling(NamedTuple):
 
     actor: int
     counter: int
-    stamp_us: int
+    stamp_us: int  # by the wall clock of the node that made the write
     headers: Headers
     value: bytes | None
 
@@ -76,9 +84,13 @@ class Versions(NamedTuple):
 NOTHING = Versions({}, ())
 
 
+# The rules
+
+
 def covers(vector: Vector, sibling: Sibling) -> bool:
     """Return whether `vector` has seen the write that made `sibling`."""
-    return vector.get(sibling.actor, UNSEEN)[0] >= sibling.counter
+    counter, _ = vector.get(sibling.actor, UNSEEN)
+    return counter >= sibling.counter
 
 
 def join(one: Vector, other: Vector) -> Vector:
@@ -87,7 +99,9 @@ def join(one: Vector, other: Vector) -> Vector:
     for actor, entry in other.items():
         known = joined.setdefault(actor, entry)
         if known != entry:
-            joined[actor] = (max(known[0], entry[0]), max(known[1], entry[1]))
+            known_counter, known_last_used = known
+            counter, last_used = entry
+            joined[actor] = (max(known_counter, counter), max(known_last_used, last_used))
     return joined
 
 
@@ -96,10 +110,11 @@ def write(
 ) -> Versions:
     """Return `held` with a new sibling, which replaces exactly the siblings that `context` covers."""
     vector = join(held.vector, context)
-    counter = _latest(vector) + 1
-    vector[actor] = (counter, counter)
+    counter = _highest_counter(vector) + 1
+    vector[actor] = (counter, counter)  # this write is also the entry's last use
+    new_sibling = Sibling(actor, counter, stamp_us, headers, value)
     concurrent = [sibling for sibling in held.siblings if not covers(context, sibling)]
-    return _normalised(vector, [*concurrent, Sibling(actor, counter, stamp_us, headers, value)])
+    return _normalised(vector, [*concurrent, new_sibling])
 
 
 def surviving(dots: set[Dot], seen: dict[int, int], other_dots: set[Dot], other_seen: dict[int, int]) -> set[Dot]:
@@ -124,38 +139,52 @@ def merge(one: Versions, other: Versions) -> Versions:
 
 
 def _by_dot(siblings: tuple[Sibling, ...]) -> dict[Dot, Sibling]:
-    return {sibling[:2]: sibling for sibling in siblings}  # the first two fields are the dot
+    """Return each sibling under its dot."""
+    return {(sibling.actor, sibling.counter): sibling for sibling in siblings}
 
 
 def _counters(vector: Vector) -> dict[int, int]:
-    return {actor: entry[0] for actor, entry in vector.items()}
+    """Return the highest counter of each actor."""
+    return {actor: counter for actor, (counter, _) in vector.items()}
 
 
-def _latest(vector: Vector) -> int:
-    """Return the highest counter that `vector` knows of.  The second number of an entry is the higher one."""
-    latest = 0
-    for _, used in vector.values():
-        if used > latest:
-            latest = used
-    return latest
+def _highest_counter(vector: Vector) -> int:
+    """Return the highest counter that `vector` knows of, or 0 if it is empty."""
+    highest = 0
+    for _, last_used in vector.values():  # an entry's own counter is never higher than this
+        if last_used > highest:
+            highest = last_used
+    return highest
+
+
+# Pruning
 
 
 def _mark_as_used(vector: Vector, siblings: tuple[Sibling, ...]) -> int:
-    """Mark the entries of the siblings' actors as just used, and return the highest counter of `vector`.
+    """Set `last_used` of each sibling's actor to the highest counter of `vector`, and return that counter.
 
-    Without the mark, the write that replaces an old sibling could prune the entry that says so.
+    After a write has replaced a sibling, only the entry of that sibling's actor proves it.  If that entry were old, the
+    same write could prune it, and another replica could bring the sibling back.
     """
-    latest = _latest(vector)
-    for actor, _, _, _, _ in siblings:
-        vector[actor] = (vector[actor][0], latest)
-    return latest
+    highest = _highest_counter(vector)
+    for actor, _counter, _stamp_us, _headers, _value in siblings:  # `overwrite` passes plain tuples
+        counter, _ = vector[actor]
+        vector[actor] = (counter, highest)
+    return highest
+
+
+def _pruned(vector: Vector, siblings: list[Sibling]) -> Vector:
+    """Return the ACTORS_MAX most recently used entries, and those of the siblings' actors."""
+    oldest_first = sorted((last_used, actor) for actor, (_, last_used) in vector.items())
+    kept = [actor for _, actor in oldest_first[-ACTORS_MAX:]]
+    kept += [sibling.actor for sibling in siblings]  # a vector must cover the dots of its own copy
+    return {actor: vector[actor] for actor in kept}
 
 
 def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
     """Prune the vector and sort both parts, so that equal copies have equal bytes on all nodes."""
     if len(vector) > ACTORS_MAX:
-        newest = sorted(vector, key=lambda actor: (vector[actor][1], actor))[-ACTORS_MAX:]
-        vector = {actor: vector[actor] for actor in (*newest, *(sibling.actor for sibling in siblings))}
+        vector = _pruned(vector, siblings)
     if len(siblings) > 1:
         siblings.sort(key=lambda sibling: (sibling.counter, sibling.actor))
     if len(vector) > 1:
@@ -163,7 +192,9 @@ def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
     return _as_versions((vector, tuple(siblings)))
 
 
-# These do what `_make` of a NamedTuple does, without a call in Python.
+# Encoded copies:  | LIVE or DELETED, one byte | msgpack of [vector, siblings] |
+
+# `_as_sibling(fields)` is a faster `Sibling(*fields)`, and `_as_versions(fields)` a faster `Versions(*fields)`.
 _as_sibling = partial(tuple.__new__, Sibling)
 _as_versions = partial(tuple.__new__, Versions)
 _pack = msgpack.Packer().pack
@@ -174,7 +205,8 @@ def encode(versions: Versions) -> bytes:
     if not versions.siblings:
         return b""
     packed: bytes = _pack(versions)
-    return (LIVE if versions.exists else DELETED) + packed
+    kind = LIVE if versions.exists else DELETED
+    return kind + packed
 
 
 def decode(copy: bytes) -> Versions:
@@ -187,8 +219,10 @@ def decode(copy: bytes) -> Versions:
 
 def merge_encoded(one: bytes, other: bytes) -> bytes:
     """Return the merge of two encoded copies.  They are decoded only if they differ."""
-    if one == other or not one or not other:
-        return one or other
+    if one == other or not other:
+        return one
+    if not one:
+        return other
     return encode(merge(decode(one), decode(other)))
 
 
@@ -197,11 +231,12 @@ def may_have_siblings(start: bytes) -> bool:
     unpacker = msgpack.Unpacker(max_buffer_size=len(start) + 1)
     unpacker.feed(start[1:])
     try:
-        unpacker.read_array_header()
+        unpacker.read_array_header()  # of [vector, siblings]
         unpacker.skip()  # the vector
-        return bool(unpacker.read_array_header() != 1)
+        sibling_count: int = unpacker.read_array_header()
     except (msgpack.OutOfData, ValueError):
         return True
+    return sibling_count != 1
 
 
 def without_deleted_values(copy: bytes) -> bytes:
@@ -212,13 +247,20 @@ def without_deleted_values(copy: bytes) -> bytes:
     held = decode(copy)
     if not held.exists or held.last_write().exists:
         return copy
-    return encode(Versions(held.vector, tuple(sibling for sibling in held.siblings if sibling.value is None)))
+    tombstones = tuple(sibling for sibling in held.siblings if sibling.value is None)
+    return encode(Versions(held.vector, tombstones))
+
+
+# The fast path for a write that keeps no siblings
 
 
 def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None) -> bytes:
     """Return an encoded copy whose only sibling is new.  It replaces all of `copy`, and all that `context` covers.
 
-    The result is that of `write` with the copy's own context added.  Every SET comes here, so no Versions are built.
+    Every SET comes here, so no Versions are built.  The result is the same as that of:
+
+        held = decode(copy)
+        encode(write(held, join(held.context(), context), actor, stamp_us, headers, value))
     """
     vector: Vector
     if copy:
@@ -226,14 +268,19 @@ def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: 
     else:
         vector = {}
         siblings = ()
-    latest = _mark_as_used(vector, siblings)
+
+    # The new vector covers the old siblings, the client's context, and the new dot.
+    highest = _mark_as_used(vector, siblings)
     if context:
         vector = join(vector, context)
-        latest = max(latest, _latest(context))
-    stays_normalised = not context and actor in vector and len(vector) <= ACTORS_MAX
-    vector[actor] = (latest + 1, latest + 1)
-    sibling = (actor, latest + 1, stamp_us, headers, value)
-    if stays_normalised:
+        highest = max(highest, _highest_counter(context))
+    has_same_actors = not context and actor in vector
+    counter = highest + 1
+    vector[actor] = (counter, counter)
+    sibling = (actor, counter, stamp_us, headers, value)
+
+    # The stored vector was sorted.  With the same actors it still is, and a short one needs no pruning.
+    if has_same_actors and len(vector) <= ACTORS_MAX:
         packed: bytes = _pack((vector, (sibling,)))
     else:
         packed = _pack(_normalised(vector, [_as_sibling(sibling)]))

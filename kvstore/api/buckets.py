@@ -33,12 +33,14 @@ def _shown_properties(call: Call) -> dict[str, Any]:
 
 
 async def get_properties(call: Call) -> web.Response:
+    """Answer with the properties of a bucket or type."""
     return web.json_response({"props": _shown_properties(call)})
 
 
 async def set_properties(call: Call) -> web.Response:
     """Change the properties that the body names, and leave the others."""
-    changes = {name: value for name, value in (await call.json_field("props", dict)).items() if name != "name"}
+    props = await call.json_field("props", dict)
+    changes = {name: value for name, value in props.items() if name != "name"}  # a GET shows it, but it is no property
     if call.prefix == UNTYPED:
         raise BadRequest("the default bucket type has the options of the node, and cannot be changed")
     try:
@@ -46,18 +48,22 @@ async def set_properties(call: Call) -> web.Response:
     except NotFound:
         if "bucket" in call.names:
             raise
+        # The bucket type does not exist yet, and this request creates it.
         n = call.node.view.ring.n_val
         changes["active"] = True
     await call.node.set_properties(call.prefix, changes, n)
-    if names := [name for name, value in changes.items() if name not in KNOWN and value is not None]:
-        logger.info("Without effect here, for %s: %s", call.request.raw_path, ", ".join(names))
+
+    unknown = [name for name, value in changes.items() if name not in KNOWN and value is not None]
+    if unknown:
+        logger.info("Without effect here, for %s: %s", call.request.raw_path, ", ".join(unknown))
     return web.Response(status=204)
 
 
 async def reset_properties(call: Call) -> web.Response:
     """Give a bucket the properties of its type again."""
     own = call.node.view.catalog.own(call.prefix)
-    await call.node.set_properties(call.prefix, dict.fromkeys(own), call.properties["n_val"])
+    changes = dict.fromkeys(own, None)  # None resets a property
+    await call.node.set_properties(call.prefix, changes, call.properties["n_val"])
     return web.Response(status=204)
 
 
@@ -75,7 +81,10 @@ async def list_names(call: Call, with_properties: bool = False) -> web.StreamRes
         if call.request.method == "HEAD":
             return web.Response(content_type="application/json")
         return await _streamed(call, field, pages)
-    document: dict[str, Any] = {"props": properties} if with_properties or call.switch("props") else {}
+
+    document: dict[str, Any] = {}
+    if with_properties or call.switch("props"):
+        document["props"] = properties
     if call.switch(field) or call.switch("local"):
         async with call.deadline():
             document[field] = [_text(name) async for page in pages for name in page]

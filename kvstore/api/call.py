@@ -17,14 +17,16 @@ from ..node import Node
 
 TIMEOUT_MS_MAX = 86_400_000
 BODY_SILENCE_S = 60.0
+BODY_TOO_LARGE = "the body may have at most {} bytes"
 JSON_BYTES_MAX = 64 * 1024
 JSON_NESTING_MAX = 200
 """The most lists and objects in a JSON body.  It bounds their depth, so that every node can read them again."""
 
 
 class Call:
-    """What a handler gets.  `names` has the still quoted "type", "bucket" and "key" of the path, where it has them.
+    """What a handler gets.
 
+    names     the "type", "bucket" and "key" of the path, where it has them; they come in quoted, and are kept decoded
     prefix    the prefix of the bucket in the path, or of the bucket type if there is no bucket
     """
 
@@ -32,8 +34,11 @@ class Call:
         self.node = node
         self.request = request
         self.names = {part: _unquoted(name) for part, name in names.items() if name}
-        bucket = [self.names["bucket"]] if "bucket" in self.names else []
-        self.prefix = prefix_of(self.names.get("type", DEFAULT_TYPE), *bucket)
+        bucket_type = self.names.get("type", DEFAULT_TYPE)
+        if "bucket" in self.names:
+            self.prefix = prefix_of(bucket_type, self.names["bucket"])
+        else:
+            self.prefix = prefix_of(bucket_type)
 
     @property
     def key(self) -> bytes:
@@ -52,7 +57,9 @@ class Call:
         properties = self.properties
         if self.request.method != "DELETE":
             return quorum_of(properties, query)
-        return quorum_of({**properties, **_expand_rw(properties)}, {**_expand_rw(query), **query})
+        properties = {**properties, **_expand_rw(properties)}  # the bucket's `rw` wins over its `r` and `w`
+        parameters = {**_expand_rw(query), **query}  # in the query, `r` and `w` win over `rw`
+        return quorum_of(properties, parameters)
 
     def switch(self, name: str) -> bool:
         """Return whether the query has `name=true`.  Raises BadRequest."""
@@ -69,41 +76,57 @@ class Call:
     async def body(self, size_max: int) -> bytes:
         """Return the request's body.  Raises TooLarge or BadRequest."""
         request = self.request
-        body = bytearray()
         if "Content-Range" in request.headers:  # RFC 9110 §14.5: a part must not be taken for the whole
             raise BadRequest("Content-Range is not supported: send the whole value")
-        if (request.content_length or 0) <= size_max:
-            if request.headers.get("Expect", "").lower() == "100-continue" and request.transport:
-                request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-            while len(body) <= size_max:
-                if request.content.at_eof():
-                    return bytes(body)
-                try:
-                    async with asyncio.timeout(BODY_SILENCE_S):
-                        body += await request.content.readany()
-                except (OSError, web.RequestPayloadError):
-                    raise BadRequest("the body is incomplete") from None
-        raise TooLarge(f"the body may have at most {size_max} bytes")
+        if (request.content_length or 0) > size_max:
+            raise TooLarge(BODY_TOO_LARGE.format(size_max))
+
+        waits_for_permission = request.headers.get("Expect", "").lower() == "100-continue"
+        if waits_for_permission and request.transport:
+            request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+        body = bytearray()
+        while not request.content.at_eof():
+            try:
+                async with asyncio.timeout(BODY_SILENCE_S):
+                    body += await request.content.readany()
+            except (OSError, web.RequestPayloadError):
+                raise BadRequest("the body is incomplete") from None
+            if len(body) > size_max:  # a chunked body has no Content-Length
+                raise TooLarge(BODY_TOO_LARGE.format(size_max))
+        return bytes(body)
 
     async def json_field(self, name: str, kind: type) -> Any:
         """Return one field of the JSON object in the body.  Raises BadRequest if it is missing or of another kind."""
-        return (await self.json_object(name, kind))[name]
+        document = await self.json_object(name, kind)
+        return document[name]
 
     async def json_object(self, name: str, kind: type) -> dict[str, Any]:
         """Return the JSON object in the body.  Raises BadRequest unless it has the field `name` of the given kind."""
         body = await self.body(JSON_BYTES_MAX)
-        try:
-            document = json.loads(body) if body.count(b"[") + body.count(b"{") <= JSON_NESTING_MAX else None
-            json.dumps(document, allow_nan=False)
-        except ValueError:
-            document = None
+        document = _parse_json(body)
         if not isinstance(document, dict) or not isinstance(document.get(name), kind):
             raise BadRequest(f"the body must be JSON of the form {json.dumps({name: kind()})}")
         return document
 
 
+def _parse_json(body: bytes) -> Any:
+    """Return the JSON document in `body`, or None if it is malformed or may be nested too deeply."""
+    if body.count(b"[") + body.count(b"{") > JSON_NESTING_MAX:
+        return None
+    try:
+        document = json.loads(body)
+        json.dumps(
+            document, allow_nan=False
+        )  # this refuses NaN and Infinity, which Python reads but JSON does not have
+    except ValueError:
+        return None
+    return document
+
+
 @asynccontextmanager
 async def _timeout(seconds: float) -> AsyncIterator[None]:
+    """Cancel the block after `seconds`, and raise NoAnswer."""
     try:
         async with asyncio.timeout(seconds):
             yield
@@ -117,4 +140,5 @@ def _unquoted(name: str) -> bytes:
 
 
 def _expand_rw(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return `r` and `w` with the value of `rw`, or nothing if `given` has no `rw`."""
     return {"r": given["rw"], "w": given["rw"]} if "rw" in given else {}

@@ -1,5 +1,7 @@
 """Riak's HTTP API for one key: fetch, store, delete, and the preference list.
 
+The header X-Riak-Vclock carries the key's vector clock.  A client gets it with a read, and sends it back with its write.
+
 A conditional write reads the key first and writes afterwards.  As in Riak, two clients can both pass the condition.
 """
 
@@ -18,7 +20,7 @@ from ..wire.riak_http import answer_for, headers_to_keep, is_modified_since, mat
 from .call import Call
 
 INERT: Headers = (("Content-Security-Policy", "sandbox"), ("X-Content-Type-Options", "nosniff"), ("Vary", "Accept"))
-"""A stored page must not run scripts with the rights of this port."""
+"""Headers for every stored value.  A stored HTML page must not run scripts with the rights of this port."""
 
 
 class PreconditionFailed(KvError):
@@ -30,17 +32,29 @@ class PreconditionFailed(KvError):
 async def fetch(call: Call) -> web.Response:
     """Answer with the value or the siblings of a key.  `?vtag=` picks one sibling, and `?local=true` asks no other node."""
     request = call.request
-    versions = _visible(call, decode(call.node.replica.read(call.key))) if call.switch("local") else await _read(call)
-    if vtag := request.query.get("vtag"):
-        versions = Versions(versions.context(), tuple(each for each in versions.siblings if vtag_of(each) == vtag))
+    if call.switch("local"):
+        own_copy = call.node.replica.read(call.key)
+        versions = _visible(call, decode(own_copy))
+    else:
+        versions = await _read(call)
+
+    vtag = request.query.get("vtag")
+    if vtag:
+        chosen = tuple(sibling for sibling in versions.siblings if vtag_of(sibling) == vtag)
+        versions = Versions(versions.context(), chosen)
+
     _check_unchanged(request, versions)
     if "If-None-Match" in request.headers:
-        is_known = matches(request.headers["If-None-Match"], versions)
+        client_has_it = matches(request.headers["If-None-Match"], versions)
+    elif since := request.if_modified_since:
+        client_has_it = versions.exists and not is_modified_since(versions.siblings, since.timestamp())
     else:
-        since = request.if_modified_since
-        is_known = since is not None and versions.exists and not is_modified_since(versions.siblings, since.timestamp())
+        client_has_it = False
+
     response = _response_for(call, versions)
-    return web.Response(status=304, headers=response.headers) if is_known else response
+    if client_has_it:
+        return web.Response(status=304, headers=response.headers)
+    return response
 
 
 async def store(call: Call) -> web.Response:
@@ -89,15 +103,18 @@ async def preflist(call: Call) -> web.Response:
     node = call.node
     partition = partition_of(call.key)
     owners, _, _, fallbacks = node.coordinator.preference(call.key, call.quorum)
-    names = [name for name in owners + fallbacks if node.view.membership.is_up(name)][: len(owners)]
-    return web.json_response({"preflist": [{"partition": partition, "node": n, "primary": n in owners} for n in names]})
+    up = [name for name in owners + fallbacks if node.view.membership.is_up(name)]
+    entries = [{"partition": partition, "node": name, "primary": name in owners} for name in up[: len(owners)]]
+    return web.json_response({"preflist": entries})
 
 
 async def _read(call: Call) -> Versions:
+    """Read the key with the request's quorum, and return what the client may see."""
     return _visible(call, await _read_siblings(call))
 
 
 async def _read_siblings(call: Call) -> Versions:
+    """Read the key with the request's quorum, and return all its siblings, even if the bucket hides some."""
     async with call.deadline():
         versions: Versions = await result_of(partial(call.node.coordinator.get, call.key, call.quorum))
     return versions
@@ -119,7 +136,7 @@ def _visible(call: Call, versions: Versions) -> Versions:
 
 
 def _context(call: Call, header: str = "X-Riak-Vclock") -> Vector:
-    """Return the version vector that the client has sent, which says what it had read."""
+    """Return the vector clock that the client has sent, which says what it had read."""
     return decode_context(call.request.headers.get(header, "").strip(), call.key, call.node.view.ring.cluster)
 
 
@@ -138,8 +155,10 @@ async def _check_conditions(call: Call) -> None:
     if "X-Riak-If-Not-Modified" in headers:
         seen = _context(call, "X-Riak-If-Not-Modified")
         versions = await _read_siblings(call)
-        if not _visible(call, versions).exists or not all(covers(seen, sibling) for sibling in versions.siblings):
+        has_seen_all = all(covers(seen, sibling) for sibling in versions.siblings)
+        if not _visible(call, versions).exists or not has_seen_all:
             raise Conflict("the key was modified")
+
     if any(name in headers for name in ("If-Match", "If-None-Match", "If-Unmodified-Since")):
         versions = await _read(call)
         _check_unchanged(call.request, versions)
@@ -148,8 +167,11 @@ async def _check_conditions(call: Call) -> None:
 
 
 def _check_unchanged(request: web.BaseRequest, versions: Versions) -> None:
+    """Raise PreconditionFailed if If-Match does not hold, or in its absence If-Unmodified-Since."""
     if "If-Match" in request.headers:
         if not matches(request.headers["If-Match"], versions):
             raise PreconditionFailed("the key does not have that ETag")
-    elif (since := request.if_unmodified_since) and modified_s(versions.siblings) > since.timestamp():
+        return
+    since = request.if_unmodified_since
+    if since and modified_s(versions.siblings) > since.timestamp():
         raise PreconditionFailed("the key was modified")

@@ -1,14 +1,14 @@
 """The commands for Redis clients.  Each is declared by its usage line, which also gives its number of arguments.
 
-GET, SET and DEL have no room for a context, so the last write wins.  KV.GET, KV.PUT and KV.DEL give and take contexts, and
-keep concurrent writes as siblings.  What needs an atomic step (SET NX, INCR, MULTI) is refused, since Dynamo has none.
-A command with several keys works on each by itself.
+GET, SET and DEL have no room for a vector clock, so the last write wins.  KV.GET, KV.PUT and KV.DEL give and take one, the
+*context*, and keep concurrent writes as siblings.  What needs an atomic step (SET NX, INCR, MULTI) is refused, since Dynamo
+has none.  A command with several keys works on each by itself.
 """
 
 import asyncio
 import fnmatch
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -29,6 +29,8 @@ from ..wire.resp import ARGUMENTS_MAX, OK, Value, array_of, encode
 REDIS_VERSION = "7.2.0"
 KEYS_AT_ONCE = 16
 PATTERN_BYTES_MAX = 256
+NAME_BYTES_SHOWN = 128
+CURSOR_DIGITS_MAX = 4
 REPLY_BYTES_MAX = 256 * 1024 * 1024
 PARAMETERS = {b"N": "n_val", b"R": "r", b"W": "w", b"PR": "pr", b"PW": "pw", b"DW": "dw"}
 NO_EXPIRY = "this store has no expiry: keep the deadline in the value, or use miniredis"
@@ -53,19 +55,24 @@ class Keyspace:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.prefix = prefix_of(DEFAULT_TYPE, node.settings.resp_bucket.encode())
-        self._usual: tuple[int, Quorum] | None = None  # the bucket's quorum, and the fingerprint that it was made for
+        self._cached_quorum: Quorum | None = None  # the bucket's own quorum
+        self._cached_for = 0  # the fingerprint of the cluster state from which it was computed
 
     def quorum(self, options: Sequence[bytes] = ()) -> Quorum:
         """Return the quorum of a command with `options`, such as R 1.  Raises KvError."""
         view = self.node.view
         if not options:
-            if self._usual is None or self._usual[0] != view.fingerprint:
-                self._usual = view.fingerprint, quorum_of(view.properties(self.prefix), {})
-            return self._usual[1]
-        if len(options) % 2 or any(name.upper() not in PARAMETERS for name in options[::2]):
-            raise BadRequest("syntax error")
-        pairs = zip(options[::2], options[1::2], strict=True)
-        parameters = {PARAMETERS[name.upper()]: value.decode(errors="replace").lower() for name, value in pairs}
+            if self._cached_quorum is None or self._cached_for != view.fingerprint:
+                self._cached_quorum = quorum_of(view.properties(self.prefix), {})
+                self._cached_for = view.fingerprint
+            return self._cached_quorum
+
+        parameters = {}
+        for option, value in _pairs(options):
+            parameter = PARAMETERS.get(option.upper())
+            if parameter is None:
+                raise BadRequest("syntax error")
+            parameters[parameter] = value.decode(errors="replace").lower()
         return quorum_of(view.properties(self.prefix), parameters)
 
 
@@ -77,12 +84,15 @@ class Session:
         self.prefix = keyspace.prefix
         self.quorum = keyspace.quorum
         self.reply = reply
-        self.reply_ok, self.reply_newest = self.then(lambda _: OK), self.then(_newest)
-        self.protocol = 2
+        self.reply_ok = self.then(lambda _: OK)
+        self.reply_newest = self.then(_newest)
+        self.protocol = 2  # the version of RESP
         self.client_name: bytes | None = None
-        self.is_ending = self.in_multi = False
+        self.is_ending = False
+        self.in_multi = False
 
     def execute(self, request: list[bytes]) -> None:
+        """Begin the command in `request`, which is its name and its arguments.  `reply` is called now or later."""
         name = request[0].upper()
         try:
             if self.in_multi or name == b"MULTI":  # the commands after a refused MULTI must not run one by one
@@ -90,9 +100,10 @@ class Session:
                 advice = "use a pipeline without MULTI, such as redis-py's pipeline(transaction=False)"
                 way_out = "; all commands are refused until DISCARD" if self.in_multi else ""
                 raise BadRequest(f"this store has no transactions: {advice}{way_out}")
-            if (declared := COMMANDS.get(name)) is None:
-                unknown = f"unknown command '{request[0][:128].decode(errors='replace')}'"
-                raise BadRequest(f"{unknown}; {INSTEAD[name]}" if name in INSTEAD else unknown)
+
+            declared = COMMANDS.get(name)
+            if declared is None:
+                raise _unknown_command(request[0])
             if not declared.least <= len(request) <= declared.most:
                 raise BadRequest(f"wrong number of arguments for '{name.decode().lower()}' command")
             declared.function(self, *request[1:])
@@ -110,25 +121,30 @@ class Session:
 
     async def write(self, key: bytes, change: Change) -> None:
         """Write a key.  Raises KvError."""
-        await result_of(partial(self.node.coordinator.put, key, change, self.quorum(), False))
+        wants_copy = False
+        await result_of(partial(self.node.coordinator.put, key, change, self.quorum(), wants_copy))
 
     def for_each(
         self, names: Sequence[bytes], work: Callable[[bytes], Awaitable[Any]], combine: Callable[[list[Any]], Value]
     ) -> None:
         """Run `work` for the key of each name, and answer with the combined results."""
-        key_of(self.prefix, max(names, key=len))  # a name that is too long refuses the whole command
+        key_of(self.prefix, max(names, key=len))  # this raises TooLarge before any key is touched
         self.reply_later(self.results_of(work, names), combine)
 
     async def results_of(self, work: Callable[[bytes], Awaitable[Any]], names: Sequence[bytes]) -> list[Any]:
         """Run `work` for the key of each name, some at a time, and return the results.  Raises KvError."""
         results = []
-        size = 0
-        for batch in batches(map(partial(key_of, self.prefix), names), KEYS_AT_ONCE):
-            for result in await asyncio.gather(*map(work, batch), return_exceptions=True):
+        reply_bytes = 0
+        all_keys = map(partial(key_of, self.prefix), names)
+        for batch in batches(all_keys, KEYS_AT_ONCE):
+            batch_results = await asyncio.gather(*map(work, batch), return_exceptions=True)
+            for result in batch_results:
                 if isinstance(result, KvError):
                     raise result
-                if isinstance(result, bytes) and (size := size + len(result)) > REPLY_BYTES_MAX:
-                    raise TooLarge(f"the reply would pass {REPLY_BYTES_MAX} bytes")
+                if isinstance(result, bytes):
+                    reply_bytes += len(result)
+                    if reply_bytes > REPLY_BYTES_MAX:
+                        raise TooLarge(f"the reply would pass {REPLY_BYTES_MAX} bytes")
                 results.append(result)
         return results
 
@@ -151,7 +167,7 @@ Handler = Callable[..., None]
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One command.  `least` and `most` count its name too."""
+    """One command.  Its requests have from `least` to `most` words, including its name."""
 
     function: Handler
     least: int
@@ -165,19 +181,43 @@ def command(usage: str) -> Callable[[Handler], Handler]:
     """Declare a command.  Its function calls `session.reply` once, now or later, or raises KvError."""
 
     def declare(function: Handler) -> Handler:
-        required = usage.partition("[")[0].split()
         words = usage.split()
-        COMMANDS[words[0].encode()] = Command(function, len(required), ARGUMENTS_MAX if "..." in usage else len(words))
+        name = words[0].encode()
+        required_part, _, _ = usage.partition("[")
+        least = len(required_part.split())
+        most = ARGUMENTS_MAX if "..." in usage else len(words)
+        COMMANDS[name] = Command(function, least, most)
         return function
 
     return declare
 
 
+def _unknown_command(name: bytes) -> BadRequest:
+    """Return the error for a command that this store lacks, with advice if there is any."""
+    shown = name[:NAME_BYTES_SHOWN].decode(errors="replace")
+    message = f"unknown command '{shown}'"
+    if name.upper() in INSTEAD:
+        message += f"; {INSTEAD[name.upper()]}"
+    return BadRequest(message)
+
+
+def _pairs(words: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    """Return the names and values in `name value name value ...` as pairs.  Raises BadRequest if a value is missing."""
+    if len(words) % 2:
+        raise BadRequest("syntax error")
+    return zip(words[::2], words[1::2], strict=True)
+
+
 def _newest(versions: Versions) -> bytes | None:
-    return versions.last_write().siblings[0].value if versions.siblings else None
+    """Return the value of the last write by the wall clock, or None if there is none or it was a delete."""
+    if not versions.siblings:
+        return None
+    [newest] = versions.last_write().siblings
+    return newest.value
 
 
 def _checked(value: bytes) -> bytes:
+    """Return `value` unchanged.  Raises TooLarge."""
     if len(value) > VALUE_BYTES_MAX:
         raise TooLarge(f"a value may have at most {VALUE_BYTES_MAX} bytes")
     return value
@@ -194,12 +234,12 @@ def get(session: Session, name: bytes) -> None:
 
 @command("SET key value [option ...]")
 def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
-    """Replace all that the writing owner holds of the key."""
+    """Write the value.  It replaces all siblings that the coordinating owner holds."""
     if options:
         raise BadRequest(f"SET takes no options here; {INSTEAD.get(options[0].upper(), NO_EXPIRY)}")
     key = key_of(session.prefix, name)
-    change = as_change((_checked(value), {}, True, ()))
-    session.node.coordinator.put(key, change, session.quorum(), False, session.reply_ok)
+    change = as_change((_checked(value), {}, True, ()))  # a faster Change(value, context={}, overwrite=True)
+    session.node.coordinator.put(key, change, session.quorum(), wants_copy=False, reply=session.reply_ok)
 
 
 @command("MGET key [key ...]")
@@ -207,7 +247,9 @@ def mget(session: Session, *names: bytes) -> None:
     """Answer as GET does for each key.  The reads are not a snapshot."""
 
     async def value_of(key: bytes) -> bytes:
-        return encode(_newest(await session.read(key)), session.protocol)  # all at the end would hold up other clients
+        versions = await session.read(key)
+        # Each value is encoded at once, since encoding all at the end would hold up other clients.
+        return encode(_newest(versions), session.protocol)
 
     session.for_each(names, value_of, array_of)
 
@@ -219,7 +261,7 @@ def exists(session: Session, *names: bytes) -> None:
     async def is_found(key: bytes) -> bool:
         return _newest(await session.read(key)) is not None
 
-    session.for_each(names, is_found, sum)
+    session.for_each(names, is_found, combine=sum)
 
 
 @command("MSET key value [key value ...]")
@@ -227,24 +269,30 @@ def mset(session: Session, *pairs: bytes) -> None:
     """Do a SET for each key.  Unlike in Redis, a reader may see only some of them, and an error may leave some written."""
     if len(pairs) % 2:
         raise BadRequest("wrong number of arguments for 'mset' command")
-    values = dict(zip(pairs[::2], pairs[1::2], strict=True))
-    start = len(session.prefix)
-    _checked(max(values.values(), key=len))
-    session.for_each(list(values), lambda key: session.write(key, Change(values[key[start:]], {}, True)), lambda _: OK)
+    values = dict(_pairs(pairs))
+    _checked(max(values.values(), key=len))  # this raises TooLarge before any key is written
+
+    def write(key: bytes) -> Awaitable[None]:
+        name = key.removeprefix(session.prefix)
+        return session.write(key, Change(values[name], context={}, overwrite=True))
+
+    session.for_each(list(values), write, lambda _: OK)
 
 
 @command("DEL key [key ...]")
 @command("UNLINK key [key ...]")
 def delete(session: Session, *names: bytes) -> None:
     """Delete the keys, and answer with the number of those that had a value."""
-    session.for_each(list(dict.fromkeys(names)), partial(_delete, session), sum)
+    distinct_names = list(dict.fromkeys(names))
+    session.for_each(distinct_names, partial(_delete, session), combine=sum)
 
 
 async def _delete(session: Session, key: bytes) -> bool:
     """Read a key and replace its siblings by a tombstone.  Return whether it had a value."""
-    if (read := await session.read(key)).exists:
-        await session.write(key, Change(None, read.context(), True))
-    return _newest(read) is not None
+    versions = await session.read(key)
+    if versions.exists:
+        await session.write(key, Change(None, versions.context(), overwrite=True))
+    return _newest(versions) is not None
 
 
 # All keys.  Each node looks through all that it holds, as for a listing over HTTP.
@@ -259,26 +307,34 @@ def keys(session: Session, pattern: bytes) -> None:
 @command("SCAN cursor [MATCH pattern] [COUNT count]")
 def scan(session: Session, cursor: bytes, *options: bytes) -> None:
     """Answer with the next cursor and the names in some partitions.  The cursor is a partition, so any node can go on."""
-    given = {name.upper(): value for name, value in zip(options[::2], options[1::2], strict=False)}
-    if len(options) % 2 or given.keys() - {b"MATCH", b"COUNT"}:
+    given = {name.upper(): value for name, value in _pairs(options)}
+    if given.keys() - {b"MATCH", b"COUNT"}:
         raise BadRequest("syntax error")
-    if not (cursor.isdigit() and len(cursor) < 5 and int(cursor) < PARTITIONS):
+    is_number = cursor.isdigit() and len(cursor) <= CURSOR_DIGITS_MAX
+    if not is_number or int(cursor) >= PARTITIONS:
         raise BadRequest("invalid cursor")
-    end = min(int(cursor) + PAGE_PARTITIONS, PARTITIONS)
-    found = _matching(session, given.get(b"MATCH", b"*"), range(int(cursor), end))
-    session.reply_later(found, lambda names: [b"%d" % (end % PARTITIONS), array_of(names)])
+
+    start = int(cursor)
+    end = min(start + PAGE_PARTITIONS, PARTITIONS)
+    next_cursor = 0 if end == PARTITIONS else end  # 0 tells the client that the scan is complete
+    found = _matching(session, given.get(b"MATCH", b"*"), range(start, end))
+    session.reply_later(found, lambda names: [b"%d" % next_cursor, array_of(names)])
 
 
 async def _matching(session: Session, pattern: bytes, partitions: range) -> list[bytes]:
     """Return the names in `partitions` that match `pattern`, each encoded for the reply.  Raises KvError."""
     if b"[" in pattern or b"\\" in pattern or len(pattern) > PATTERN_BYTES_MAX:
         raise BadRequest(f"a pattern may have the wildcards * and ?, no [ and no \\, and {PATTERN_BYTES_MAX} bytes")
-    matches = re.compile(fnmatch.translate(pattern.decode("latin-1")).encode("latin-1")).match
+    # fnmatch translates only text.  Latin-1 turns each byte into one character, and back.
+    expression = fnmatch.translate(pattern.decode("latin-1"))
+    matches = re.compile(expression.encode("latin-1")).match
+
     names = []
-    size = 0
-    async for page in session.node.listing.pages(session.prefix, False, partitions):
+    listed_bytes = 0
+    async for page in session.node.listing.pages(session.prefix, local=False, within=partitions):
         names += [encode(name, session.protocol) for name in page if matches(name)]
-        if (size := size + sum(map(len, page))) > REPLY_BYTES_MAX:
+        listed_bytes += sum(map(len, page))
+        if listed_bytes > REPLY_BYTES_MAX:
             raise TooLarge(f"the names pass {REPLY_BYTES_MAX} bytes: use SCAN")
     return names
 
@@ -290,7 +346,7 @@ def flushdb(session: Session, mode: bytes = b"SYNC") -> None:
         raise BadRequest("syntax error")
 
     async def delete_all() -> None:
-        async for page in session.node.listing.pages(session.prefix, False):
+        async for page in session.node.listing.pages(session.prefix, local=False):
             await session.results_of(partial(_delete, session), page)
 
     session.reply_later(delete_all(), lambda _: OK)
@@ -300,6 +356,7 @@ def flushdb(session: Session, mode: bytes = b"SYNC") -> None:
 
 
 def _context_and_values(session: Session, key: bytes, versions: Versions) -> Value:
+    """Return the reply of the KV commands: the context for the next write, and the values of the siblings."""
     context = encode_context(versions.context(), key, session.node.view.ring.cluster)
     return [context, [sibling.value for sibling in versions.siblings if sibling.value is not None]]
 
@@ -317,13 +374,21 @@ def kv_get(session: Session, name: bytes, *options: bytes) -> None:
 
 @command("KV.PUT key value [context] [N count] [W count] [PW count] [DW count]")
 def kv_put(session: Session, name: bytes, value: bytes | None, *rest: bytes) -> None:
-    """Replace the siblings that the context has seen.  Answer as KV.GET does, with the writing owner's copy."""
-    context, options = (rest[0], rest[1:]) if len(rest) % 2 else (b"", rest)
+    """Replace the siblings that the context has seen.  Answer as KV.GET does, with the coordinating owner's copy."""
+    if len(rest) % 2:  # the options come in pairs, so an odd word is the context
+        context = rest[0]
+        options = rest[1:]
+    else:
+        context = b""
+        options = rest
+
     key = key_of(session.prefix, name)
     quorum = session.quorum(options)
-    change = Change(value and _checked(value), decode_context(context, key, session.node.view.ring.cluster))
+    if value is not None:  # KV.DEL passes None
+        _checked(value)
+    seen = decode_context(context, key, session.node.view.ring.cluster)
     reply = session.then(lambda copy: _context_and_values(session, key, decode(copy)))
-    session.node.coordinator.put(key, change, quorum, True, reply)
+    session.node.coordinator.put(key, Change(value, seen), quorum, wants_copy=True, reply=reply)
 
 
 @command("KV.DEL key context [N count] [W count] [PW count] [DW count]")
@@ -353,8 +418,9 @@ def hello(session: Session, version: bytes = b"", *options: bytes) -> None:
     if options:
         if len(options) != 2 or options[0].upper() != b"SETNAME":
             raise BadRequest("HELLO takes only SETNAME here: this store has no passwords")
-        session.client_name = options[1]
-    session.protocol = int(version or session.protocol)
+        _, session.client_name = options
+    if version:
+        session.protocol = int(version)
     about = {b"server": b"redis", b"version": REDIS_VERSION.encode(), b"proto": session.protocol}
     session.reply({**about, b"id": 0, b"mode": b"standalone", b"role": b"master", b"modules": []})
 
@@ -389,7 +455,8 @@ def info(session: Session, *sections: bytes) -> None:
         "nodename": session.node.view.name,
         **figures_of(session.node),
     }
-    session.reply("".join(["# Server\r\n", *(f"{name}:{value}\r\n" for name, value in fields.items())]).encode())
+    lines = "".join(f"{name}:{value}\r\n" for name, value in fields.items())
+    session.reply(f"# Server\r\n{lines}".encode())
 
 
 @command("QUIT")

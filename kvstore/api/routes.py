@@ -140,11 +140,12 @@ async def answer(node: Node, request: web.BaseRequest) -> web.StreamResponse:
         path = request.rel_url.raw_path
         for pattern, handlers in _COMPILED:
             match = pattern.fullmatch(path)
-            if match:
-                if method not in handlers:
-                    return web.Response(status=405, headers={"Allow": ", ".join(handlers)}, text="method not allowed\n")
-                handler = handlers[method]
-                return await handler(Call(node, request, match.groupdict()))
+            if not match:
+                continue
+            if method not in handlers:
+                return web.Response(status=405, headers={"Allow": ", ".join(handlers)}, text="method not allowed\n")
+            handler = handlers[method]
+            return await handler(Call(node, request, match.groupdict()))
         raise NotFound("no such path; a key is at /buckets/BUCKET/keys/KEY")
     except KvError as error:
         return web.Response(status=error.status, text=f"{error}\n", headers={"X-Content-Type-Options": "nosniff"})

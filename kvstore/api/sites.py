@@ -29,7 +29,8 @@ async def riak_site(node: Node) -> AsyncIterator[Address]:
     site = Site(partial(answer, node), Guard(node.settings.allowed_hosts), node.settings.drain_seconds, **options)
     await site.start(host, port)
     try:
-        yield host, site.addresses[0][1]
+        _, bound_port = site.addresses[0]  # for the port 0, the kernel has chosen one
+        yield host, bound_port
     finally:
         await site.stop()
 
@@ -39,11 +40,12 @@ async def admin_site(node: Node, clients: OpenConnections) -> AsyncIterator[None
     """Serve /metrics and /health on the admin port.  Raises ListenError."""
     from serving.admin import Admin, Metric, connection_metrics  # only this port needs prometheus-client
 
-    metrics = [
-        *(Metric(name, "gauge", doc, partial(read, node)) for name, (doc, read) in GAUGES.items()),
-        *(Metric(name, "counter", doc, partial(node.counts.__getitem__, name)) for name, doc in COUNTERS.items()),
-        *connection_metrics(clients),
-    ]
+    def count_of(name: str) -> int:
+        return node.counts[name]
+
+    gauges = [Metric(name, "gauge", doc, partial(read, node)) for name, (doc, read) in GAUGES.items()]
+    counters = [Metric(name, "counter", doc, partial(count_of, name)) for name, doc in COUNTERS.items()]
+    metrics = [*gauges, *counters, *connection_metrics(clients)]
     admin = Admin("kvstore", metrics, partial(trouble_of, node), browsers=Guard(node.settings.allowed_hosts))
     await admin.start(node.settings.admin_bind, node.settings.admin_port)
     try:

@@ -2,6 +2,8 @@
 
     the node's options  <  the bucket type  <  the bucket  <  the request        the later one wins
 
+A bucket is a named group of keys, and a bucket type is a group of buckets.  Both are known by the prefix of their keys.
+
 The catalog of properties spreads by gossip.  Each property has a logical clock of its own, so two nodes that change
 different properties of one bucket do not overwrite each other.  Source: Riak KV 2.2, "Replication Properties".
 """
@@ -16,7 +18,9 @@ from ..errors import BadRequest, NotFound, TooLarge
 from ..keys import DEFAULT_TYPE, bucket_prefix_of, prefix_of, type_prefix_of
 
 UNTYPED = prefix_of(DEFAULT_TYPE)
+"""The prefix of the buckets that have no type of their own."""
 N_MAX = 64
+DIGITS_MAX = 9
 CATALOG_BYTES_MAX = 1024 * 1024
 """The catalog is sent and saved whole.  Many buckets with the same properties belong in one bucket type."""
 
@@ -36,7 +40,9 @@ KNOWN = frozenset({"n_val", "active", *COUNTS, *SWITCHES, *LACKING})
 """Any other property is kept and shown, and the log says that it has no effect."""
 
 Row = tuple[bytes, str, int, str]
-"""The prefix of a bucket or type, the name of a property, its logical clock, and its value as JSON (null if reset)."""
+"""The prefix of a bucket or type, the name of a property, its logical clock, and its value as JSON."""
+RESET = "null"
+"""The value of a property that was reset.  Its row stays, so that it wins over the older value in gossip."""
 
 
 def member_prefix(name: str) -> bytes:
@@ -52,9 +58,9 @@ class Quorum(NamedTuple):
     w: int
     pr: int = 0
     pw: int = 0
-    sloppy: bool = True
-    notfound_ok: bool = True
-    basic_quorum: bool = False
+    sloppy: bool = True  # whether fallbacks stand in for owners that fail (a sloppy quorum)
+    notfound_ok: bool = True  # whether an owner's "not found" counts for R at once
+    basic_quorum: bool = False  # if not, whether it counts as soon as most owners say so
 
 
 def count_of(name: str, value: object, n: int) -> int:
@@ -64,7 +70,9 @@ def count_of(name: str, value: object, n: int) -> int:
     named = {"one": 1, "quorum": n // 2 + 1, "all": n}.get(text)
     if named and name in COUNTS:
         return named
-    if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= int(text) <= n):
+
+    is_number = text.isascii() and text.isdigit() and len(text) <= DIGITS_MAX
+    if not is_number or not least <= int(text) <= n:
         words = ', "one", "quorum" or "all"' if name in COUNTS else ""
         raise BadRequest(f"{name} must be an integer from {least} to {n}{words}")
     return int(text)
@@ -79,24 +87,27 @@ def switch_of(name: str, value: object) -> bool:
 
 def quorum_of(properties: Mapping[str, Any], parameters: Mapping[str, str]) -> Quorum:
     """Return the quorum of a request with `parameters` in a bucket with `properties`.  Raises BadRequest."""
-    asked = {name: value for name, value in parameters.items() if value != "default"}
-    n = count_of("n_val", asked.get("n_val", properties["n_val"]), properties["n_val"])
+    requested = {name: value for name, value in parameters.items() if value != "default"}
+    bucket_n = properties["n_val"]
+    n = count_of("n_val", requested.get("n_val", bucket_n), bucket_n)  # a request may lower N, but not raise it
 
     def count(name: str) -> int:
         """Return a number of replicas from the request, or else from the bucket."""
         inherited = properties.get(name, 0)
         if isinstance(inherited, int):
             inherited = min(inherited, n)
-        return count_of(name, asked.get(name, inherited), n)
+        return count_of(name, requested.get(name, inherited), n)
 
     def switch(name: str) -> bool:
         """Return a truth value from the request, or else from the bucket."""
-        return switch_of(name, asked.get(name, properties[name]))
+        return switch_of(name, requested.get(name, properties[name]))
 
     # A replica answers after it has written, and no two replicas share a node.  So these three count the same thing.
     w = max(count("w"), count("dw"), count("node_confirms"))
-    switches = switch("sloppy_quorum"), switch("notfound_ok"), switch("basic_quorum")
-    return Quorum(n, count("r"), w, count("pr"), count("pw"), *switches)
+    sloppy = switch("sloppy_quorum")
+    notfound_ok = switch("notfound_ok")
+    basic_quorum = switch("basic_quorum")
+    return Quorum(n, count("r"), w, count("pr"), count("pw"), sloppy, notfound_ok, basic_quorum)
 
 
 def keeps_siblings(properties: Mapping[str, Any]) -> bool:
@@ -104,36 +115,55 @@ def keeps_siblings(properties: Mapping[str, Any]) -> bool:
     return bool(properties["allow_mult"] and not properties["last_write_wins"])
 
 
+class Register(NamedTuple):
+    """One property, as a last-write-wins register.  The greater tuple wins, so the text decides between equal clocks."""
+
+    clock: int
+    text: str
+
+
+NEVER_SET = Register(0, "")
+
+
 class Catalog:
     """The properties that clients have set, and what each member says about itself."""
 
     def __init__(self) -> None:
-        self._set: dict[bytes, dict[str, tuple[int, str]]] = {}
+        self._registers: dict[bytes, dict[str, Register]] = {}  # by prefix, and then by the property's name
 
     def rows(self) -> tuple[Row, ...]:
         """Return the whole catalog, in the same order on every node."""
-        return tuple(sorted((prefix, name, *held) for prefix, each in self._set.items() for name, held in each.items()))
+        rows = []
+        for prefix, registers in self._registers.items():
+            for name, register in registers.items():
+                rows.append((prefix, name, register.clock, register.text))
+        return tuple(sorted(rows))
 
     def merge(self, rows: Iterable[Row]) -> bool:
         """Take the rows that are newer than ours, and return whether there were any."""
         changed = False
         for prefix, name, clock, text in rows:
-            if (clock, text) > self._set.setdefault(prefix, {}).get(name, (0, "")):
-                self._set[prefix][name] = (clock, text)
+            registers = self._registers.setdefault(prefix, {})
+            received = Register(clock, text)
+            if received > registers.get(name, NEVER_SET):
+                registers[name] = received
                 changed = True
         return changed
 
     def own(self, prefix: bytes) -> dict[str, Any]:
         """Return the properties that were set on a bucket or type itself."""
-        return {name: json.loads(text) for name, (_, text) in self._set.get(prefix, {}).items() if text != "null"}
+        registers = self._registers.get(prefix, {})
+        return {name: json.loads(register.text) for name, register in registers.items() if register.text != RESET}
 
     def properties(self, prefix: bytes, defaults: Mapping[str, Any]) -> dict[str, Any]:
         """Return all properties of a bucket or type.  Raises NotFound if the type does not exist."""
         bucket_type = type_prefix_of(prefix)
         if bucket_type == UNTYPED:
             return {**SWITCHES, **defaults, **self.own(prefix)}
-        if bucket_type not in self._set:
-            raise NotFound(f"Unknown bucket type: {bucket_type[:-1].decode(errors='replace')}")
+        if bucket_type not in self._registers:
+            type_name = bucket_type.removesuffix(b"\0").decode(errors="replace")
+            raise NotFound(f"Unknown bucket type: {type_name}")
+        # Unlike an untyped bucket, one with a type keeps siblings by default.
         return {**SWITCHES, **defaults, "allow_mult": True, **self.own(bucket_type), **self.own(prefix)}
 
     def rows_for(self, prefix: bytes, changes: Mapping[str, Any], n: int) -> list[Row]:
@@ -143,26 +173,46 @@ class Catalog:
         """
         if changes.get("n_val") is not None:
             n = count_of("n_val", changes["n_val"], N_MAX)
-        held = self.rows()
-        clock = 1 + max((row[2] for row in held), default=0)
-        rows = [(prefix, name, clock, json.dumps(_checked(name, value, n))) for name, value in changes.items()]
-        sizes = {row[:2]: len(row[0]) + len(row[1]) + len(row[3]) for row in (*held, *rows)}
-        if sum(sizes.values()) > CATALOG_BYTES_MAX:
+        old_rows = self.rows()
+        latest_clock = max((clock for _, _, clock, _ in old_rows), default=0)
+        new_rows = []
+        for name, value in changes.items():
+            text = json.dumps(_checked(name, value, n))
+            new_rows.append((prefix, name, latest_clock + 1, text))
+
+        if _catalog_bytes([*old_rows, *new_rows]) > CATALOG_BYTES_MAX:
             raise TooLarge(f"the properties of all buckets may have {CATALOG_BYTES_MAX} bytes: use a bucket type")
-        return rows
+        return new_rows
 
     def n_values(self, default: int) -> dict[bytes, int]:
         """Return the N of each bucket and type that has its own, and `default` for the empty prefix."""
-        texts = {prefix: each["n_val"][1] for prefix, each in self._set.items() if "n_val" in each}
-        return {b"": default} | {prefix: int(text) for prefix, text in texts.items() if text != "null"}
+        n_values = {b"": default}
+        for prefix, registers in self._registers.items():
+            register = registers.get("n_val")
+            if register is not None and register.text != RESET:
+                n_values[prefix] = int(register.text)
+        return n_values
 
 
 def n_finder(n_values: Mapping[bytes, int]) -> Callable[[bytes], int]:
     """Return a function that gives the N of a key, for the result of `Catalog.n_values`."""
     default = n_values[b""]
-    if len(n_values) == 1:
+    if len(n_values) == 1:  # no bucket and no type has an N of its own
         return lambda key: default
-    return lambda key: n_values.get(bucket_prefix_of(key)) or n_values.get(type_prefix_of(key), default)
+
+    def n_of(key: bytes) -> int:
+        """Return the N of the key's bucket, or else of its type, or else the default."""
+        return n_values.get(bucket_prefix_of(key)) or n_values.get(type_prefix_of(key), default)
+
+    return n_of
+
+
+def _catalog_bytes(rows: Iterable[Row]) -> int:
+    """Return the size of a catalog with these rows.  A later row of a property replaces an earlier one."""
+    sizes = {}
+    for prefix, name, _, text in rows:
+        sizes[prefix, name] = len(prefix) + len(name) + len(text)
+    return sum(sizes.values())
 
 
 def _checked(name: str, value: Any, n: int) -> Any:
@@ -177,5 +227,5 @@ def _checked(name: str, value: Any, n: int) -> Any:
         return switch_of(name, value)
     if name in COUNTS or name == "n_val":
         number = count_of(name, value, n)
-        return number if str(value).isdigit() else value
+        return number if str(value).isdigit() else value  # a word such as "quorum" is kept, so that it follows N
     return value

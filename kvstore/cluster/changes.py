@@ -1,5 +1,7 @@
 """Joining, leaving and removing: one change at a time, and no read misses a write because of it.
 
+Only one member makes new versions of the ring.  As in Riak, it is called the *claimant*.  ring.py draws these versions.
+
     1  A node asks the claimant, which makes a ring in which ranges are moving.
     2  A node that knows this ring refuses requests of the old one.  So every write from now on reaches the new owners.
     3  Each new owner gets the earlier writes by anti-entropy, from most of the old owners.
@@ -69,17 +71,23 @@ class Changes:
         """
         for name in names:
             await self._until_dead(name)
-        answering = 1 + len(await self._gossip.spread())
+        replied = await self._gossip.spread()
+        answering = len(replied) + 1  # with this node
+
         ring = self._view.ring
         if unknown := without(names, ring.members):
             raise NotFound(f"{unknown[0]} is not a member")
         if set(names) >= set(ring.members):
             raise Conflict("the last member cannot be removed")
-        if not force and (danger := self._danger_of_removing(names, answering)):
-            raise Conflict(f'{danger}.  To remove all the same, add --force, or "force": true over HTTP')
-        claimant = ring.without(names).claimant
+        if not force:
+            danger = self._danger_of_removing(names, answering)
+            if danger:
+                raise Conflict(f'{danger}.  To remove all the same, add --force, or "force": true over HTTP')
+
+        claimant = ring.without(names).claimant  # the present claimant may be among the dead
         try:
-            self._view.learn(await self._peers.ask(claimant, CHANGE, "remove", names, {}))
+            news = await self._peers.ask(claimant, CHANGE, "remove", names, {})
+            self._view.learn(news)
         except Unavailable as error:
             raise Unavailable(f"{error}; start {claimant}, or remove it in the same command") from None
 
@@ -100,8 +108,9 @@ class Changes:
     def _danger_of_removing(self, names: Names, answering: int) -> str | None:
         """Return how removing `names` could lose acknowledged writes while `answering` members answer, or None."""
         ring = self._view.ring
-        # Of two members, each has every write that a quorum has acknowledged.
-        if len(ring.members) > 2 and 2 * answering <= len(ring.members):
+        has_majority = 2 * answering > len(ring.members)
+        # Two members need no majority, since each has every write that a quorum has acknowledged.
+        if not has_majority and len(ring.members) > 2:
             return (
                 f"only {answering} of {len(ring.members)} members answer, "
                 "so the others may be alive behind a broken network, and have writes that these lack"
@@ -121,12 +130,14 @@ class Changes:
         owners = self._view.ring.before
         while True:
             self._woken.clear()
-            if view.ring.before != owners:
+            if view.ring.before != owners:  # ranges have moved, so some of this node's copies may be hints now
                 owners = view.ring.before
                 self._peers.background.start(self._hints.round(), "handoff")
             if view.ring.version and not view.is_dismissed:
-                with suppress(KvError):
+                with suppress(KvError):  # a step that fails is tried again
                     await self._step(view.ring)
+
+            # Sleep until the cluster state changes.  During a change of the ring, also poll, with growing pauses.
             is_busy = not view.ring.is_stable or view.leaving or view.name not in view.ring.members
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause if is_busy else None):
@@ -134,6 +145,7 @@ class Changes:
             pause = PAUSE_MIN_S if self._woken.is_set() else min(1.5 * pause, PAUSE_MAX_S)
 
     async def _step(self, ring: Ring) -> None:
+        """Do what `ring` asks of this node next.  Raises KvError."""
         view = self._view
         me = self._view.name
         if view.leaving and ring.members == (me,):  # all members were asked to leave, and the last one must stay
@@ -141,47 +153,66 @@ class Changes:
             view.save()
         elif me not in ring.members or (view.leaving and ring.is_stable):
             action = "leave" if view.leaving else "join"
-            view.learn(await self._peers.ask(ring.claimant, CHANGE, action, (me,), view.membership.table))
+            news = await self._peers.ask(ring.claimant, CHANGE, action, (me,), view.membership.table)
+            view.learn(news)
         elif me in ring.receivers and self._received != ring:
             await self._receive(ring)
-        elif me not in ring.before and me not in ring.after:
+        elif me not in ring.before and me not in ring.after:  # this node leaves, and owns nothing any more
             await self._hints.round()
+
         if me == ring.claimant and not ring.is_stable:
             await self._finish_step(ring)
 
     async def _receive(self, ring: Ring) -> None:
         """Get this node's new ranges from all members that are up, and note whether those were enough."""
-        me = self._view.name
-        asked = set()
-        complete = set()
+        compared = set()
+        complete = set()  # those of `compared` that were not refilling, neither before the exchange nor after it
         for name in filter(self._view.membership.is_up, self._view.others):
             with suppress(KvError):
                 was_refilling = await self._peers.ask(name, REFILLING)
                 await self._anti_entropy.exchange(name, ring.version)
-                asked.add(name)
+                compared.add(name)
                 if not was_refilling and not await self._peers.ask(name, REFILLING):
                     complete.add(name)
 
-        # An acknowledged write is on most of the old owners, so any majority that has lost nothing has it.
-        if not asked.issuperset(self._view.others):
-            ranges = (ring.preference(part, n) for n in set(self._view.n_values.values()) for part in range(PARTITIONS))
-            for owners in {each.owners for each in ranges if me in each.holders and me not in each.owners}:
-                all_were_asked = asked.issuperset(name for name in owners if name in ring.members)
-                if not all_were_asked and len(complete.intersection(owners)) <= len(owners) // 2:
-                    return
-        await self._anti_entropy.until_durable()
-        self._received = ring
+        if compared.issuperset(self._view.others) or self._has_all_writes(ring, compared, complete):
+            await self._anti_entropy.until_durable()
+            self._received = ring
+
+    def _has_all_writes(self, ring: Ring, compared: set[str], complete: set[str]) -> bool:
+        """Return whether this node has compared with enough old owners of each range that it gains."""
+        for owners in self._old_owners_of_gained_ranges(ring):
+            has_compared_with_all = all(name in compared for name in owners if name in ring.members)
+            # An acknowledged write is on most of the old owners, so any majority that has lost nothing has it.
+            has_complete_majority = len(complete.intersection(owners)) > len(owners) // 2
+            if not has_compared_with_all and not has_complete_majority:
+                return False
+        return True
+
+    def _old_owners_of_gained_ranges(self, ring: Ring) -> set[Names]:
+        """Return each group of owners from which a range moves to this node."""
+        me = self._view.name
+        groups = set()
+        for n in set(self._view.n_values.values()):
+            for partition in range(PARTITIONS):
+                preference = ring.preference(partition, n)
+                if me in preference.holders and me not in preference.owners:
+                    groups.add(preference.owners)
+        return groups
 
     def _has_done_its_part(self) -> bool:
+        """Tell the claimant whether this node has received its new ranges, or else has handed over all its hints."""
         ring = self._view.ring
-        return self._received == ring if ring.is_moving else not self._hints.count()
+        if ring.is_moving:
+            return self._received == ring
+        return self._hints.count() == 0
 
     # The claimant
 
     async def _on_change(self, action: str, names: Names, rumours: dict[str, Any]) -> Any:
         """Begin a change if this node may, and return the cluster state.  If that lacks the change, the sender asks again."""
         view = self._view
-        name = names[0]
+        name = names[0]  # only a removal can have several names
         if action == "remove":
             await self._gossip.spread([other for other in view.others if other not in names])
             if view.ring.without(names).claimant != view.name:
@@ -189,7 +220,8 @@ class Changes:
             view.change(view.ring.without(names, REMOVAL_STEP))
             logger.info("%s has removed %s from the ring", view.name, listed(names), extra={"event": "removed"})
             self._peers.background.start(self._gossip.spread(), "tell the ring")
-        elif (ring := view.ring).is_stable and ring.claimant == view.name:
+        elif view.ring.is_stable and view.ring.claimant == view.name:
+            ring = view.ring
             if action == "join" and name not in ring.members:
                 await self._publish(ring, ring.joined_by(name), rumours)
             elif action == "leave" and name in ring.members and len(ring.members) > 1:
@@ -198,24 +230,31 @@ class Changes:
 
     async def _finish_step(self, ring: Ring) -> None:
         """Make the next ring if all nodes that had something to do under this one have done it."""
-        working = ring.receivers if ring.is_moving else tuple(name for name in ring.members if name not in ring.after)
+        if ring.is_moving:
+            working = ring.receivers
+            next_ring = ring.moved()
+        else:  # the ranges have moved, and a leaving node hands over its copies
+            working = without(ring.members, ring.after)
+            next_ring = ring.without(working)
         replies = await self._peers.ask_all(working, PROGRESS, version=ring.version)
         if all(replies.get(name) for name in working):
-            await self._publish(ring, ring.moved() if ring.is_moving else ring.without(working), {})
+            await self._publish(ring, next_ring, rumours={})
 
-    async def _publish(self, ring: Ring, following: Ring, rumours: dict[str, Any]) -> None:
-        """Replace `ring` by `following`, if most members confirm that there is no newer one.
+    async def _publish(self, ring: Ring, next_ring: Ring, rumours: dict[str, Any]) -> None:
+        """Replace `ring` by `next_ring`, if most members confirm that there is no newer one.
 
         A claimant that has lost its disk may have forgotten a ring that it made, so it asks all members.
         """
         view = self._view
-        confirmed = 1 + len(await self._gossip.spread())
-        needed = len(ring.members) if view.refilling else len(ring.members) // 2 + 1
+        replied = await self._gossip.spread()  # a reply with a newer ring changes `view.ring`
+        confirmed = len(replied) + 1  # with this node
+        majority = len(ring.members) // 2 + 1
+        needed = len(ring.members) if view.refilling else majority
         if view.ring == ring and confirmed >= needed:
-            view.membership.hear(rumours, following.members)
-            view.change(following)
-            for name in without(following.before, ring.before):
+            view.membership.hear(rumours, next_ring.members)
+            view.change(next_ring)
+            for name in without(next_ring.before, ring.before):
                 logger.info("%s has joined the ring, and has received its keys", name, extra={"event": "joined"})
-            for name in without(ring.members, following.members):
+            for name in without(ring.members, next_ring.members):
                 logger.info("%s has left the ring, and has handed over its keys", name, extra={"event": "left"})
             self._peers.background.start(self._gossip.spread(), "tell the ring")

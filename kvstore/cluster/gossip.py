@@ -3,18 +3,22 @@
     a ── ping ──▶ b                      no reply
     a ── ping-req ──▶ c ── ping ──▶ b    if b answers c, only the link from a to b is broken, and b stays alive
 
+A ping and its reply both carry *rumours*: the sender's table of who is alive, suspect or dead (membership.py).  The ping
+also has a fingerprint of the sender's ring and buckets.  Only if that differs does the reply bring those too, as *news*.
+
 Sources: SWIM §3.1 and §4.1; Dynamo §4.8.  SWIM sends only recent rumours.  The table is small here, so all of it is sent.
 """
 
 import asyncio
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from ..errors import KvError
 from ..network.peers import SLOW_AFTER_S, Peers
 from ..summaries import listed
-from ..wire.peer import PING, PING_REQ
+from ..wire.peer import ANY_RING, PING, PING_REQ
 from .view import News
 
 logger = logging.getLogger("kvstore")
@@ -34,22 +38,26 @@ class Gossip:
         """Begin one period of the gossip protocol: probe the member whose turn it is."""
         target = self._membership.next_round()
         if target:
-            self._peers.background.start(self._probe(target, self._membership.table[target].incarnation), "probe")
+            # If the target raises its incarnation during the probe, it is alive, and the probe must not suspect it.
+            incarnation = self._membership.table[target].incarnation
+            self._peers.background.start(self._probe(target, incarnation), "probe")
 
     async def ping(self, name: str, seconds: float = SLOW_AFTER_S) -> bool:
         """Exchange the cluster state with a member, and return whether it has answered within `seconds`."""
         answered = asyncio.get_running_loop().create_future()
 
         def on_answer(_: str, result: Any) -> None:
-            """Merge what the member has told us, and end the wait for it."""
-            if not isinstance(result, KvError):  # a late reply is merged too
-                rumours, news = result
-                if news:
-                    self._view.learn(news)
-                self._membership.hear(rumours, self._view.ring.members)
-            answered.set_result(not isinstance(result, KvError))
+            """Merge the member's reply, even if it is late, and end the wait for it."""
+            if isinstance(result, KvError):
+                answered.set_result(False)
+                return
+            rumours, news = result
+            if news:
+                self._view.learn(news)
+            self._membership.hear(rumours, self._view.ring.members)
+            answered.set_result(True)
 
-        self._peers.call(name, PING, 0, (self._membership.table, self._view.fingerprint), on_answer)
+        self._peers.call(name, PING, ANY_RING, (self._membership.table, self._view.fingerprint), on_answer)
         await asyncio.wait([answered], timeout=seconds)
         has_answered = answered.done() and bool(answered.result())
         logger.debug("%s pings %s, and gets %s reply", self._view.name, name, "a" if has_answered else "no")
@@ -64,8 +72,11 @@ class Gossip:
 
     async def _probe(self, target: str, incarnation: int) -> None:
         """Ping a member, then through others, and suspect it if nobody gets a reply."""
-        if await self.ping(target) or not self._membership.is_up(target):
+        if await self.ping(target):
             return
+        if not self._membership.is_up(target):  # it is known to be dead, and was pinged in case it has come back
+            return
+
         helpers = self._membership.helpers_for(target)
         if await self.ping_through_others(target, helpers):
             logger.debug("%s gets no reply from %s, but another member does", self._view.name, target)
@@ -86,14 +97,14 @@ class Gossip:
             helpers = self._membership.helpers_for(target)
         replies = asyncio.Queue[Any]()
         for helper in helpers:
-            self._peers.call(helper, PING_REQ, 0, (target,), lambda _, result: replies.put_nowait(result))
-        try:
-            async with asyncio.timeout(2 * SLOW_AFTER_S):
+            self._peers.call(helper, PING_REQ, ANY_RING, (target,), lambda _, result: replies.put_nowait(result))
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(2 * SLOW_AFTER_S):  # for two round trips: to the helper, and on to the target
                 for _ in helpers:
-                    if await replies.get() is True:
+                    reply = await replies.get()  # True, False, or a KvError if the helper itself has failed
+                    if reply is True:
                         return True
-        except TimeoutError:
-            pass
         return False
 
     def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], News | None]:

@@ -24,6 +24,7 @@ from typing import Any
 from xxhash import xxh3_64_hexdigest
 
 from .buckets import Row, member_prefix
+from .news import GENERATION_AT, catalog_in
 
 Lineage = list[str]
 
@@ -36,9 +37,9 @@ REPLACED = (
 
 def lineage_in(rows: Iterable[Row], name: str) -> Lineage:
     """Return the lineage of the member `name` in the rows of a catalog.  It is empty if the rows have none."""
-    wanted = member_prefix(name)
+    own_prefix = member_prefix(name)
     for prefix, field, _, text in rows:
-        if prefix == wanted and field == "lineage":
+        if prefix == own_prefix and field == "lineage":
             lineage: Lineage = json.loads(text)
             return lineage
     return []
@@ -49,8 +50,10 @@ def next_lineage(rows: Iterable[Row], name: str, place: str) -> Row:
 
     The row depends on nothing random.  So a node that crashes before it has saved the row makes the same one again.
     """
-    lineage = [*lineage_in(rows, name), xxh3_64_hexdigest(place.encode(errors="surrogateescape"))]
-    return member_prefix(name), "lineage", len(lineage), json.dumps(lineage)
+    folder = xxh3_64_hexdigest(place.encode(errors="surrogateescape"))
+    lineage = [*lineage_in(rows, name), folder]
+    clock = len(lineage)  # so the longer lineage wins when catalogs are merged
+    return member_prefix(name), "lineage", clock, json.dumps(lineage)
 
 
 def continues(lineage: Lineage, known: Lineage) -> bool:
@@ -65,7 +68,7 @@ def outranks(lineage: Lineage, other: Lineage) -> bool:
 
 def generation_in(news: Sequence[Any]) -> int:
     """Return the generation in `news`, the cluster state in a greeting.  A node of an older version sends none."""
-    return int(news[3]) if len(news) > 3 else 0
+    return int(news[GENERATION_AT]) if len(news) > GENERATION_AT else 0
 
 
 def folder_objection(name: str, news: Sequence[Any], other: str, its_news: Sequence[Any]) -> str | None:
@@ -73,9 +76,11 @@ def folder_objection(name: str, news: Sequence[Any], other: str, its_news: Seque
 
     The two are called `name` and `other`, and each has greeted with its cluster state.
     """
-    if not continues(lineage_in(its_news[2], other), lineage_in(news[2], other)):
+    theirs = catalog_in(its_news)
+    ours = catalog_in(news)
+    if not continues(lineage_in(theirs, other), lineage_in(ours, other)):
         return f"A node calls itself {other}, but its folder was replaced or belongs to another copy of this cluster"
-    if not continues(lineage_in(news[2], name), lineage_in(its_news[2], name)):
+    if not continues(lineage_in(ours, name), lineage_in(theirs, name)):
         return f"{other} knows another folder as the member {name}"
     if generation_in(its_news) > generation_in(news):
         return f"A node calls itself {other}, but runs on a copied or moved folder, so it is kept apart"

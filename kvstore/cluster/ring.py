@@ -1,4 +1,4 @@
-"""The ring: who is a member, who owns each partition, and the steps in which that changes.
+"""The ring of consistent hashing: who is a member, who owns each partition, and the steps in which that changes.
 
                  members    before    after
     stable       a b c      a b c     a b c
@@ -30,7 +30,7 @@ REMOVAL_STEP = 1000
 
 
 class Preference(NamedTuple):
-    """The preference list of one range.
+    """The preference list of one range, which is the keys of a partition that have the same N.
 
     owners       the nodes that hold the range; while it moves, those that held it before
     successors   while the range moves: pairs of an old and a new owner, which vote as one
@@ -48,6 +48,11 @@ class Ring(NamedTuple):
     """One version of the ring.  If two differ, the greater tuple wins.
 
     cluster    random bytes from the first node, which tell clusters apart and sign contexts
+    n_val      N, the number of replicas, unless a bucket has its own
+    points     the virtual nodes of each member
+    members    all nodes, with those that are joining or leaving; the oldest comes first
+    before     the nodes that own the ranges before the current move
+    after      the nodes that own them after it
     gone       the name of each node that has left or was removed, and the version at which that happened
     """
 
@@ -67,10 +72,12 @@ class Ring(NamedTuple):
 
     @property
     def is_moving(self) -> bool:
+        """Whether ranges are on their way to new owners."""
         return self.before != self.after
 
     @property
     def is_stable(self) -> bool:
+        """Whether no node is joining, leaving or being removed."""
         return self.members == self.before == self.after
 
     @property
@@ -108,11 +115,14 @@ class Ring(NamedTuple):
         """Return the ring in which `names` are gone.  If they still own ranges, those begin to move."""
         version = self.version + step
         members = without(self.members, names)
-        gone = tuple((dict(self.gone) | dict.fromkeys(names, version)).items())
-        return self._replace(version=version, members=members, after=without(self.after, names) or members, gone=gone)
+        after = without(self.after, names) or members  # if only a leaving node is left, it must stay
+        gone = dict(self.gone)
+        for name in names:
+            gone[name] = version
+        return self._replace(version=version, members=members, after=after, gone=tuple(gone.items()))
 
 
-NO_RING = Ring(0, b"", 1, 1, (), (), ())
+NO_RING = Ring(version=0, cluster=b"", n_val=1, points=1, members=(), before=(), after=())
 """The ring of a node that has not found its cluster yet."""
 
 
@@ -142,6 +152,8 @@ def _preference_by_order(old: Names, order: Names, n: int) -> Preference:
     new = order[:n]
     going = without(old, new)
     coming = without(new, old)
-    # In a ring of fewer than N nodes, one may come while none goes, or the reverse.  It is then paired with all owners.
-    successors = tuple(product(going or old, coming or new)) if going or coming else ()
-    return Preference(old, successors, old + coming, without(order[n:], old))
+    successors: tuple[tuple[str, str], ...] = ()
+    if going or coming:
+        # In a ring of fewer than N nodes, one may come while none goes, or the reverse.  It is then paired with all owners.
+        successors = tuple(product(going or old, coming or new))
+    return Preference(owners=old, successors=successors, holders=old + coming, fallbacks=without(order[n:], old))

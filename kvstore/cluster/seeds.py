@@ -14,7 +14,8 @@ from ..errors import Conflict, Unavailable
 from ..network.peers import Peers
 from ..typed_settings import KvSettings
 from ..wire.peer import PROTOCOLS, Greeting
-from .membership import Address, Rumour
+from .membership import Address, Rumour, address_text
+from .news import ring_in, rumours_in
 from .ring import Ring
 
 
@@ -28,43 +29,57 @@ def check_options(settings: KvSettings, ring: Ring) -> None:
 
 
 async def ask_seeds(peers: Peers, settings: KvSettings) -> None:
-    """Greet all seeds once, and enter or found a cluster if their replies allow it.
+    """Greet all seeds once, and enter or bootstrap a cluster if their replies allow it.
 
     Raises Conflict if this node must not enter the cluster that it has found.
     """
     view = peers.view
-    if settings.dial and not view.is_unattached:  # connecting to a seed directly would bypass the relay
+    if settings.dial and not view.is_unattached:  # connecting to a seed directly would bypass `--dial`
         return
 
-    async def ask(address: Address) -> Greeting | None:
-        """Greet one seed, and enter its cluster if this node has none.  Return its greeting, or None if it is silent."""
-        seed = await _greeting_at(peers, address)
-        if seed is None:
-            peers.seeds_up.discard(address)
-            if not view.ring.version:
-                peers.warn_once(f"Waiting for a peer port at {address[0]}:{address[1]}")
-            return None
-        peers.seeds_up.add(address)
-        ring = Ring(*seed.news[0])
-        if seed.process != peers.process and ring.version:
-            if view.is_unattached and ring.cluster != view.ring.cluster:
-                check_options(settings, ring)
-                await _check_name(peers, seed)
-            if view.is_unattached and ring.cluster != view.ring.cluster:  # another seed may have been quicker
-                view.enter(seed.news)
-            else:
-                rejection = await peers.meet(seed, is_named=True)
-                if rejection:
-                    peers.warn_once(f"The seed at {address[0]}:{address[1]} is not used: {rejection}")
-        return seed
+    greetings = await asyncio.gather(*(_ask_seed(peers, settings, address) for address in settings.join))
+    if view.ring.version or not all(greetings):
+        return
 
-    seeds = await asyncio.gather(*map(ask, settings.join))
-    others = [seed.name for seed in seeds if seed and seed.process != peers.process]
-    if not view.ring.version and all(seeds) and all(name > view.name and name in peers.seekers for name in others):
+    # All seeds have answered, and none has a ring.  This node may be one of its own seeds.
+    others = [seed.name for seed in greetings if seed and seed.process != peers.process]
+    has_smallest_name = all(view.name < name for name in others)
+    all_have_asked_us = peers.seekers.issuperset(others)
+    if has_smallest_name and all_have_asked_us:
         view.bootstrap()
 
 
+async def _ask_seed(peers: Peers, settings: KvSettings, address: Address) -> Greeting | None:
+    """Greet one seed, and enter its cluster if this node has none.  Return its greeting, or None if it is silent."""
+    view = peers.view
+    seed = await _greeting_at(peers, address)
+    if seed is None:
+        peers.seeds_up.discard(address)
+        if not view.ring.version:
+            peers.warn_once(f"Waiting for a peer port at {address_text(address)}")
+        return None
+
+    peers.seeds_up.add(address)
+    ring = ring_in(seed.news)
+    if seed.process == peers.process or not ring.version:  # the seed is this node itself, or has no cluster either
+        return seed
+
+    if view.is_unattached and ring.cluster != view.ring.cluster:
+        check_options(settings, ring)
+        await _check_name(peers, seed)
+
+    # The condition is tested again, because the reply of another seed may have come during that wait.
+    if view.is_unattached and ring.cluster != view.ring.cluster:
+        view.enter(seed.news)
+    else:
+        rejection = await peers.meet(seed, is_named=True)
+        if rejection:
+            peers.warn_once(f"The seed at {address_text(address)} is not used: {rejection}")
+    return seed
+
+
 async def _greeting_at(peers: Peers, address: Address) -> Greeting | None:
+    """Return the greeting of the node at `address`, or None if it is silent or speaks an unknown protocol."""
     try:
         channel, greeting = await peers.greet(address)
     except Unavailable:
@@ -75,7 +90,8 @@ async def _greeting_at(peers: Peers, address: Address) -> Greeting | None:
 
 async def _check_name(peers: Peers, seed: Greeting) -> None:
     """Raise Conflict if another running process is a member under this node's name."""
-    if rumour := seed.news[1].get(peers.name):
+    rumour = rumours_in(seed.news).get(peers.name)
+    if rumour:
         host, port = Rumour(*rumour).address
         other = seed if seed.name == peers.name else await _greeting_at(peers, (host, port))
         if other and other.name == peers.name and other.process != peers.process:

@@ -19,6 +19,7 @@ SHARED = {
 
 
 def _own_values(settings: KvSettings) -> dict[str, Any]:
+    """Return this node's value of each shared option."""
     return {option: getattr(settings, option.replace("-", "_")) for option in SHARED}
 
 
@@ -37,6 +38,6 @@ def disagreements(catalog: Catalog, settings: KvSettings, others: Iterable[str])
     for name in others:
         theirs = catalog.own(member_prefix(name)).get("options", {})
         for option, ours in _own_values(settings).items():
-            if theirs.get(option, ours) != ours:
+            if option in theirs and theirs[option] != ours:
                 values = f"{json.dumps(theirs[option])} on {name} and {json.dumps(ours)} on {settings.name}"
                 yield option, f"--{option} is {values}: {SHARED[option]}.  Give all nodes the same"

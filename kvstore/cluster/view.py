@@ -28,12 +28,14 @@ from ..typed_settings import KvSettings
 from .buckets import Catalog, Row, member_prefix
 from .identity import REPLACED, generation_in, lineage_in, next_lineage, outranks
 from .membership import ALIVE, DEAD, Address, Membership, Rumour
+from .news import catalog_in, ring_in, rumours_in
 from .ring import NO_RING, Ring
 from .shared_options import announcement, disagreements
 
 logger = logging.getLogger("kvstore")
 
 FORMAT = 1
+CRC_BYTES = 4
 News = tuple[tuple[Any, ...], dict[str, Any], tuple[Row, ...]]
 
 
@@ -49,6 +51,7 @@ class View:
     inventory      the data files as they were last listed
     trusted_from   the data file before which copies are withheld, or 0
     stopped        whether the inventory was made at a graceful shutdown
+    unsaved        whether the view has changes that node.state lacks
     version        the version of the ring
     is_alone       whether this node is the only member, and so needs no votes
     fingerprint    a hash of ring and catalog
@@ -66,23 +69,33 @@ class View:
         self._disk = disk
         self._random = random
         self._path = f"{settings.dir}/node.state"
-        self.ring = NO_RING
-        self.catalog = Catalog()
+        self.unsaved = False
+        self._is_failing = False  # whether the last save has failed
+
+        # This node's folder
         self.since = 0
-        self.leaving = self.refilling = self.unsaved = self._is_failing = False
         self._location = place
         self.generation = 0
-        self.trusted_from = 0
-        self.stopped = False
         self.last_address: Address | None = None
         self.refusal: str | None = None
-        self._may_return: bool = settings.accept_data_loss
+        self._may_return: bool = settings.accept_data_loss  # whether it may be a member again after it was replaced
+
+        # This node's data files
         self.inventory: tuple[Listed, ...] = ()
+        self.stopped = False
+        self.refilling = False
+        self.trusted_from = 0
+
+        # The cluster
+        self.ring = NO_RING
+        self.catalog = Catalog()
+        self.leaving = False
         self._disagreements: set[tuple[str, str]] = set()
-        rounds = max(2, math.ceil(settings.failure_timeout / settings.gossip_interval))
-        self.membership = Membership(self.name, random, rounds, self._on_rumour)
+        suspicion_rounds = max(2, math.ceil(settings.failure_timeout / settings.gossip_interval))
+        self.membership = Membership(self.name, random, suspicion_rounds, self._on_rumour)
         self.listeners: list[Callable[[], None]] = []
         self.on_member_change: Callable[[], None] = lambda: None
+
         if disk.exists(self._path):
             self._load()
         self._derive()
@@ -105,10 +118,16 @@ class View:
     @property
     def has_properties(self) -> bool:
         """Whether a client has set properties of any bucket or type."""
-        return any(row[0] != member_prefix(self.name) for row in self._rows)
+        return bool(self._property_rows())
+
+    def _property_rows(self) -> list[Row]:
+        """Return the catalog without the rows in which this node describes itself."""
+        own_prefix = member_prefix(self.name)
+        return [(prefix, name, clock, text) for prefix, name, clock, text in self._rows if prefix != own_prefix]
 
     @property
     def is_dismissed(self) -> bool:
+        """Whether this node has left its cluster, or was removed."""
         return self.ring.has_dismissed(self.name, self.since)
 
     def properties(self, prefix: bytes) -> dict[str, Any]:
@@ -120,6 +139,7 @@ class View:
     # Learning
 
     def news(self) -> News:
+        """Return the cluster state, as it is sent to other nodes."""
         return self.ring, self.membership.table, self._rows
 
     def bootstrap(self) -> None:
@@ -127,37 +147,50 @@ class View:
         alone = (self.name,)
         settings = self._settings
         self.since = 1
-        ring = Ring(1, self._random.randbytes(16), settings.n_val, settings.virtual_nodes, alone, alone, alone)
+        ring = Ring(
+            version=1,
+            cluster=self._random.randbytes(16),
+            n_val=settings.n_val,
+            points=settings.virtual_nodes,
+            members=alone,
+            before=alone,
+            after=alone,
+        )
         self.change(ring, [next_lineage((), self.name, self._location)])
 
     def enter(self, news: News) -> None:
         """Take an existing cluster as ours.  If its ring names this node already, the node has lost its disk."""
-        ring = Ring(*news[0])
-        self.since, self.refilling = ring.version, self.name in ring.members
+        ring = ring_in(news)
+        self.since = ring.version
+        self.refilling = self.name in ring.members
         if self.refilling:
             logger.warning(
                 "%s is a member, and this folder replaces its former one: anti-entropy will fill it", self.name
             )
-        self.generation, self.catalog = generation_in(news), Catalog()
-        properties = [row for row in self._rows if row[0] != member_prefix(self.name)]
-        self.membership.hear(news[1], ring.members)
-        self.change(ring, [*properties, *news[2], next_lineage(news[2], self.name, self._location)])
+        self.generation = generation_in(news)
+        self.membership.hear(rumours_in(news), ring.members)
+
+        # The new catalog has the properties that clients have set here, the cluster's rows, and this folder's lineage.
+        self.catalog = Catalog()
+        their_rows = catalog_in(news)
+        self.change(ring, [*self._property_rows(), *their_rows, next_lineage(their_rows, self.name, self._location)])
 
     def learn(self, news: News) -> None:
         """Merge what another node of this cluster knows."""
-        ring = Ring(*news[0])
+        ring = ring_in(news)
         if not ring.version or ring.cluster != self.ring.cluster or self.refusal:
             return
-        ring = max(ring, self.ring)
+        ring = max(ring, self.ring)  # the one with the higher version
         if self.is_replaced_in(news) and not ring.has_dismissed(self.name, self.since):
             self.on_replaced(news)
         else:
-            self.membership.hear(news[1], ring.members)
-            self.change(ring, news[2])
+            self.membership.hear(rumours_in(news), ring.members)
+            self.change(ring, catalog_in(news))
 
     def change(self, ring: Ring, rows: Iterable[Row] = ()) -> None:
         """Use `ring`, and merge `rows` into the catalog.  If that changes anything, save it and tell the listeners."""
-        if not self.catalog.merge(rows) and ring == self.ring:
+        has_new_rows = self.catalog.merge(rows)
+        if not has_new_rows and ring == self.ring:
             return
         if ring != self.ring:
             moving = f", moving to {' '.join(ring.after)}" if ring.is_moving else ""
@@ -173,7 +206,7 @@ class View:
 
     def is_replaced_in(self, news: News) -> bool:
         """Return whether the cluster state `news` says that a later folder has this node's name."""
-        return outranks(lineage_in(news[2], self.name), lineage_in(self._rows, self.name))
+        return outranks(lineage_in(catalog_in(news), self.name), lineage_in(self._rows, self.name))
 
     def on_replaced(self, news: News) -> None:
         """Stop, since `news` names another folder as this member.  With `--accept-data-loss`, replace that folder instead."""
@@ -181,8 +214,9 @@ class View:
             self.refuse(REPLACED.format(name=self.name))
             return
         logger.warning("This folder was replaced, and is the member %s again.  Deleted keys can return", self.name)
-        self._may_return, self.refilling = False, True  # only once, or two running nodes could take turns forever
-        self.change(self.ring, [next_lineage(news[2], self.name, self._location)])
+        self._may_return = False  # only once, or two running nodes could take turns forever
+        self.refilling = True
+        self.change(self.ring, [next_lineage(catalog_in(news), self.name, self._location)])
 
     def become_copy(self, place: str) -> None:
         """Note that this folder, whose location is `place`, is not the one that the other members know."""
@@ -212,8 +246,11 @@ class View:
         self._rows = self.catalog.rows()
         self.fingerprint = xxh3_64_intdigest(msgpack.packb((self.ring, self._rows)))
         self.n_values = self.catalog.n_values(self.ring.n_val)
+
         options = {name: getattr(self._settings, name) for name in ("r", "w", "dw", "pr", "pw", "allow_mult")}
         self._defaults = {"n_val": self.ring.n_val, **options}
+
+        # Warn once of each option in which another member differs.  shared_options.py says what follows from that.
         known = self._disagreements
         self._disagreements = set(disagreements(self.catalog, self._settings, self.others))
         for _, warning in sorted(self._disagreements - known):
@@ -235,7 +272,8 @@ class View:
 
     def note_loss_before(self, number: int) -> None:
         """Note that records before the data file `number` are lost.  The caller saves the view."""
-        self.refilling, self.trusted_from = True, max(self.trusted_from, number)
+        self.refilling = True
+        self.trusted_from = max(self.trusted_from, number)
 
     def trust_all_files(self) -> None:
         """Note that no copy needs to be withheld any more.  The caller saves the view."""
@@ -260,7 +298,7 @@ class View:
         }
         body = msgpack.packb(state)
         try:
-            replace_file(self._disk, self._path, crc32(body).to_bytes(4) + body)
+            replace_file(self._disk, self._path, crc32(body).to_bytes(CRC_BYTES) + body)
             self.unsaved = False
             self._is_failing = False
         except OSError as error:
@@ -272,19 +310,25 @@ class View:
     def _load(self) -> None:
         """Read the ring, the members and the buckets that this node has saved.  Raises UnusableFolder."""
         content = self._disk.read(self._path)
-        if len(content) <= 4 or crc32(content[4:]).to_bytes(4) != content[:4]:
+        checksum = content[:CRC_BYTES]
+        body = content[CRC_BYTES:]
+        if not body or crc32(body).to_bytes(CRC_BYTES) != checksum:
             raise UnusableFolder(f"{self._path} is damaged: restore it, or start with an empty folder and --join")
-        state = msgpack.unpackb(content[4:], use_list=False)
+        state = msgpack.unpackb(body, use_list=False)
         if state["format"] != FORMAT:
             raise UnusableFolder(f"{self._path} has format {state['format']}, and this version reads format {FORMAT}")
         if state["name"] != self.name:
             raise UnusableFolder(f"{self._settings.dir} belongs to the node {state['name']}, not to {self.name}")
+
         self.ring = Ring(*state["ring"])
         self.since = state["since"]
         self.leaving = state["leaving"]
         self.refilling = state["refilling"]
         self.catalog.merge(state["catalog"])
-        self.membership.hear({name: (0, ALIVE, address) for name, address in state["addresses"].items()}, self.others)
+
+        # Only the members' addresses were saved.  With the incarnation 0, whatever a member says of itself wins.
+        rumours = {name: Rumour(0, ALIVE, address) for name, address in state["addresses"].items()}
+        self.membership.hear(rumours, self.others)
         address = state["addresses"][self.name]
         _, port = address
         if port:  # it has none if the node has never listened

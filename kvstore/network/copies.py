@@ -10,10 +10,13 @@ The copy makes all these decisions.  The original only refuses to talk to it, an
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from ..cluster.buckets import Row
 from ..cluster.identity import continues, generation_in, lineage_in
-from ..cluster.membership import Address, Rumour
+from ..cluster.membership import Address, Rumour, address_text
+from ..cluster.news import catalog_in, rumours_in
 from ..cluster.view import View
 from ..wire.peer import Greeting
 
@@ -29,16 +32,17 @@ async def look_for_original(peers: Peers, address: Address) -> None:
     This finds the copies of a whole machine, and those of a folder in which an older version has recorded no location.
     """
     view = peers.view
-    last = peers.view.last_address
-    if last and last != address and await _member_at(peers, last, view.name, view.generation):
-        view.become_copy(f"{address[0]}:{address[1]}")
+    if not view.last_address or view.last_address == address:
+        return
+    if await _member_at(peers, view.last_address, view.name, view.generation):
+        view.become_copy(address_text(address))
         view.save()
 
 
 def has_same_addresses(view: View, other: Greeting) -> bool:
     """Return whether this node and `other` both listen where the other one expects it."""
     ours = view.membership.table
-    theirs = other.news[1]
+    theirs = rumours_in(other.news)
     return all(
         name in ours and name in theirs and ours[name].address == Rumour(*theirs[name]).address
         for name in (view.name, other.name)
@@ -49,24 +53,27 @@ async def replace_original(peers: Peers, other: Greeting) -> None:
     """Make this node's folder a member of the cluster of `other`, which has an earlier generation, or refuse to go on."""
     view = peers.view
     generation = generation_in(other.news)
-    ours = view.news()[2]
-    theirs = other.news[2]
-    if other.name != view.name and not continues(lineage_in(theirs, other.name), lineage_in(ours, other.name)):
+    ours = catalog_in(view.news())
+    theirs = catalog_in(other.news)
+    if other.name != view.name and not _is_up_to_date(theirs, ours, other.name):
         return  # this node has met a copy of `other`, and stays with that
 
     # The cluster state of this node would replace every member whose copy it has met.  So none of those may be running.
-    for name, rumour in other.news[1].items():
+    for name, rumour in rumours_in(other.news).items():
         host, port = Rumour(*rumour).address
-        if continues(lineage_in(theirs, name), lineage_in(ours, name)):
+        if _is_up_to_date(theirs, ours, name):
             continue
         running = await _member_at(peers, (host, port), name, generation)
-        if running and not continues(lineage_in(running.news[2], name), lineage_in(ours, name)):
+        if running and not _is_up_to_date(catalog_in(running.news), ours, name):
             view.refuse(
                 f"This folder is a copy, and the original {name} runs at {host}:{port}.  "
                 "Stop the original, or give the copy no --join and no --dial that leads to it"
             )
             return
-    if not continues(lineage_in(view.news()[2], view.name), lineage_in(theirs, view.name)):
+
+    # The cluster may know a later folder of this member.  Our catalog may have changed during the waits above.
+    ours = catalog_in(view.news())
+    if not _is_up_to_date(ours, theirs, view.name):
         view.on_replaced(other.news)
     if not view.refusal and generation < view.generation:  # another connection may have been quicker
         logger.warning(
@@ -74,6 +81,11 @@ async def replace_original(peers: Peers, other: Greeting) -> None:
         )
         view.generation = generation
         view.save()
+
+
+def _is_up_to_date(catalog: Sequence[Row], other_catalog: Sequence[Row], name: str) -> bool:
+    """Return whether `catalog` knows all folders that `other_catalog` lists for the member `name`."""
+    return continues(lineage_in(catalog, name), lineage_in(other_catalog, name))
 
 
 async def _member_at(peers: Peers, address: Address, name: str, generation: int) -> Greeting | None:

@@ -12,7 +12,6 @@ The asking end sends no new request, and closes the connection after the last re
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
 from serving.clock import uptime_s
@@ -39,11 +38,12 @@ class Channel(Connection):
         self.peers = peers
         self.reader = FrameReader()
         self.clock_offset = 0.0  # the answering node's clock minus ours
-        self._batch: list[bytes] = []
+        self._batch: list[bytes] = []  # the packed requests or replies of the next frame
         self._batch_bytes = 0
-        self._batch_time = 0.0
+        self._batch_time = 0.0  # when the oldest of them was queued, on the answering node's clock
 
     def frame_received(self, time: float, content: Any) -> None:
+        """Handle the requests or the replies of one frame."""
         raise NotImplementedError
 
     def data_received(self, data: bytes) -> None:
@@ -53,7 +53,8 @@ class Channel(Connection):
                     self.heard = True
                     self.frame_received(time, content)
         except (ValueError, TypeError, LookupError):
-            if self.reader.size_max == FRAME_BYTES_MAX:  # between nodes that have greeted, this is a bug
+            has_greeted = self.reader.size_max == FRAME_BYTES_MAX
+            if has_greeted:  # between nodes of one cluster, this error is a bug
                 raise
             self.abort("it does not speak the protocol of the peer port")
 
@@ -69,6 +70,7 @@ class Channel(Connection):
             self.send_batch()
 
     def send_batch(self) -> None:
+        """Send all that is queued as one frame."""
         if self._batch:
             frame = encode_frame(self._batch_time, self._batch, self._batch_bytes)
             self._batch = []
@@ -94,10 +96,11 @@ class Asking(Channel):
         self.silent_since: float | None = None
         self.heard_at = uptime_s()
         self.is_draining = False
-        self._number = 0
-        self._open_requests: dict[int, tuple[Callback, float]] = {}
+        self._number = 0  # of the last request
+        self._open_requests: dict[int, tuple[Callback, float]] = {}  # by number: the callback, and when it was sent
 
     def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
+        """Queue a request under the next number, and keep `callback` for the reply with that number."""
         now = uptime_s()
         self._number += 1
         self._open_requests[self._number] = callback, now
@@ -106,29 +109,37 @@ class Asking(Channel):
         self.queue((self._number, message, version, arguments))
 
     def frame_received(self, time: float, content: Any) -> None:
-        self.heard_at = now = uptime_s()
-
-        # too small by the reply's travel time, so a request never seems younger than it is
+        """Give each reply in a frame to the callback of its request."""
+        now = uptime_s()
+        self.heard_at = now
+        # The offset is too small by the reply's travel time, so a request never seems younger than it is.
         self.clock_offset = time - now
+
         for number, error, result in content:
             if error:
-                if error == StaleRing.__name__:
+                if error == StaleRing.__name__:  # this error brings the newer cluster state in place of a text
                     self.peers.view.learn(result)
                     result = "the ring has changed"
                 result = BY_NAME[error](result)
-            if waiting := self._open_requests.pop(number, None):
-                waiting[0](self.name, result)
+            request = self._open_requests.pop(number, None)
+            if request:
+                callback, _ = request
+                callback(self.name, result)
             elif number == GOAWAY:
                 self.is_draining = True
+
         self.silent_since = now if self._open_requests else None
         if self.is_draining and not self._open_requests:
             self.close("the other node shuts down")
 
     def expire(self, sent_before: float, why: str = "did not answer in time") -> None:
         """Fail the requests that were sent before the given time."""
-        for number, (callback, _) in list(
-            takewhile(lambda item: item[1][1] < sent_before, self._open_requests.items())
-        ):
+        expired = []
+        for number, (callback, sent_at) in self._open_requests.items():
+            if sent_at >= sent_before:  # the requests are in the order in which they were sent
+                break
+            expired.append((number, callback))
+        for number, callback in expired:
             del self._open_requests[number]
             callback(self.name, NoAnswer(f"{self.name} {why}"))
 
@@ -143,9 +154,11 @@ class Answering(Channel):
     _accepted_under = 0  # the fingerprint of the cluster state under which the sender was last checked
 
     def frame_received(self, time: float, content: Any) -> None:
+        """Carry out the requests in a frame, unless the frame is too old or its sender is no longer accepted."""
         peers = self.peers
         if self._sender is None:
-            self._greet(*content[0])
+            first_request = content[0]
+            self._greet(*first_request)
         elif uptime_s() - time > peers.request_timeout:
             peers.counts["late_frames"] += 1
             self.abort("a frame is too old")
@@ -155,7 +168,7 @@ class Answering(Channel):
             reply = self._reply
             self._accepted_under = peers.view.fingerprint
             for number, message, version, arguments in content:
-                if self.is_crowded:
+                if self.is_crowded:  # backpressure: the other node has not read the earlier replies
                     reply(number, Unavailable(f"{peers.name} is overloaded"))
                 else:
                     peers.dispatch(message, version, arguments, reply, number)
@@ -176,6 +189,7 @@ class Answering(Channel):
             self.reader.size_max = FRAME_BYTES_MAX
 
     def _reply(self, number: int, result: Any) -> None:
+        """Queue the result or the KvError of the request `number`."""
         if not isinstance(result, KvError):
             self.queue((number, None, result))
         else:

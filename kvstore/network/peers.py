@@ -19,11 +19,13 @@ from serving.resolver import create_connection
 
 from ..cluster.identity import folder_objection, generation_in, lineage_in
 from ..cluster.membership import Address
-from ..cluster.ring import NO_RING, Ring
+from ..cluster.news import catalog_in, ring_in
+from ..cluster.ring import NO_RING
 from ..cluster.view import View
 from ..errors import BadRequest, KvError, StaleRing, Unavailable
 from ..typed_settings import KvSettings
 from ..wire.peer import (
+    ANY_RING,
     BULK,
     FRAME_BYTES_MAX,
     GOSSIP,
@@ -51,10 +53,17 @@ SLOW_AFTER_S = 0.5
 
 
 async def result_of(begin: Callable[[Reply], None]) -> Any:
-    """Call `begin` with a Reply, and return what that gets.  Raises it if it is a KvError."""
+    """Turn a callback into an `await`: call `begin` with a Reply, and return what that gets.  A KvError is raised."""
     future = asyncio.get_running_loop().create_future()
-    begin(lambda result: None if future.done() else future.set_result(result))
-    if isinstance(result := await future, KvError):
+
+    def reply(result: Any) -> None:
+        """Wake the waiting task, unless it was cancelled."""
+        if not future.done():
+            future.set_result(result)
+
+    begin(reply)
+    result = await future
+    if isinstance(result, KvError):
         raise result
     return result
 
@@ -83,7 +92,7 @@ class Peers:
         self.silence_max: float = max(settings.failure_timeout, 2 * SLOW_AFTER_S)
         self._loop = asyncio.get_running_loop()
         self.now = uptime_s  # a request also grows old while this machine sleeps
-        self._sending: list[Channel] = []
+        self._sending: list[Channel] = []  # the channels that have a batch to send
         self.connections = OpenConnections(idle_seconds=2 * IDLE_S)
         self.down: set[str] = set()
         self.slow: list[str] = []
@@ -93,8 +102,8 @@ class Peers:
         self.is_idle = False
         self.on_wake: Callable[[], None] = lambda: None
         self._dial: dict[str, Address] = dict(settings.dial)
-        self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}
-        self._answered_at_once: dict[str, Callable[..., Any]] = {}
+        self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}  # by lane, and then by node
+        self._answered_at_once: dict[str, Callable[..., Any]] = {}  # the handlers, by the name of their message
         self._answered_later: dict[str, Callable[..., None]] = {}
         self._warned: set[str] = set()
         view.listeners.append(self.wake)
@@ -112,12 +121,16 @@ class Peers:
             route = self._routes[message.lane].get(name) or self.route(name, message.lane)
             route.request(message.name, version, arguments, callback)
 
-    async def ask(self, name: str, message: Message, *arguments: Any, version: int = 0) -> Any:
+    async def ask(self, name: str, message: Message, *arguments: Any, version: int = ANY_RING) -> Any:
         """Send a request, and return its result.  Raises KvError."""
-        return await result_of(lambda reply: self.call(name, message, version, arguments, lambda _, got: reply(got)))
+
+        def send(reply: Reply) -> None:
+            self.call(name, message, version, arguments, lambda _, result: reply(result))
+
+        return await result_of(send)
 
     async def ask_all(
-        self, names: Iterable[str], message: Message, *arguments: Any, version: int = 0
+        self, names: Iterable[str], message: Message, *arguments: Any, version: int = ANY_RING
     ) -> dict[str, Any]:
         """Send a request to several nodes at once, and return the results of those that have answered without an error."""
         names = list(names)
@@ -129,6 +142,7 @@ class Peers:
         return {name: result for name, result in results if not isinstance(result, KvError)}
 
     def route(self, name: str, lane: str = REQUESTS) -> Route:
+        """Return the route to the node `name` on one lane.  It is created when it is first needed."""
         if name not in self._routes[lane]:
             self._routes[lane][name] = Route(self, name, lane)
         return self._routes[lane][name]
@@ -177,7 +191,7 @@ class Peers:
     ) -> None:
         """Carry out a request from any node.  `callback` gets `label`, and the result or a KvError."""
         try:
-            if 0 < version < self.view.version:
+            if ANY_RING < version < self.view.version:
                 raise StaleRing("the ring has changed")
             if function := self._answered_at_once.get(message):
                 result = function(*arguments)
@@ -195,9 +209,12 @@ class Peers:
     def greeting(self, to: Greeting | None = None) -> Greeting:
         """Return this node's greeting, or its reply to the greeting `to`."""
         view = self.view
-        keeps_apart = view.generation or (to and self.is_of_this_cluster(to) and self._folder_rejection_reason(to))
+        # A node of an older version cannot tell folders apart.  It stays away if it does not know our protocol.
+        is_copy = view.generation != 0
+        keeps_apart = is_copy or (to and self.is_of_this_cluster(to) and self._folder_rejection_reason(to))
         protocol = PROTOCOL_WITH_FOLDERS if keeps_apart else PROTOCOL
-        return Greeting(protocol, self.name, self.process, view.since, (*view.news(), view.generation))
+        news = (*view.news(), view.generation)
+        return Greeting(protocol, self.name, self.process, view.since, news)
 
     def rejection_reason(self, other: Greeting) -> str | None:
         """Return why this node must not exchange data with the one that has greeted, or None if it may."""
@@ -207,7 +224,8 @@ class Peers:
         if not self.is_of_this_cluster(other):
             return f"{other.name} is not in this cluster"
         if ring.has_dismissed(other.name, other.since) or self.view.is_dismissed:
-            return f"{self.name if self.view.is_dismissed else other.name} is no longer a member"
+            dismissed = self.name if self.view.is_dismissed else other.name
+            return f"{dismissed} is no longer a member"
         if other.name == self.name and other.process != self.process:
             return f"Another process runs as {self.name}, on a copy of this folder or on its original"
         return self.view.refusal or self._folder_rejection_reason(other)
@@ -215,19 +233,22 @@ class Peers:
     def is_of_this_cluster(self, other: Greeting) -> bool:
         """Return whether a greeting comes from this node's cluster, or from a copy of it."""
         ring = self.view.ring
-        return other.protocol in PROTOCOLS and bool(ring.version) and Ring(*other.news[0]).cluster == ring.cluster
+        return other.protocol in PROTOCOLS and bool(ring.version) and ring_in(other.news).cluster == ring.cluster
 
     def _folder_rejection_reason(self, other: Greeting) -> str | None:
+        """Return why the data folders of this node and `other` do not belong together, or None if they do."""
         return folder_objection(self.name, self.greeting().news, other.name, other.news)
 
     def greeted_by(self, other: Greeting) -> None:
         """Learn from a node that has connected to this one."""
         if other.protocol not in PROTOCOLS or other.name == self.name:
             return
-        ring = Ring(*other.news[0])
+        ring = ring_in(other.news)
         view = self.view
         if not ring.version and not view.ring.version:
             self.seekers.add(other.name)
+
+        # A member that has lost its disk may have no seeds.  Its cluster then finds it at its old address.
         if view.is_unattached and self.name in ring.members and ring.cluster != view.ring.cluster:
             if self.is_new():
                 view.enter(other.news)
@@ -236,8 +257,10 @@ class Peers:
                     f"Another cluster takes this node for its member {self.name}, but this node has data of its own.  "
                     "Give it another --peer port, or use --join to merge its data into that cluster"
                 )
-        if not (rejection := self._learn_from(other)):
-            if other.name in self.down:
+
+        rejection = self._learn_from(other)
+        if not rejection:
+            if other.name in self.down:  # it is back
                 self.route(other.name).connect()
         elif self.is_of_this_cluster(other):
             self.warn_once(rejection)
@@ -245,14 +268,17 @@ class Peers:
     def _learn_from(self, other: Greeting) -> str | None:
         """Take the cluster state in a greeting, unless its sender is rejected.  Return the rejection reason, or None."""
         view = self.view
-        if not (rejection := self.rejection_reason(other)):
+        rejection = self.rejection_reason(other)
+        if not rejection:
             view.learn(other.news)
-            return self.rejection_reason(other)
+            return self.rejection_reason(other)  # the new state may say that one of the two is no longer a member
 
+        # The reason may be that this node's own folder was replaced, and then this node must learn of it.
         # Only a member on the folder that this node knows is believed.  So a copy cannot stop its original.
         if self.is_of_this_cluster(other) and generation_in(other.news) == view.generation and other.name != self.name:
-            is_known = lineage_in(other.news[2], other.name) == lineage_in(view.news()[2], other.name)
-            if is_known and view.is_replaced_in(other.news):
+            claimed_lineage = lineage_in(catalog_in(other.news), other.name)
+            known_lineage = lineage_in(catalog_in(view.news()), other.name)
+            if claimed_lineage == known_lineage and view.is_replaced_in(other.news):
                 view.learn(other.news)
         return rejection
 
@@ -268,8 +294,9 @@ class Peers:
 
     async def look_at(self, address: Address) -> Greeting | None:
         """Return the greeting of the node at `address`, or None.  That node learns nothing about this one."""
+        anonymous = Greeting(PROTOCOL, name="", process=self.process, since=0, news=(NO_RING, {}, ()))
         try:
-            channel, other = await self.greet(address, ours=Greeting(PROTOCOL, "", self.process, 0, (NO_RING, {}, ())))
+            channel, other = await self.greet(address, ours=anonymous)
         except Unavailable:
             return None
         channel.close()
@@ -279,20 +306,25 @@ class Peers:
         """Connect to `address`, and exchange greetings with whatever node is there.  Raises Unavailable."""
         channel = Asking(self, name)
         greeting = None
+        host, port = address
+
+        def send_hello(reply: Reply) -> None:
+            channel.request(HELLO.name, ANY_RING, ours or self.greeting(), lambda _, result: reply(result))
+
         try:
             async with asyncio.timeout(self.silence_max):
-                await create_connection(lambda: channel, *address)
-                hello = partial(channel.request, HELLO.name, 0, ours or self.greeting())
-                greeting = Greeting(*await result_of(lambda reply: hello(lambda _, answer: reply(answer))))
+                await create_connection(lambda: channel, host, port)
+                fields = await result_of(send_hello)
+                greeting = Greeting(*fields)
                 return channel, greeting
         except socket.gaierror:
-            raise Unavailable(f"the name {address[0]} does not resolve") from None
+            raise Unavailable(f"the name {host} does not resolve") from None
         except (OSError, KvError, TypeError) as error:
             if isinstance(error, OSError) and error.errno in OUT_OF_RESOURCES:
                 raise OutOfResources(f"{self.name} cannot open a connection: {error.strerror}") from None
-            raise Unavailable(f"{name or 'a peer port'} does not answer at {address[0]}:{address[1]}") from None
+            raise Unavailable(f"{name or 'a peer port'} does not answer at {host}:{port}") from None
         finally:
-            if greeting is None and hasattr(channel, "transport"):
+            if greeting is None and hasattr(channel, "transport"):  # it has connected, but the greeting has failed
                 channel.abort()
                 self.connections.forget(channel)
 
@@ -349,16 +381,18 @@ class Peers:
                 route.tick(now)
                 if name not in view.ring.members and not route.is_open and not route.silence(now):
                     del routes[name]
+
         self.down.intersection_update(view.ring.members)
         for name in view.others:
             route = self.route(name)
             if route.silence(now) > SLOW_AFTER_S:
                 self.slow.append(name)
-            if not view.membership.is_up(name):  # gossip says that it is dead, but a reply of its own counts for more
+            # Gossip may be wrong about a death.  An open connection is therefore tested, and not given up.
+            if not view.membership.is_up(name):
                 if not route.is_open:
                     self.down.add(name)
                 elif not route.silence(now):
-                    route.request(NUDGE.name, 0, (), ignore)
+                    route.request(NUDGE.name, ANY_RING, (), ignore)
 
     # Former names
 

@@ -11,10 +11,10 @@ gossip does.  A request that was never sent fails with Unavailable; one that was
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ..errors import KvError, Unavailable
-from ..wire.peer import LEARN, NUDGE, REQUESTS
+from ..wire.peer import ANY_RING, LEARN, NUDGE, REQUESTS
 from .peer_link import Asking, Callback
 
 if TYPE_CHECKING:
@@ -35,8 +35,17 @@ def ignore(name: str, result: Any) -> None:
     """Do nothing with a reply."""
 
 
+class Unsent(NamedTuple):
+    """A request that waits for its connection."""
+
+    message: str
+    version: int
+    arguments: tuple[Any, ...]
+    callback: Callback
+
+
 class Route:
-    """The requests of one lane to one node."""
+    """The requests of one lane to one node.  wire/peer.py explains the lanes."""
 
     def __init__(self, peers: Peers, name: str, lane: str) -> None:
         self._peers = peers
@@ -44,8 +53,8 @@ class Route:
         self._lane = lane
         self.channel: Asking | None = None
         self._connecting_since: float | None = None
-        self._unsent: list[tuple[str, int, tuple[Any, ...], Callback]] = []
-        self._told = 0  # the fingerprint of the cluster state that the node has got on this connection
+        self._unsent: list[Unsent] = []
+        self._sent_fingerprint = 0  # of the cluster state that the node has got on this connection
         self._silent_ticks = 0
         self._retry_at = 0.0
 
@@ -59,16 +68,17 @@ class Route:
             if self._lane == REQUESTS and self.name in self._peers.down:
                 callback(self.name, Unavailable(f"{self.name} is down"))
             else:
-                self._unsent.append((message, version, arguments, callback))
+                self._unsent.append(Unsent(message, version, arguments, callback))
                 self.connect()
         elif channel.is_draining:
             callback(self.name, Unavailable(f"{self.name} is shutting down"))
-        elif channel.is_crowded:
+        elif channel.is_crowded:  # backpressure: the other node has not read the earlier requests
             callback(self.name, Unavailable(f"{self.name} is overloaded"))
         else:
-            if self._told != view.fingerprint:  # so no node acts on a request with an older ring than its sender's
-                self._told = view.fingerprint
-                channel.request(LEARN.name, 0, (view.news(),), ignore)
+            # A new cluster state goes first, so that no node acts on a request with an older ring than its sender's.
+            if self._sent_fingerprint != view.fingerprint:
+                self._sent_fingerprint = view.fingerprint
+                channel.request(LEARN.name, ANY_RING, (view.news(),), ignore)
             channel.request(message, version, arguments, callback)
 
     @property
@@ -83,11 +93,15 @@ class Route:
         return self.channel.silent_since is not None
 
     def was_heard_within(self, seconds: float) -> bool:
+        """Return whether the other node has sent anything in the last `seconds`."""
         return self.channel is not None and self._peers.now() - self.channel.heard_at < seconds
 
     def silence(self, now: float) -> float:
         """Return for how many seconds this node has been waiting for any word from the other."""
-        since = self.channel.silent_since if self.channel and not self.channel.closing else self._connecting_since
+        if self.channel is None or self.channel.closing:
+            since = self._connecting_since
+        else:
+            since = self.channel.silent_since
         return 0.0 if since is None else now - since
 
     def connect(self) -> None:
@@ -97,9 +111,10 @@ class Route:
             self._peers.background.start(self._connect(self._connecting_since), f"connect to {self.name}")
 
     async def _connect(self, began: float) -> None:
+        """Connect, and then send or fail the requests that have waited for that."""
         peers = self._peers
         failure = None
-        self._told = peers.view.fingerprint
+        self._sent_fingerprint = peers.view.fingerprint  # the greeting carries the cluster state
         try:
             self.channel = await peers.connect(self.name)
         except KvError as error:
@@ -110,6 +125,7 @@ class Route:
             self._set_down(down=False)
         if not failure and peers.now() - began > peers.request_timeout:  # requests must not grow old here either
             failure = Unavailable(f"{self.name} did not answer in time")
+
         unsent = self._unsent
         self._unsent = []
         self._connecting_since = None
@@ -120,9 +136,14 @@ class Route:
                 self.request(message, version, arguments, callback)
 
     def _set_down(self, down: bool) -> None:
-        if self._lane == REQUESTS:
-            (self._peers.down.add if down else self._peers.down.discard)(self.name)
-            self._retry_at = self._peers.now() + RETRY_S
+        """Note whether the node can be reached.  Only the lane of the clients' requests decides that."""
+        if self._lane != REQUESTS:
+            return
+        if down:
+            self._peers.down.add(self.name)
+        else:
+            self._peers.down.discard(self.name)
+        self._retry_at = self._peers.now() + RETRY_S
 
     def tick(self, now: float) -> None:
         """Try a failed node again, expire old requests, and end a connection that is silent or unused."""
@@ -132,16 +153,20 @@ class Route:
             self._silent_ticks = 0
             if self._lane == REQUESTS and self.name in peers.down and now >= self._retry_at:
                 self.connect()
-        elif channel.silent_since is None:
+        elif channel.silent_since is None:  # no request is open
             self._silent_ticks = 0
             if now - channel.heard_at > IDLE_S:
                 channel.close("idle")
         else:
             # Silence is counted in ticks.  If this node itself was frozen, that is one tick and no fault of the other.
-            self._silent_ticks = self._silent_ticks + 1 if now - channel.silent_since > TICK_S else 0
+            if now - channel.silent_since > TICK_S:
+                self._silent_ticks += 1
+            else:
+                self._silent_ticks = 0
+
             if self._silent_ticks * TICK_S > peers.silence_max:
                 self._set_down(down=True)
                 channel.abort("silent")
-            elif self._silent_ticks == 1:
-                channel.request(NUDGE.name, 0, (), ignore)
+            elif self._silent_ticks == 1:  # a node that only works on a slow request answers a nudge at once
+                channel.request(NUDGE.name, ANY_RING, (), ignore)
             channel.expire(now - peers.request_timeout)

@@ -1,21 +1,28 @@
 """Anti-entropy: two nodes compare their Merkle trees from the root down, and merge the keys that differ.
 
-`exchange` is this descent.  If the two nodes agree, it costs one hash.
-The same exchange fills a node that has lost its disk, and a node that joins.  Source: Dynamo §4.7.
+    HASHES        compare the hashes of one depth, and go deeper where they differ
+    DIGESTS       at the bottom, compare the digests of single keys
+    PULL, PUSH    fetch and send the copies that differ; the receiver merges them
+
+`exchange` is this descent, and merkle.py draws the tree.  If the two nodes agree, it costs one hash.
+
+The same exchange fills a node that joins, and a node that has lost data.  The latter is *refilling* until it has compared
+with all members, and meanwhile its "not found" does not count for a read.  Source: Dynamo §4.7.
 """
 
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import groupby, islice
 
 from ..errors import KvError
-from ..keys import position_of
-from ..network.peers import Peers, result_of
+from ..keys import POSITION_BITS, position_of
+from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
-from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, Range, Tree, hashes_at, partitions_of
+from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, ROOT, Range, Tree, hashes_at, partitions_of
 from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
@@ -39,48 +46,76 @@ class AntiEntropy:
 
     def root(self, name: str) -> int:
         """Return the hash of all that this node shares with the node `name`."""
-        return self._hashes(name, 0, [0]).get(0, 0)
+        hashes = self._hashes(name, depth=0, parents=[ROOT])
+        return hashes.get(ROOT, 0)
 
     async def round(self) -> dict[str, int]:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
         async with self._one_round:
             view = self._view
-            counts = self._peers.counts
+            fingerprint = view.fingerprint
+            losses = self._peers.counts["damaged_records"]
+            has_withheld_copies = bool(self._replica.store.withheld)
+
             differed = {}
-            began_with = view.fingerprint, counts["damaged_records"]
-            withholds = bool(self._replica.store.withheld)
             for name in filter(view.membership.is_up, view.others):
-                with suppress(KvError):
+                with suppress(KvError):  # the next round tries this member again
                     differed[name] = await self.exchange(name, view.ring.version)
-            if view.refilling and not withholds and list(differed) == view.others:
-                await self.until_durable()
-                if began_with == (view.fingerprint, counts["damaged_records"]):
-                    logger.info("This node holds all that the others have for it")
-                    view.refilling = False
-                    view.save()
+
+            # Any member may have the last copy of a lost key, so a refill needs them all.
+            # It also waits for the withheld copies (withheld.py), since this node cannot serve those yet.
+            has_compared_with_all = list(differed) == view.others
+            if view.refilling and has_compared_with_all and not has_withheld_copies:
+                await self._end_refill(fingerprint, losses)
             return differed
+
+    async def _end_refill(self, fingerprint_before: int, losses_before: int) -> None:
+        """Note that this node is complete again, unless the round that has just ended is out of date already."""
+        view = self._view
+        await self.until_durable()  # or a power failure could take the received copies from a "complete" node
+        if view.fingerprint != fingerprint_before:  # with a new ring or a new N, this node may own further keys
+            return
+        if self._peers.counts["damaged_records"] != losses_before:  # a record may have been lost after its comparison
+            return
+        logger.info("This node holds all that the others have for it")
+        view.refilling = False
+        view.save()
 
     async def until_durable(self) -> None:
         """Return when all that was received so far is durable."""
-        await result_of(lambda reply: self._replica.store.when_durable(lambda: reply(None)))
 
-    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (0,)) -> int:
-        """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError."""
+        def reply_after_fsync(reply: Reply) -> None:
+            self._replica.store.when_durable(partial(reply, None))
+
+        await result_of(reply_after_fsync)
+
+    # The descent
+
+    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (ROOT,)) -> int:
+        """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError.
+
+        version    the version of the ring; the exchange fails if the other node knows a newer one
+        depth      the depth of the children of `parents`, which are compared now
+        """
         theirs = await self._peers.ask(name, HASHES, self._view.name, depth, parents, version=version)
         ours = await self._on_hashes(name, depth, parents)
+
         to_list: list[int] = []  # the branches whose keys are compared one by one
         to_descend: list[int] = []  # the branches whose children are compared
         for branch in sorted(ours.keys() | theirs.keys()):
             if ours.get(branch) == theirs.get(branch):
                 continue
-            is_empty_on_one_node = branch not in ours or branch not in theirs  # then all its keys differ
+            # If one node has nothing in a branch, all its keys differ, and a descent would not narrow them down.
+            is_empty_on_one_node = branch not in ours or branch not in theirs
             if depth == LEAF_DEPTH or (is_empty_on_one_node and depth >= PARTITION_DEPTH):
                 to_list.append(branch)
             else:
                 to_descend.append(branch)
+
         compared = len(ours.keys() | theirs.keys())
         unequal = len(to_list) + len(to_descend)
         logger.debug("%s and %s differ in %d of %d hashes at depth %d", self._view.name, name, unequal, compared, depth)
+
         differed = 0
         for branches in self._by_partitions(depth, to_list):
             differed += await self._exchange_keys(name, version, depth, branches)
@@ -89,9 +124,13 @@ class AntiEntropy:
         return differed
 
     def _by_partitions(self, depth: int, branches: list[int]) -> Iterator[list[int]]:
-        """Yield sorted `branches` in batches.  Both nodes must look through all partitions of a batch in one turn."""
+        """Yield the sorted `branches` in batches that each lie in only a few partitions.
+
+        To list a branch, both nodes scan all keys of its partition, and they serve no client meanwhile.
+        """
         store = self._replica.store
-        groups = (list(group) for _, group in groupby(branches, lambda branch: partitions_of(depth, [branch])))
+        grouped = groupby(branches, key=lambda branch: partitions_of(depth, [branch]))
+        groups = (list(group) for _, group in grouped)  # each has the branches of one partition
         while True:
             # An empty node cannot know how full the partitions are, so it begins with one.
             at_once = min(BRANCHES_AT_ONCE, store.partitions_per_turn()) if store.live_bytes else 1
@@ -104,32 +143,39 @@ class AntiEntropy:
         """Pull the keys of `branches` that differ, and push those that still differ after the merge."""
         theirs = await self._peers.ask(name, DIGESTS, self._view.name, depth, branches, version=version)
         ours = self._digests(name, depth, branches)
-        differing = [key for key in ours | theirs if ours.get(key) != theirs.get(key)]
-        logger.debug("%s and %s differ in %d of %d keys", self._view.name, name, len(differing), len(ours | theirs))
-        await self._transfer.pull(name, [key for key in differing if key in theirs], version)
-        await self._transfer.push(
-            name, [key for key in differing if self._replica.digest(key) != theirs.get(key)], version
-        )
+        all_keys = list(ours | theirs)
+        differing = [key for key in all_keys if ours.get(key) != theirs.get(key)]
+        logger.debug("%s and %s differ in %d of %d keys", self._view.name, name, len(differing), len(all_keys))
+
+        to_pull = [key for key in differing if key in theirs]
+        await self._transfer.pull(name, to_pull, version)
+
+        to_push = [key for key in differing if self._replica.digest(key) != theirs.get(key)]
+        await self._transfer.push(name, to_push, version)
+
         counts = self._peers.counts
         counts["keys_repaired"] += len(differing)
         if differing:
             sentence = "{node} compared Merkle trees with {others}, and repaired {count} key{s}"
             self._replica.summaries.note("repaired", sentence, differing[0], len(differing), others=[name])
-        if counts["keys_repaired"] % PROGRESS_KEYS < len(differing):
+        if counts["keys_repaired"] % PROGRESS_KEYS < len(differing):  # it has just passed a multiple of PROGRESS_KEYS
             logger.info("Exchanging keys with %s; this node holds %d now", name, len(self._replica.store))
         return len(differing)
 
+    # This node's hashes and digests, for its own comparisons and for those of other nodes
+
     def _shared(self, name: str) -> dict[Range, Tree]:
         """Return the trees of the ranges that both this node and `name` must hold."""
-        preference = self._view.preference
-        both = {name, self._view.name}
-        trees = self._replica.trees.items()
-        return {
-            key_range: tree for key_range, tree in trees if tree.keys and both.issubset(preference(*key_range).holders)
-        }
+        shared = {}
+        for key_range, tree in self._replica.trees.items():
+            if tree.keys:
+                holders = self._view.preference(*key_range).holders
+                if name in holders and self._view.name in holders:
+                    shared[key_range] = tree
+        return shared
 
     async def _on_hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
-        """Answer a request for hashes of the Merkle trees, once the trees are up to date."""
+        """Return the hashes below `parents`, as soon as each key is in the tree of its present N."""
         await finish_regrouping(self._replica)
         return self._hashes(name, depth, parents)
 
@@ -138,13 +184,16 @@ class AntiEntropy:
         return hashes_at(self._shared(name), depth, parents)
 
     def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:
-        wanted = set(branches)
+        """Return the digest of each key in `branches`, over the ranges that this node shares with `name`."""
+        requested = set(branches)
         partitions = partitions_of(depth, branches)
-        shift = 64 - BITS[depth]
-        return {
-            key: digest
-            for partition, n in self._shared(name)
-            if partition in partitions
-            for key, digest in self._replica.digests_in(partition, n)
-            if position_of(key) >> shift in wanted
-        }
+        shift = POSITION_BITS - BITS[depth]  # the first bits of a key's position are its branch
+        digests = {}
+        for partition, n in self._shared(name):
+            if partition not in partitions:
+                continue
+            for key, digest in self._replica.digests_in(partition, n):
+                branch = position_of(key) >> shift
+                if branch in requested:
+                    digests[key] = digest
+        return digests

@@ -1,8 +1,8 @@
 """Hinted handoff: a node gives the copies that it does not own to their owners, and then drops them.
 
-In the paper a hint names the node that a copy was meant for.  Here a hint is any copy in a range that the node does not
-own, and the ring says whom it is for.  So a hint stays right when the ring changes, and a former owner gets rid of its
-ranges in the same way as a fallback.
+A sloppy quorum leaves such copies on fallback nodes.  In Dynamo's paper, a hint names the node that a copy was meant for.
+Here a hint is any copy in a range that the node does not own, and the ring says whom it is for.  So a hint stays right when
+the ring changes, and a former owner gets rid of its ranges in the same way as a fallback.
 
 A copy is dropped when all N owners have it durably, and only if it has not changed meanwhile.  Source: Dynamo §4.6.
 """
@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from ..cluster.ring import Names
 from ..errors import KvError
@@ -20,6 +21,13 @@ from ..replica import Replica
 from ..wire.peer import OFFER
 from .merkle import Range
 from .transfer import Transfer, batches, finish_regrouping
+
+
+class Delivery(NamedTuple):
+    """Which owners get the hints of a range, and the root hash of its Merkle tree, which changes with any hint."""
+
+    receivers: Names
+    root: int
 
 
 class Hints:
@@ -31,12 +39,15 @@ class Hints:
         self._replica = replica
         self._transfer = transfer
         self._one_round = asyncio.Lock()
-        self._delivered: dict[Range, tuple[Names, int]] = {}  # while an owner is down: who has got which tree root
+        self._delivered: dict[Range, Delivery] = {}  # the last successful delivery of each range
         peers.serve_later(OFFER, self._on_offer)
 
     def count(self) -> int:
         """Return how many copies this node holds for others."""
-        return sum(self._replica.trees[key_range].keys for ranges in self._by_owners().values() for key_range in ranges)
+        total = 0
+        for ranges in self._by_owners().values():
+            total += sum(self._replica.trees[key_range].keys for key_range in ranges)
+        return total
 
     async def round(self) -> None:
         """Offer all hints to their owners that are up, and drop those that all owners have."""
@@ -46,7 +57,7 @@ class Hints:
             failed: set[str] = set()
             for owners, ranges in self._by_owners().items():
                 await self._hand_over(ranges, owners, failed)
-                if self._view.fingerprint != fingerprint:
+                if self._view.fingerprint != fingerprint:  # the grouping by owners may be out of date
                     return
 
     async def _hand_over(self, ranges: list[Range], owners: Names, failed: set[str]) -> None:
@@ -54,11 +65,15 @@ class Hints:
         fingerprint = self._view.fingerprint
         up = tuple(name for name in owners if self._view.membership.is_up(name) and name not in failed)
 
-        # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
-        offers = {each: (up, self._replica.trees[each].root) for each in ranges}
-        to_offer = [each for each in ranges if up == owners or self._delivered.get(each) != offers[each]]
+        deliveries = {each: Delivery(up, self._replica.trees[each].root) for each in ranges}
         if not up:
             to_offer = []
+        elif up == owners:
+            to_offer = ranges
+        else:
+            # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
+            to_offer = [each for each in ranges if self._delivered.get(each) != deliveries[each]]
+
         for digests in self._batches_of(to_offer):
             for name in up:
                 if name not in failed and not await self._deliver(name, digests):
@@ -69,13 +84,15 @@ class Hints:
                 self._drop(digests)
                 sentence = "{node} handed {count} hint{s} over to {owners}"
                 self._replica.summaries.note("hint delivered", sentence, min(digests), len(digests), owners=owners)
-            elif failed.issuperset(up):  # nobody is left to wait for, so the rest would run in one turn
+            elif failed.issuperset(up):  # with no reply to await, the remaining batches would block the event loop
                 break
+
         if failed.isdisjoint(up):
-            self._delivered.update(offers)
+            self._delivered.update(deliveries)
 
     def _batches_of(self, ranges: list[Range]) -> Iterator[dict[bytes, int]]:
         """Yield the keys of `ranges` with their digests, one batch at a time."""
+        # Each range is copied into a list, because its keys may change while a batch is delivered.
         digests = (pair for key_range in ranges for pair in list(self._replica.digests_in(*key_range)))
         for batch in batches(digests):
             yield dict(batch)
@@ -105,8 +122,8 @@ class Hints:
         """Delete the hints that all owners have now.  A key that was written again meanwhile stays."""
         with suppress(KvError):  # if the disk is full, the next round tries again
             for key, digest in digests.items():
-                was_dropped = self._replica.drop(key, digest)
-                self._peers.counts["hints_delivered"] += int(was_dropped)
+                if self._replica.drop(key, digest):
+                    self._peers.counts["hints_delivered"] += 1
 
     def _on_offer(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
         """Tell a fallback which of its hints we lack.  It will delete the others, so the reply waits for an fsync."""

@@ -2,14 +2,22 @@
 
 This file only keeps the hashes.  `AntiEntropy.exchange` in anti_entropy.py compares two trees.
 
-    depth 0     1 root         all that the two nodes share     computed for each pair of nodes
-    depth 1     32 groups      of 32 partitions each            computed for each pair of nodes
-    depth 2     1,024          the root of a partition's tree   kept up to date
-    depth 3     16 in each     partition                        computed from the leaves
-    depth 4     256 leaves     in each partition                kept up to date
+    depth   branches                a branch holds                  its hash is
+    0       1, the root             all that the two nodes share    computed for each pair of nodes
+    1       32                      32 partitions                   computed for each pair of nodes
+    2       1,024                   one partition                   stored, in `Tree.root`
+    3       16 in each partition    16 leaves                       computed from the leaves
+    4       256 in each partition   the keys of one leaf            stored, in `Tree.leaves`
 
-A branch is named by its depth and by the first bits of its keys' positions on the ring.  Its hash is the XOR of the digests
-below it.  XOR needs no order and undoes itself, so a write updates a tree in two steps, whatever the tree's size.
+The number of a branch is the first bits of its keys' positions on the ring.  A deeper branch has more bits, so a shift to
+the right leads from a branch to its ancestors:
+
+    00011 00101 0010 0111    a leaf, at depth 4
+    00011 00101 0010         its parent
+    00011 00101              its partition
+
+The *digest* of a key is a hash of the key and this node's copy of it.  The hash of a branch is the XOR of the digests below
+it.  XOR needs no order and undoes itself, so a write updates a tree in two steps, whatever the tree's size.
 
 Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.
 """
@@ -19,17 +27,20 @@ from collections.abc import Iterable, Mapping
 from functools import reduce
 from operator import xor
 
-from ..keys import PARTITION_BITS
+from ..keys import PARTITION_BITS, POSITION_BITS
 
 BITS = (0, 5, PARTITION_BITS, PARTITION_BITS + 4, PARTITION_BITS + 8)
 """How many bits of a position name a branch at each depth."""
 PARTITION_DEPTH = 2
 LEAF_DEPTH = 4
 LEAVES = 1 << (BITS[LEAF_DEPTH] - PARTITION_BITS)
-LEAF_SHIFT = 64 - BITS[LEAF_DEPTH]
+"""The number of leaves in one partition."""
+LEAF_SHIFT = POSITION_BITS - BITS[LEAF_DEPTH]
+ROOT = 0
+"""The number of the only branch at depth 0.  The root counts as its own parent."""
 
 Range = tuple[int, int]
-"""A partition and an N.  The keys of one range have the same owners, so each range has a tree of its own."""
+"""A partition, and a number of replicas N.  The keys of one range have the same owners, and share one tree."""
 
 
 class Tree:
@@ -38,20 +49,24 @@ class Tree:
     __slots__ = ("keys", "leaves", "root")
 
     def __init__(self) -> None:
-        self.root = self.keys = 0
-        self.leaves = array("Q", [0]) * LEAVES
+        self.root = 0
+        self.keys = 0
+        self.leaves = array("Q", [0]) * LEAVES  # "Q" is an unsigned number of 64 bits
 
     def replace(self, position: int, old: int, new: int) -> None:
         """Update the Merkle tree for a key whose digest has changed.  The digest 0 stands for no copy."""
         # A hash is the XOR of its keys' digests, so this takes the old one out and puts the new one in.
         change = old ^ new
-        self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= change
+        leaf = (position >> LEAF_SHIFT) % LEAVES  # counted from the start of this partition
+        self.leaves[leaf] ^= change
         self.root ^= change
-        if not old or not new:  # the key has come or gone
-            self.keys += bool(new) - bool(old)
+        if not old:
+            self.keys += 1
+        if not new:
+            self.keys -= 1
 
     def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
-        """Do what `replace` does for many new keys, each given by its position and digest.  A start uses this."""
+        """Do what `replace` does for many new keys, each given by its position and digest.  This speeds up a start."""
         leaves = self.leaves.tolist()
         count = self.keys
         for position, digest in copies:
@@ -62,30 +77,49 @@ class Tree:
         self.keys = count
 
 
+def shift_between(depth: int, ancestor_depth: int) -> int:
+    """Return the shift that turns the number of a branch at `depth` into that of its ancestor at `ancestor_depth`."""
+    return BITS[depth] - BITS[ancestor_depth]
+
+
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
     """Return the partitions that hold `branches`, which are at PARTITION_DEPTH or deeper."""
-    return {branch >> (BITS[depth] - PARTITION_BITS) for branch in branches}
+    shift = shift_between(depth, PARTITION_DEPTH)
+    return {branch >> shift for branch in branches}
 
 
 def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -> dict[int, int]:
-    """Return the hash of each branch at `depth` below `parents`, except empty ones.  The root's parent is 0."""
-    wanted = set(parents)
+    """Return the hash of each branch at `depth` that is a child of one of `parents`.  Empty branches are left out."""
+    parents = set(parents)
+    parent_depth = max(depth - 1, 0)
+
+    # Only two depths are stored.  Take the nearest one at or below `depth`.
     if depth <= PARTITION_DEPTH:
-        bits = PARTITION_BITS
-        parts = [(partition, tree.root) for (partition, _), tree in trees.items()]
+        stored_depth = PARTITION_DEPTH
+        stored = [(partition, tree.root) for (partition, _), tree in trees.items()]
     else:
-        bits = BITS[LEAF_DEPTH]
-        partitions = partitions_of(depth - 1, wanted)
-        parts = [
-            leaf
-            for (partition, _), tree in trees.items()
-            if partition in partitions
-            for leaf in enumerate(tree.leaves, partition * LEAVES)
-        ]
-    to_branch = bits - BITS[depth]
-    to_parent = bits - BITS[max(depth - 1, 0)]
+        stored_depth = LEAF_DEPTH
+        stored = _leaves_in(trees, partitions_of(parent_depth, parents))
+
+    # XOR each stored hash into the branch that contains it.
+    branch_shift = shift_between(stored_depth, depth)
+    parent_shift = shift_between(stored_depth, parent_depth)
     hashes: dict[int, int] = {}
-    for prefix, part in parts:
-        if part and prefix >> to_parent in wanted:
-            hashes[prefix >> to_branch] = hashes.get(prefix >> to_branch, 0) ^ part
+    for number, stored_hash in stored:
+        if not stored_hash:  # it has no keys
+            continue
+        parent = number >> parent_shift
+        if parent in parents:
+            branch = number >> branch_shift
+            hashes[branch] = hashes.get(branch, 0) ^ stored_hash
     return hashes
+
+
+def _leaves_in(trees: Mapping[Range, Tree], partitions: set[int]) -> list[tuple[int, int]]:
+    """Return the number and the hash of each leaf in `partitions`."""
+    leaves: list[tuple[int, int]] = []
+    for (partition, _), tree in trees.items():
+        if partition in partitions:
+            first_leaf = partition * LEAVES
+            leaves.extend(enumerate(tree.leaves, first_leaf))
+    return leaves

@@ -1,6 +1,7 @@
-"""Manual repair (`mini kv repair`): every member delivers its hints and compares its trees now, one after the other."""
+"""Manual repair (`mini kv repair`): every member delivers its hints and runs anti-entropy now, one after the other."""
 
 import asyncio
+from contextlib import suppress
 
 from ..errors import KvError
 from ..network.peers import Peers
@@ -24,22 +25,34 @@ class Repairs:
         view = self._peers.view
         results: dict[str, int | None] = dict.fromkeys(sorted(view.ring.members))
         for name in view.up:
-            try:
-                is_done, results[name] = await self._peers.ask(name, REPAIR, True)
-                while not is_done:
-                    is_done, results[name] = await self._peers.ask(name, REPAIR, False)
-            except KvError:
-                continue
+            with suppress(KvError):
+                results[name] = await self._repair_on(name)
         return results
+
+    async def _repair_on(self, name: str) -> int | None:
+        """Begin a repair on the member `name`, and poll until it has a result.  Raises KvError."""
+        begin = True
+        while True:
+            reply: tuple[bool, int | None] = await self._peers.ask(name, REPAIR, begin)
+            is_done, differed = reply
+            if is_done:
+                return differed
+            begin = False
 
     async def _on_repair(self, begin: bool) -> tuple[bool, int | None]:
         """Begin a repair or wait for it.  It may outlast a request, so the reply says whether it is done."""
         if begin or self._running is None:
             self._running = self._peers.background.start(self._repair(), "repair")
         done, _ = await asyncio.wait([self._running], timeout=self._peers.request_timeout / 2)
-        return (True, done.pop().result()) if done else (False, None)
+        if not done:
+            return False, None
+        return True, done.pop().result()
 
     async def _repair(self) -> int | None:
+        """Repair now.  Return how many keys differed, or None if a member that is up could not be compared."""
         await self._hints.round()
         differed = await self._anti_entropy.round()
-        return sum(differed.values()) if len(differed) + 1 >= len(self._peers.view.up) else None
+        others_up = len(self._peers.view.up) - 1
+        if len(differed) < others_up:
+            return None
+        return sum(differed.values())

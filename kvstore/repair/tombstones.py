@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from ..cluster.buckets import n_finder
+from ..cluster.ring import Ring
 from ..keys import partition_of
 from ..network.peers import Peers, Reply
 from ..replica import Replica
@@ -24,8 +25,8 @@ from ..wire.peer import REAP, REMOVABLE
 from .transfer import batches
 
 GRACE_TIMEOUTS = 3.1
-"""A copy can spend one request timeout in an operation, one waiting for a connection, and one on the network.  The rest
-allows for clocks that run at different rates."""
+"""The grace period, in request timeouts.  A copy can spend one in an operation, one waiting for a connection, and one on
+the network.  The rest allows for clocks that run at different rates."""
 
 
 class Tombstones:
@@ -44,37 +45,52 @@ class Tombstones:
         ring = self._view.ring
         if not ring.is_stable or len(view.up) < len(ring.members):
             return
+
+        # Ask all members about the tombstones for which this node is responsible.
         candidates = []
         for batch in batches(self._replica.tombstones.copy().items()):
-            ours = {
-                key: digest for key, digest in batch if ring.preference(partition_of(key), 1).owners[0] == view.name
-            }
-            if removable := await self._removable(ours, ring.version):
+            ours = {key: digest for key, digest in batch if _first_owner(ring, key) == view.name}
+            removable = await self._removable(ours, ring.version)
+            if removable:
                 candidates.append(removable)
-        if candidates:
-            await asyncio.sleep(GRACE_TIMEOUTS * self._peers.request_timeout)
+        if not candidates:
+            return
+
+        # Wait for the copies that are still on their way, and ask again.
+        await asyncio.sleep(GRACE_TIMEOUTS * self._peers.request_timeout)
         for digests in candidates:
-            if removable := await self._removable(digests, ring.version):
+            removable = await self._removable(digests, ring.version)
+            if removable:
                 await self._peers.ask_all(ring.members, REAP, removable, version=ring.version)
 
     async def _removable(self, digests: Mapping[bytes, int], version: int) -> dict[bytes, int]:
         """Return the tombstones of which every member says that it holds nothing older and no hint."""
-        replies = await self._peers.ask_all(self._view.up if digests else (), REMOVABLE, digests, version=version)
+        members = self._view.up if digests else []  # even with nobody to ask, `ask_all` lets other tasks run
+        replies = await self._peers.ask_all(members, REMOVABLE, digests, version=version)
         if len(replies) < len(self._view.ring.members) or self._view.ring.version != version:
             return {}
         agreed = set(digests).intersection(*replies.values())
         return {key: digest for key, digest in digests.items() if key in agreed}
 
     def _on_removable(self, reply: Reply, digests: Mapping[bytes, int]) -> None:
+        """Reply with the keys for which this node is an owner with the same tombstone, or no owner and has no copy."""
         view = self._view
         n_of = n_finder(self._view.n_values)
         removable = []
         for key, digest in digests.items():
             is_owner = view.name in view.ring.preference(partition_of(key), n_of(key)).owners
-            if self._replica.digest(key) == (digest if is_owner else 0):
+            expected_digest = digest if is_owner else 0
+            if self._replica.digest(key) == expected_digest:
                 removable.append(key)
         self._replica.store.when_durable(partial(reply, removable))  # or a power failure could bring the value back
 
     def _on_reap(self, digests: Mapping[bytes, int]) -> None:
+        """Remove these tombstones.  A key that was written again meanwhile stays."""
         for key, digest in digests.items():
-            self._peers.counts["tombstones_reaped"] += self._replica.drop(key, digest)
+            if self._replica.drop(key, digest):
+                self._peers.counts["tombstones_reaped"] += 1
+
+
+def _first_owner(ring: Ring, key: bytes) -> str:
+    """Return the first node in the preference list of `key`, which is the same for every N."""
+    return ring.preference(partition_of(key), n=1).owners[0]

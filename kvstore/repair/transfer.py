@@ -74,7 +74,7 @@ class Transfer:
     def _merge(self, copies: Mapping[bytes, bytes]) -> None:
         """Merge another node's copies into ours."""
         for key, copy in copies.items():
-            if copy:
+            if copy:  # it is empty if the sender has dropped the key meanwhile
                 self._replica.merge(key, copy)
         self._peers.counts["copies_received"] += len(copies)
 

@@ -37,17 +37,22 @@ async def check_withheld(peers: Peers, replica: Replica) -> None:
     for batch in batches(list(withheld.items())):
         digests = {key: digest_in(entry) for key, entry in batch}
         others = [name for name in view.others if view.membership.is_up(name)]
-        before = await peers.ask_all(others, REFILLING)
-        differing = await peers.ask_all(before, OFFER, digests, version=view.version)
-        after = await peers.ask_all(differing, REFILLING)
-        unconfirmed = set(digests).intersection(*differing.values())
-        another_lost_records = any((*before.values(), *after.values()))
+
+        # A member's refill may end or begin during the comparison, so it is asked about that before and after.
+        # Each request goes only to the members that have answered the one before it.
+        refilling_before = await peers.ask_all(others, REFILLING)
+        differing = await peers.ask_all(refilling_before.keys(), OFFER, digests, version=view.version)
+        refilling_after = await peers.ask_all(differing.keys(), REFILLING)
+
+        unconfirmed = set(digests).intersection(*differing.values())  # the keys in which every member differs
+        another_lost_records = any(refilling_before.values()) or any(refilling_after.values())
+        all_have_answered = refilling_after.keys() >= set(view.others)
         n_of = n_finder(view.n_values)
         for key in digests:
             has_one_owner = len(view.preference(partition_of(key), n_of(key)).owners) == 1
             if key not in unconfirmed or has_one_owner or another_lost_records:
                 replica.restore(key)
-            elif after.keys() >= set(view.others):
+            elif all_have_answered:
                 replica.store.discard(key)
                 discarded += 1
     if discarded:

@@ -2,7 +2,9 @@
 
     client ──▶ any node ── forward ──▶ an owner makes the version ── put ──▶ the other owners
 
-Only an owner makes a version, so a vector has few actors.  If no owner can be reached, this node makes it as a fallback.
+To make a version is to give the write its dot in the key's vector clock (versions.py).  Only an owner does that, so a vector
+has few actors.  If no owner can be reached, a sloppy quorum lets this node do it as a fallback.
+
 A write that may have reached an owner is never passed to a second one.  It would get two dots, and the second could come back
 after a client has replaced the first.  Source: Dynamo §4.5 and §5.
 """
@@ -22,7 +24,7 @@ from ..network.peer_link import Callback
 from ..network.peers import Peers, Reply
 from ..replica import Change, Replica, as_change
 from ..versions import decode
-from ..wire.peer import FORWARD, GET, NUDGE, PUT
+from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
 from .operation import Operation
 from .read import Read
 from .write import Write
@@ -35,13 +37,14 @@ PROMPT_S = 0.02
 ClientWrite = tuple[bytes, Change, Quorum, bool]
 """A write that has no version yet: its key, its change, its quorum, and whether the client wants the new copy."""
 
-_as_quorum = partial(tuple.__new__, Quorum)  # `Quorum._make` without a call in Python
+_as_quorum = partial(tuple.__new__, Quorum)  # `_as_quorum(fields)` is a faster `Quorum(*fields)`
 
 
 class Coordinator:
     """The reads and writes of one node, and its replies to those of the others.
 
     when_written    calls a function when a write may be acknowledged: at once, or after an fsync
+    operations      the reads and writes that are under way, as a set that keeps its order
     """
 
     def __init__(self, peers: Peers, replica: Replica, clock: Clock, syncs_always: bool) -> None:
@@ -86,8 +89,11 @@ class Coordinator:
         """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
         self.counts["node_puts_total"] += 1
         if not self.view.is_alone:
-            self._route_write((key, change, quorum, wants_copy), reply, (), "no owner of the key can be reached")
+            write = (key, change, quorum, wants_copy)
+            self._route_write(write, reply, (), "no owner of the key can be reached")
             return
+
+        # The only member of a cluster needs no votes.
         try:
             copy, _ = self.replica.make_version(key, change, self._clock.now_us())
         except KvError as error:
@@ -101,8 +107,14 @@ class Coordinator:
         for operation in list(self.operations):
             operation.tick(now)
 
+    # Choosing the node that makes the version
+
     def _route_write(self, write: ClientWrite, reply: Reply, tried: Names, refusal: str) -> None:
-        """Find the node that makes the version.  The nodes `tried` have certainly not made one."""
+        """Find the node that makes the version: this one, another owner, or else this one as a fallback.
+
+        tried      the nodes that have refused the write, and so have certainly made no version
+        refusal    the error for the client if no node is left
+        """
         key, change, quorum, _ = write
         me = self.peers.name
         preference = self.preference(key, quorum)
@@ -110,11 +122,13 @@ class Coordinator:
         owners = preference.owners
         if tried or self.peers.down:
             owners = without(owners, (*tried, *self.peers.down))
+
         if me in owners:
             self._make(key, change, quorum, preference, partial(on_reply, me))
         elif owners:
             self._forward(owners, write, on_reply)
         elif quorum.sloppy and me in self.view.ring.after and me not in tried:
+            # This node will hold the copy anyway, so it goes to the front of the fallbacks.  False sorts before True.
             me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))
             self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)
         else:
@@ -129,7 +143,9 @@ class Coordinator:
             reply(result)
         elif isinstance(result, Unavailable):
             has_new_ring = isinstance(result, StaleRing) and self.view.version > version
-            self._route_write(write, reply, tried if has_new_ring else (*tried, name), str(result))
+            if not has_new_ring:  # under a new ring, the same node may accept the write
+                tried = (*tried, name)
+            self._route_write(write, reply, tried, str(result))
         elif isinstance(result, NoAnswer):
             reply(NoAnswer(f"{result}; the write may still appear"))
         else:
@@ -167,7 +183,7 @@ class Coordinator:
                 on_reply(name, Unavailable(f"{result}; nothing was written"))
 
         for name in owners:
-            peers.call(name, NUDGE, 0, (), on_sign_of_life)
+            peers.call(name, NUDGE, ANY_RING, (), on_sign_of_life)
 
     def _make(self, key: bytes, change: Change, quorum: Quorum, preference: Preference, reply: Reply) -> None:
         """Make the version on this node and replicate it.  A write that cannot reach its quorum is not begun."""
@@ -177,11 +193,11 @@ class Coordinator:
                 raise Unavailable(f"{self.peers.name} is overloaded")
             down = self.peers.down
             if down and not down.isdisjoint(preference.owners):
-                owners = len(without(preference.owners, down))
-                fallbacks = len(without(write.tally.fallbacks, down))
-                possible = (owners + fallbacks, owners)
-                if not write.is_met(possible):
-                    raise Unavailable(f"{write.unsatisfied('W', possible)}; nothing was written")
+                owners_up = len(without(preference.owners, down))
+                fallbacks_up = len(without(write.tally.fallbacks, down))
+                possible_votes = (owners_up + fallbacks_up, owners_up)
+                if not write.is_met(possible_votes):
+                    raise Unavailable(f"{write.unsatisfied('W', possible_votes)}; nothing was written")
             copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
         except KvError as error:
             reply(error)
@@ -203,12 +219,12 @@ class Coordinator:
         self.replica.merge(key, copy, made_from)
         self.when_written(partial(reply, None))
 
-    def _on_forward(self, reply: Reply, key: bytes, change: Any, counts: Any, wants_copy: bool) -> None:
+    def _on_forward(self, reply: Reply, key: bytes, change: Any, quorum_fields: Any, wants_copy: bool) -> None:
         """Coordinate a write that another node has forwarded, because this node owns its key."""
 
         def on_written(result: Any) -> None:
             """Tell the forwarding node the outcome.  The new copy is sent only if the client wants it."""
             reply(result if wants_copy or isinstance(result, KvError) else b"")
 
-        quorum = _as_quorum(counts)
+        quorum = _as_quorum(quorum_fields)
         self._make(key, as_change(change), quorum, self.preference(key, quorum), on_written)

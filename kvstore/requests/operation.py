@@ -1,7 +1,14 @@
-"""What a read and a write have in common: ask all owners at once, replace those that fail, and answer the client once.
+"""A sloppy quorum: ask all N owners of a key, ask a fallback for each that fails, and answer when enough have replied.
+
+    ask_holders ──▶ on_answer, for each node ──▶ the quorum is met: answer the client ──▶ all have replied: conclude
+                    tick, as time passes     ──▶ the deadline has come: answer with NoQuorum
+
+A read needs R votes, and a write W.  A strict quorum also needs PR or PW *primary* votes, which only owners can give.
 
 An operation goes on after the client has its reply, until the remaining replicas have answered too.  It is a state machine:
 replies and ticks come in, and requests go out through the `Peers` that it is handed.
+
+Source: Dynamo §4.5 and §4.6.  Next: read.py and write.py have the two subclasses, and tally.py counts the votes.
 """
 
 from __future__ import annotations
@@ -20,7 +27,16 @@ if TYPE_CHECKING:
 
 
 class Operation:
-    """One read or write under one version of the ring.  `reply` is None once the client has its reply."""
+    """One read or write under one version of the ring.
+
+    reply             the callback that answers the client; it is None once the client has its reply
+    version           the version of the ring, which each request carries
+    tally             which nodes are still awaited, and which were given up
+    agreed            the nodes whose replies count as votes
+    votes_needed      R or W
+    primary_needed    PR or PW
+    is_over           whether further replies are ignored
+    """
 
     __slots__ = (
         "_last_failure",
@@ -52,21 +68,27 @@ class Operation:
         deadline: float = 0.0,
     ) -> None:
         peers = coordinator.peers
-        now = coordinator.peers.now()
+        now = peers.now()
         self.coordinator = coordinator
         self.peers = peers
         self.key = key
         self.quorum = quorum
         self.reply = reply
         self.version = coordinator.view.version
-        self.tally = Tally(preference, preference.fallbacks if quorum.sloppy else ())
+
+        fallbacks = preference.fallbacks if quorum.sloppy else ()
+        self.tally = Tally(preference, fallbacks)
         self.agreed: set[str] = set()
         self.is_over = False
         self._last_failure = ""
+
         self.votes_needed, self.primary_needed = self.counts_of(quorum)
-        if (owners := len(preference.owners)) < quorum.n:  # the ring has fewer than N nodes
-            self.votes_needed, self.primary_needed = min(self.votes_needed, owners), min(self.primary_needed, owners)
-        self.deadline = deadline or now + peers.request_timeout
+        owner_count = len(preference.owners)
+        if owner_count < quorum.n:  # the ring has fewer than N nodes
+            self.votes_needed = min(self.votes_needed, owner_count)
+            self.primary_needed = min(self.primary_needed, owner_count)
+
+        self.deadline = deadline or (now + peers.request_timeout)  # an operation that begins again keeps its deadline
         self._slow_at = now + SLOW_AFTER_S
 
     # What a read and a write do differently
@@ -97,10 +119,15 @@ class Operation:
     # What a read and a write share
 
     def ask_holders(self) -> None:
-        """Send the request to the old and new owners, and to a fallback for each that is known to be slow."""
+        """Send the request to the owners, and to a fallback for each that is known to be slow.
+
+        While a node joins or leaves, a key has old and new owners.  Its *holders* are all of them.
+        """
+        # The coordinator calls `tick` for each registered operation.  An idle node must speed up its ticks for that.
         self.coordinator.operations[self] = None
         if self.peers.is_idle:
             self.peers.wake()
+
         for name in self.tally.holders:
             self.ask(name)
         for name in self.peers.slow:
@@ -116,8 +143,9 @@ class Operation:
         if not isinstance(result, KvError):
             self.take(name, result)
         elif self.peers.now() >= self.deadline:
-            self.tick(self.deadline)
+            self._time_out()
         elif isinstance(result, StaleRing) and self.coordinator.view.ring.version > self.version:
+            # The refusal has brought a newer ring, in which the key may have other owners.
             self._end()
             self.begin_again(self.coordinator.preference(self.key, self.quorum))
         else:
@@ -130,9 +158,7 @@ class Operation:
         if self.is_over:
             return
         if now >= self.deadline:
-            self._last_failure = "request timed out"
-            self._end()
-            self._fail()
+            self._time_out()
         elif now >= self._slow_at:
             self._slow_at = now + SLOW_AFTER_S
             for name in sorted(self.tally.waiting):
@@ -140,14 +166,16 @@ class Operation:
             self._advance()
 
     def is_met(self, votes: tuple[int, int]) -> bool:
-        """Return whether `votes` are a quorum.  The first number counts all nodes, and the second only owners."""
-        return votes[0] >= self.votes_needed and votes[1] >= self.primary_needed
+        """Return whether `votes` are a quorum."""
+        all_votes, owner_votes = votes
+        return all_votes >= self.votes_needed and owner_votes >= self.primary_needed
 
     def unsatisfied(self, letter: str, votes: tuple[int, int]) -> str:
         """Return Riak's words for a quorum that `votes` do not meet.  `letter` is R or W."""
-        if votes[1] < self.primary_needed:
-            return f"P{letter}-value unsatisfied: {votes[1]}/{self.primary_needed}"
-        return f"{letter}-value unsatisfied: {votes[0]}/{self.votes_needed}"
+        all_votes, owner_votes = votes
+        if owner_votes < self.primary_needed:
+            return f"P{letter}-value unsatisfied: {owner_votes}/{self.primary_needed}"
+        return f"{letter}-value unsatisfied: {all_votes}/{self.votes_needed}"
 
     def answer(self, result: Any) -> None:
         """Give `result` to the client, unless it has its reply already."""
@@ -167,21 +195,42 @@ class Operation:
 
     def _advance(self) -> None:
         """Answer the client if that is possible, and end if nothing is left to wait for."""
+        if self.is_over:
+            return
         tally = self.tally
-        # Counting votes is costly.  It waits until enough nodes agree, or until no working node is left to answer.
-        may_be_met = len(self.agreed) >= self.votes_needed or tally.waiting <= tally.given_up
-        if may_be_met and self.reply is not None and not self.is_over:
-            self.judge()
-        if not self.is_over and (not tally.waiting or (self.reply is None and tally.waiting <= tally.given_up)):
+
+        if self.reply is not None:
+            # Counting votes is costly.  It waits until enough nodes agree, or until only slow nodes are left to answer.
+            may_be_met = len(self.agreed) >= self.votes_needed or tally.waiting <= tally.given_up
+            if may_be_met:
+                self.judge()
+                if self.is_over:  # `judge` may send requests, and their replies may come at once
+                    return
+
+        # A slow node is awaited only while the client needs its vote.
+        if self.reply is None:
+            is_finished = tally.waiting <= tally.given_up
+        else:
+            is_finished = not tally.waiting
+        if is_finished:
             self._end()
             self.conclude()
-            self._fail()
+            self._fail_if_unanswered()
 
-    def _fail(self) -> None:
+    def _time_out(self) -> None:
+        """End the operation, because its deadline has come."""
+        self._last_failure = "request timed out"
+        self._end()
+        self._fail_if_unanswered()
+
+    def _fail_if_unanswered(self) -> None:
         """Tell the client that the quorum is not met, unless it has its reply."""
         if self.reply is not None:
             self.coordinator.counts["quorum_failures"] += 1
-            self.answer(NoQuorum("; ".join(filter(None, (self.shortfall(), self._last_failure)))))
+            message = self.shortfall()
+            if self._last_failure:
+                message += f"; {self._last_failure}"
+            self.answer(NoQuorum(message))
 
     def _end(self) -> None:
         """Stop counting replies, and let the coordinator forget this operation."""

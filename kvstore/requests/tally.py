@@ -12,6 +12,8 @@ from ..cluster.ring import Names, Preference
 class Tally:
     """The nodes of one read or write.
 
+    holders     the owners; while the range moves to another node, both the old and the new ones
+    fallbacks   the fallbacks that were not asked yet
     waiting     the nodes that were asked and have not answered
     given_up    the nodes that have failed or are slow; a slow node still counts if it answers
     """
@@ -52,8 +54,10 @@ class Tally:
         if not successors:
             votes = len(agreed)
             primary = len(agreed.intersection(owners))
-        else:  # the range moves, and an old owner votes together with its successors
-            votes = len(agreed.difference(holders))
+        else:
+            # The range moves, so an old owner votes only together with its successors, which are the new owners.
+            # If a successor was given up, the old owner stands in for it, and then counts like a fallback.
+            votes = len(agreed.difference(holders))  # the fallbacks
             primary = 0
             for owner in agreed.intersection(owners):
                 missing = {new for old, new in successors if old == owner and new not in agreed}

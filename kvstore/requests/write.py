@@ -1,4 +1,4 @@
-"""A write: a version that this node has made goes to all N replicas, and the client is answered when W have written it.
+"""A quorum write: a new version goes to all N replicas, and the client is answered when W have written it.
 
 Sending a version twice is harmless, because a replica merges it.  So this part of a write may be repeated under a new
 ring or at a fallback.  Source: Dynamo §4.5.
@@ -34,6 +34,7 @@ class Write(Operation):
             self.peers.call(name, PUT, self.version, self._arguments, self.on_answer)
 
     def take(self, name: str, result: Any) -> None:
+        """Count the vote of the node `name`, which has stored the copy."""
         self.agreed.add(name)
 
     def judge(self) -> None:
@@ -58,4 +59,5 @@ class Write(Operation):
 
     def begin_again(self, preference: Preference) -> None:
         again = Write(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline)
-        again.begin(*self._arguments[1:], is_stored_here=False)
+        _, copy, made_from = self._arguments
+        again.begin(copy, made_from, is_stored_here=False)

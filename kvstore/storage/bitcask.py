@@ -26,7 +26,18 @@ from ..errors import UnusableFolder
 from ..keys import PARTITION_SHIFT, partition_of, position_of
 from . import record
 from .inventory import Listed, differences, head_crc_of, tail_crc_of
-from .record import DROPPED, ENTRY, ENTRY_SIZE, HEADER_BYTES, VALUE, column, digest_of, pack_entry, unpack_entry
+from .record import (
+    DROPPED,
+    ENTRY,
+    ENTRY_SIZE,
+    HEADER_BYTES,
+    KIND_AT,
+    VALUE,
+    column,
+    digest_of,
+    pack_entry,
+    unpack_entry,
+)
 from .reserve import Reserve
 
 logger = logging.getLogger("kvstore")
@@ -36,8 +47,11 @@ MERGED_FILE = re.compile(r"([0-9]{8,})\.merged")
 RECENT_MAX = 2048
 """How many entries are encoded together for the hint file."""
 NO_ENTRY = bytes(ENTRY.size)
+"""Stands for a missing key.  Its size and its digest are 0."""
+PROGRESS_FILES = 10
+"""A start logs its progress after this many data files."""
 SLICE_KEYS = 1000
-"""About so many keys of the keydir are looked through in one turn."""
+"""Background work looks through about this many keys in one turn of the event loop."""
 
 
 class CorruptRecord(Exception):
@@ -48,6 +62,8 @@ class Bitcask:
     """The data files in one folder.
 
     keydir          for each partition, the entry of each key, packed as `record.ENTRY` to save memory
+    files           the open data files by their numbers; `active` is the number of the one that is written to
+    live_bytes      the size of the records that the keydir points to; the rest of `total_bytes` is dead
     withheld        the entries that `withhold` has taken out of the keydir
     damaged         whether records are lost, even if an earlier start has reported that
     trusted_from    the number of the first file after a newly found loss, or 0 if there is no such loss
@@ -79,7 +95,9 @@ class Bitcask:
         self._refuses_loss = refuses_loss
         self._listed = {listed.number: listed for listed in inventory}
         self._damaged_bytes = {number: listed.damaged for number, listed in self._listed.items()}
-        self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
+        self._waiting: deque[tuple[int, Callable[[], None]]] = (
+            deque()
+        )  # a position, and whom to call when it is durable
 
         try:
             self._load_files()
@@ -87,9 +105,13 @@ class Bitcask:
             for file in self.files.values():
                 file.close()
             raise
-        self._refuses_loss = False
+        self._refuses_loss = False  # only a start can be refused
+
         self.total_bytes = sum(file.size() for file in self.files.values())
-        self.live_bytes = sum(sum(column(ENTRY_SIZE, b"".join(keys.values()))) for keys in self.keydir.values())
+        self.live_bytes = 0
+        for entries in self.keydir.values():
+            sizes = column(ENTRY_SIZE, b"".join(entries.values()))
+            self.live_bytes += sum(sizes)
         self._largest_file = max(file.size() for file in self.files.values())
         self.reserve = Reserve(disk, f"{folder}/reserve")
         self.keep_reserve()
@@ -99,16 +121,18 @@ class Bitcask:
 
     def partitions_per_turn(self) -> int:
         """Return how many partitions may be looked through without holding up the clients."""
-        return max(1, SLICE_KEYS // max(1, max(map(len, self.keydir.values()), default=0)))
+        most_keys = max(map(len, self.keydir.values()), default=0)
+        partitions = SLICE_KEYS // max(most_keys, 1)
+        return max(partitions, 1)
 
     # Reading and writing
 
     def read(self, key: bytes, entry: bytes) -> bytes:
         """Return the value that an entry of the keydir points to.  Raises CorruptRecord."""
         _, number, position, size, digest = unpack_entry(entry)
-        skipped = HEADER_BYTES + len(key)
+        value_offset = HEADER_BYTES + len(key)
         try:
-            value = self.files[number].pread(size - skipped, position + skipped)
+            value = self.files[number].pread(size - value_offset, position + value_offset)
         except OSError as error:
             raise CorruptRecord(f"{self._path(number)} cannot be read at byte {position}: {error.strerror}") from None
         if digest_of(key, value) != digest:
@@ -118,9 +142,9 @@ class Bitcask:
     def read_start(self, key: bytes, entry: bytes, size_max: int) -> bytes:
         """Return the first bytes of the value that an entry points to, unchecked, or none if they cannot be read."""
         _, number, position, size, _ = unpack_entry(entry)
-        skipped = HEADER_BYTES + len(key)
+        value_offset = HEADER_BYTES + len(key)
         try:
-            return self.files[number].pread(min(size - skipped, size_max), position + skipped)
+            return self.files[number].pread(min(size - value_offset, size_max), position + value_offset)
         except OSError:
             return b""
 
@@ -149,7 +173,8 @@ class Bitcask:
         try:
             size = self._appender.append(encoded) - position
         except OSError:
-            is_moved = old_digest == (0 if kind == DROPPED else digest)  # the record says nothing new
+            new_digest = 0 if kind == DROPPED else digest
+            is_moved = new_digest == old_digest  # a record that changes nothing comes from the merge
             if kind == VALUE and not is_moved:  # only deletes and the merge may use the reserve
                 raise
             size = self._append_with_reserve(encoded, for_merge=is_moved) - position
@@ -182,12 +207,16 @@ class Bitcask:
     # Room on the disk, which reserve.py explains
 
     def keep_reserve(self) -> None:
-        """Fit the reserve to the data, and to the next writes."""
+        """Fit the reserve to the data, and to the next writes.  Appends up to `_prepared_until` need no further check."""
         written = self._appender.written
-        to_move = min(self.live_bytes, max(self._largest_file, written))
-        ahead = max(1024, to_move // 8)
-        self.reserve.resize(to_move + ahead)
-        self._prepared_until = 0 if self.reserve.error else min(written + ahead, self.file_bytes)
+        largest_file = max(self._largest_file, written)
+        to_move = min(self.live_bytes, largest_file)  # the most that the merge of one file can copy
+        headroom = max(1024, to_move // 8)  # so that not every write must resize the reserve
+        self.reserve.resize(to_move + headroom)
+        if self.reserve.error:
+            self._prepared_until = 0
+        else:
+            self._prepared_until = min(written + headroom, self.file_bytes)
 
     def _prepare(self, is_new_value: bool) -> None:
         """Begin the next file if that is due, and refuse a new value unless the reserve is whole.  Raises OSError."""
@@ -201,26 +230,33 @@ class Bitcask:
     def _append_with_reserve(self, encoded: bytes, for_merge: bool) -> int:
         """Repeat an append that has failed, with room from the reserve.  Return the new end.  Raises OSError."""
         size = len(encoded)
-        while (error := self._appender.error) and error.errno in FULL and self.reserve.release(size, for_merge):
-            self._prepared_until, size = 0, 2 * size  # a file system frees only whole blocks
+        while True:
+            error = self._appender.error
+            assert error is not None
+            if error.errno not in FULL or not self.reserve.release(size, for_merge):
+                raise error
+            self._prepared_until = 0  # the next new value must restore the reserve first
             with suppress(OSError):
                 return self._appender.append(encoded)
-        assert error is not None
-        raise error
+            size *= 2  # a file system frees only whole blocks, so the released bytes may have been too few
 
     # Withheld entries, which repair/withheld.py explains
 
     def withhold(self, trusted_from: int) -> None:
         """Move the entries that point into files before the number `trusted_from` out of the keydir."""
         for partition, entries in self.keydir.items():
-            for key in [key for key, entry in entries.items() if unpack_entry(entry)[1] < trusted_from]:
-                self.withheld[key] = entries[key]
-                self.forget(partition, key)
+            for key, entry in list(entries.items()):
+                _, number, _, _, _ = unpack_entry(entry)
+                if number < trusted_from:
+                    self.withheld[key] = entry
+                    self.forget(partition, key)
 
     def restore(self, key: bytes) -> None:
         """Put a withheld entry back into the keydir, which must not have the key."""
-        self.keydir[partition_of(key)][key] = entry = self.withheld.pop(key)
-        self.live_bytes += unpack_entry(entry)[3]
+        entry = self.withheld.pop(key)
+        self.keydir[partition_of(key)][key] = entry
+        _, _, _, size, _ = unpack_entry(entry)
+        self.live_bytes += size
 
     def discard(self, key: bytes) -> None:
         """Give up a withheld entry, so that no later start loads it.  Raises OSError."""
@@ -244,8 +280,11 @@ class Bitcask:
 
     def _on_durable(self, position: int) -> None:
         """Schedule the callbacks that waited for the data file to be durable up to `position`."""
-        while self._waiting and self._waiting[0][0] <= position:
-            _, callback = self._waiting.popleft()
+        while self._waiting:
+            awaited_position, callback = self._waiting[0]
+            if awaited_position > position:
+                break
+            self._waiting.popleft()
             # This may be the middle of a `put` that begins the next file, and a callback may write.
             asyncio.get_running_loop().call_soon(callback)
 
@@ -267,12 +306,17 @@ class Bitcask:
         """Return each key of a closed file with its entry.  A hint file that is missing or torn is rebuilt."""
         size = self.files[number].size()
         hint_file = self._read_hint_file(number)
-        if columns := self._columns_in(hint_file, number):
-            return zip(*columns, strict=True)
+        columns = self._columns_in(hint_file, number)
+        if columns:
+            keys, entries = columns
+            return zip(keys, entries, strict=True)
+
         index = record.scan(self._disk.read(self._path(number)), number)
-        if lost := index.damaged + max(size, record.size_in_hint_file(hint_file)) - index.end:
+        expected_size = max(size, record.size_in_hint_file(hint_file))  # the data file may have been truncated
+        lost = index.damaged + (expected_size - index.end)
+        if lost:
             self.damaged = True
-            if lost > self._damaged_bytes.get(number, 0):
+            if lost > self._damaged_bytes.get(number, 0):  # otherwise an earlier start has reported it
                 self._damaged_bytes[number] = lost
                 self._report_loss(number, f"has {lost} damaged or missing bytes")
         else:
@@ -281,14 +325,18 @@ class Bitcask:
 
     def keys_in(self, number: int) -> Iterator[bytes]:
         """Yield each key that has a record in a closed file, and perhaps other keys.  Raises OSError."""
-        if columns := self._columns_in(self._read_hint_file(number), number):
-            yield from columns[0]
+        columns = self._columns_in(self._read_hint_file(number), number)
+        if columns:
+            keys, _ = columns
+            yield from keys
             return
-        yield from (key for key, *_ in record.whole_records(self._disk.read(self._path(number))))
-        for keys in list(self.keydir.values()):  # a corrupt file does not name all its keys
-            yield from list(keys)
+        for key, *_ in record.whole_records(self._disk.read(self._path(number))):
+            yield key
+        for entries in list(self.keydir.values()):  # a corrupt file does not name all its keys
+            yield from list(entries)
 
     def _read_hint_file(self, number: int) -> bytes:
+        """Return the hint file of a data file, or no bytes if it cannot be read."""
         try:
             return self._disk.read(self._path(number, "hint"))
         except OSError:
@@ -298,16 +346,21 @@ class Bitcask:
         """Return the keys and the entries of a hint file, or None if it is torn or was made for another data file."""
         file = self.files[number]
         columns = record.decode_hint_file(hint_file, file.size())
-        if columns and columns[1]:
-            _, its_number, position, _, digest = unpack_entry(columns[1][-1])
-            if its_number != number or not record.has_digest(file.pread(HEADER_BYTES, position), digest):
+        if columns is None:
+            return None
+        _, entries = columns
+        if entries:  # as a sample, the last entry must point to its record in this data file
+            _, entry_number, position, _, digest = unpack_entry(entries[-1])
+            if entry_number != number or not record.has_digest(file.pread(HEADER_BYTES, position), digest):
                 return None
         return columns
 
     def remove_file(self, number: int) -> None:
         """Delete a closed file that the keydir no longer points into.  Raises OSError."""
+        # The marker must be durable first, or the next start could take the missing file for a loss.  See inventory.py.
         self._disk.open(self._path(number, "merged"), "w").close()
         self._disk.fsync_dir(self._folder)
+
         for suffix in ("hint", "data"):
             with suppress(FileNotFoundError):
                 self._disk.unlink(self._path(number, suffix))
@@ -317,11 +370,14 @@ class Bitcask:
 
     def inventory(self) -> tuple[Listed, ...]:
         """Return the list of the data files, for the next start.  Raises OSError."""
-        sizes = {number: file.size() for number, file in self.files.items()} | {self.active: self._appender.durable}
-        return tuple(
-            Listed(number, size, tail_crc_of(file, size), self._damaged_bytes.get(number, 0), head_crc_of(file, size))
-            for (number, size), file in zip(sizes.items(), self.files.values(), strict=True)
-        )
+        sizes = {number: file.size() for number, file in self.files.items()}
+        sizes[self.active] = self._appender.durable  # a crash may take the rest, and that is no loss
+        inventory = []
+        for number, file in self.files.items():
+            size = sizes[number]
+            damaged = self._damaged_bytes.get(number, 0)
+            inventory.append(Listed(number, size, tail_crc_of(file, size), damaged, head_crc_of(file, size)))
+        return tuple(inventory)
 
     def remove_markers(self) -> None:
         """Delete the markers of merged files.  The present inventory must be durable.  Raises OSError."""
@@ -335,6 +391,8 @@ class Bitcask:
         matches = [pattern.fullmatch(name) for name in names]
         return sorted(int(match[1]) for match in matches if match)
 
+    # Loading at a start
+
     def _load_files(self) -> None:
         """Load all data files.  After a loss, writes go to a new file, and the corrupt ones stay as they are."""
         numbers = self._numbers(DATA_FILE)
@@ -342,20 +400,25 @@ class Bitcask:
             self.files[number] = self._disk.open(self._path(number))
         for number, what in differences(self._listed, self.files, self._numbers(MERGED_FILE)):
             self._report_loss(number, what)
+
+        # Load from the oldest file to the newest.  If the newest is intact and trusted, writes go on in it.
         for count, number in enumerate(numbers, 1):
             may_continue = number == numbers[-1] and number >= self.trusted_from
             index = self._scan_newest(number) if may_continue else None
             if index:
-                self.files.pop(number).close()
+                self.files.pop(number).close()  # it is opened again for appending
                 self._activate(number, index)
                 return
             self._load(self.entries_in(number))
-            if count % 10 == 0:
+            if count % PROGRESS_FILES == 0:
                 logger.info("Loaded %d of %d data files", count, len(numbers))
+
+        # Otherwise begin a new file.
         if numbers:
             self.files[numbers[-1]].fsync_now()  # it counts as closed from now on, so all of it must be durable
         self._disk.mkdir(self._folder)
-        self._activate(max(self.trusted_from, max(numbers, default=0) + 1), record.Index())
+        next_number = max(numbers, default=0) + 1
+        self._activate(max(next_number, self.trusted_from), record.Index())
 
     def _scan_newest(self, number: int) -> record.Index | None:
         """Return the index of the newest data file, or None if it is corrupt, and not only torn at its tail."""
@@ -364,22 +427,25 @@ class Bitcask:
         index = record.scan(data, number)
         if not index.damaged and index.end >= durable:
             return index
-        known = record.scan(data[:durable], number)
-        if not known.damaged and known.end == durable:
-            self._refuses_loss = False  # a power failure can leave a hole in bytes that were not durable
+
+        # A power failure can leave a hole in bytes that were not durable.  That is no reason to refuse the start.
+        durable_part = record.scan(data[:durable], number)
+        if not durable_part.damaged and durable_part.end == durable:
+            self._refuses_loss = False
         return None
 
     def _load(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         """Enter the records of a data file into the keydir.  A later record of a key replaces an earlier one."""
         for key, entry in entries:
             keys = self.keydir[position_of(key) >> PARTITION_SHIFT]
-            if entry[0] < DROPPED:
+            kind = entry[KIND_AT]
+            if kind < DROPPED:  # a VALUE or a TOMBSTONE
                 keys[key] = entry
-            elif entry[0] == DROPPED:
+            elif kind == DROPPED:
                 keys.pop(key, None)
             else:
                 raise UnusableFolder(
-                    f"{self._folder} has a record of the unknown kind {entry[0]}.  "
+                    f"{self._folder} has a record of the unknown kind {kind}.  "
                     "A newer release has probably written it, so this node must be upgraded"
                 )
 
@@ -404,7 +470,7 @@ class Bitcask:
         self._appender = Appender(file, on_durable=self._on_durable, on_broken=self._on_broken)
 
     def begin_next_file(self) -> None:
-        """Close the active file.  Raises OSError."""
+        """Make the active file durable, write its hint file, and go on in a new one.  Raises OSError."""
         self._appender.sync_now()
         self._largest_file = max(self._largest_file, self._appender.written)
         self._write_hint_file(self.active, self._hint)
@@ -417,10 +483,12 @@ class Bitcask:
                 file.append(piece)
 
     def _report_loss(self, number: int, what: str) -> None:
+        """Note that the data file `number` has lost records.  Raises CorruptRecord if the start must be refused."""
         if self._refuses_loss:
             raise CorruptRecord(f"{self._path(number)} {what}")
         logger.error("Records are lost on this node: %s %s", self._path(number), what)
-        self.damaged, self.trusted_from = True, max(self.trusted_from, number + 1)
+        self.damaged = True
+        self.trusted_from = max(self.trusted_from, number + 1)
 
     def _path(self, number: int, suffix: str = "data") -> str:
         return f"{self._folder}/{number:08}.{suffix}"

@@ -36,7 +36,8 @@ class Listed(NamedTuple):
 
 def tail_crc_of(file: File, size: int) -> int:
     """Return the checksum of the last bytes before the position `size`."""
-    return crc32(file.pread(min(size, TAIL_BYTES), max(size - TAIL_BYTES, 0)))
+    length = min(size, TAIL_BYTES)
+    return crc32(file.pread(length, size - length))
 
 
 def head_crc_of(file: File, size: int) -> int:
@@ -51,7 +52,10 @@ def differences(
 
     The files that were created after the inventory must have consecutive numbers.
     """
-    later = range(max(inventory, default=min(files, default=0)) + 1, max(files, default=0))
+    oldest_file = min(files, default=0)
+    newest_file = max(files, default=0)
+    last_listed = max(inventory, default=oldest_file)
+    later = range(last_listed + 1, newest_file)
     for number in (*inventory, *later):
         file = files.get(number)
         listed = inventory.get(number)

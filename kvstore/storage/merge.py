@@ -18,6 +18,8 @@ from .record import DROPPED, ENTRY
 
 SLICE_RECORDS = 1000
 SLICE_BYTES = 1024 * 1024
+FULL_DISK_PARTS = 16
+"""On a full disk, a merge is due if the dead bytes pass one such part of the reserve."""
 
 
 def is_due(store: Bitcask, was_full: bool = False) -> bool:
@@ -27,22 +29,27 @@ def is_due(store: Bitcask, was_full: bool = False) -> bool:
     ago, the merge goes on until little is dead, or the next writes would fill it again.
     """
     dead = store.total_bytes - store.live_bytes
-    if store.write_error or was_full:
-        return dead > max(store.reserve.wanted, 0 if store.write_error else store.live_bytes) // 16
+    if store.write_error:
+        return dead > store.reserve.wanted // FULL_DISK_PARTS
+    if was_full:
+        return dead > max(store.reserve.wanted, store.live_bytes) // FULL_DISK_PARTS
     return len(store.files) > 1 and dead > max(store.live_bytes, store.file_bytes)
 
 
 async def emptiest_files(store: Bitcask) -> list[int]:
     """Return the closed files that are at least half dead.  The one with the fewest live bytes comes first."""
-    live = dict.fromkeys(store.files.keys() - {store.active}, 0)
+    closed_files = store.files.keys() - {store.active}
+    live_bytes = dict.fromkeys(closed_files, 0)
     at_once = store.partitions_per_turn()
     for count, entries in enumerate(list(store.keydir.values()), 1):
         for _, number, _, size, _ in map(ENTRY.unpack, entries.values()):
-            if number in live:
-                live[number] += size
-        if not count % at_once:
-            await asyncio.sleep(0)
-    return sorted((number for number in live if 2 * live[number] <= store.files[number].size()), key=live.__getitem__)
+            if number in live_bytes:
+                live_bytes[number] += size
+        if count % at_once == 0:
+            await asyncio.sleep(0)  # let clients in
+
+    half_dead = [number for number, live in live_bytes.items() if 2 * live <= store.files[number].size()]
+    return sorted(half_dead, key=lambda number: live_bytes[number])
 
 
 def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes]) -> Iterator[None]:
@@ -52,18 +59,27 @@ def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes
 
     Raises OSError.  The caller makes the store durable before it removes the file.
     """
-    records = size = 0
+    slice_records = 0
+    slice_bytes = 0
     is_oldest = number == min(store.files)
     for key in store.keys_in(number):
         partition = partition_of(key)
         entry = store.keydir[partition].get(key)
-        if entry and ENTRY.unpack(entry)[1] == number and (value := read(key)):
-            store.put(partition, key, entry[0], value)
-            size += len(value)
+        value = b""
+        if entry:
+            kind, newest_in, _, _, _ = ENTRY.unpack(entry)
+            if newest_in == number:  # the key's newest record is in this file, so that record is live
+                value = read(key)
+
+        if value:
+            store.put(partition, key, kind, value)
+            slice_bytes += len(value)
         elif not is_oldest and key not in store.keydir[partition]:
-            store.put(partition, key, DROPPED, b"")
-        records += 1
-        if records >= SLICE_RECORDS or size >= SLICE_BYTES:
-            records = size = 0
+            store.put(partition, key, DROPPED, b"")  # or a start would load the key from an older file
+
+        slice_records += 1
+        if slice_records >= SLICE_RECORDS or slice_bytes >= SLICE_BYTES:
+            slice_records = 0
+            slice_bytes = 0
             yield
     yield  # or many small files would be merged in one turn

@@ -24,25 +24,38 @@ from xxhash import xxh3_64_intdigest
 from mini_former import keep_former_names
 
 MAGIC = b"k1"
-FIELDS = Struct(">2sBHIQ")
+FIELDS = Struct(">2sBHIQ")  # the header of a record without its CRC
 HEADER = Struct(">2sBHIQI")
-ENTRY = Struct(">BIIIQ")
-HEADER_BYTES, pack_entry, unpack_entry = HEADER.size, ENTRY.pack, ENTRY.unpack  # looked up once, not for each record
-ENTRY_SIZE, ENTRY_DIGEST = Struct(">9xI8x"), Struct(">13xQ")  # each reads one field of an entry
+HEADER_BYTES = HEADER.size
+CRC_BYTES = 4
+DIGEST_BYTES = 8
 
-VALUE, TOMBSTONE, DROPPED = 1, 2, 3
+ENTRY = Struct(">BIIIQ")
+"""An entry says where a record is.  The keydir and the hint files consist of entries."""
+pack_entry = ENTRY.pack  # these two are looked up once, and not for each record
+unpack_entry = ENTRY.unpack
+DIGEST_FIELD = 4  # of an unpacked entry
+KIND_AT = 0  # `entry[KIND_AT]` reads only the kind
+ENTRY_SIZE = Struct(">9xI8x")  # reads only the record size
+ENTRY_DIGEST = Struct(">13xQ")  # reads only the digest
+
+VALUE = 1
+TOMBSTONE = 2
+DROPPED = 3
 """The kinds of records.  A tombstone is a copy like any other.  DROPPED says that this node holds no copy any more."""
 
 
 def digest_of(key: bytes, value: bytes) -> int:
     """Return the 8-byte hash of one copy of a key."""
-    return xxh3_64_intdigest(value, xxh3_64_intdigest(key))
+    seed = xxh3_64_intdigest(key)
+    return xxh3_64_intdigest(value, seed)
 
 
 def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> bytes:
     """Return the record to be written at `position` of a data file."""
     fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
-    return b"".join((fields, crc32(fields, position).to_bytes(4), key, value))
+    crc = crc32(fields, position).to_bytes(CRC_BYTES)
+    return b"".join((fields, crc, key, value))
 
 
 def column(one_field: Struct, entries: bytes) -> Iterator[int]:
@@ -52,7 +65,10 @@ def column(one_field: Struct, entries: bytes) -> Iterator[int]:
 
 def has_digest(header: bytes, digest: int) -> bool:
     """Return whether `header` is that of a record with `digest`."""
-    return len(header) == HEADER_BYTES and HEADER.unpack(header)[4] == digest
+    if len(header) != HEADER_BYTES:
+        return False
+    _magic, _kind, _key_size, _value_size, stored_digest, _crc = HEADER.unpack(header)
+    return bool(stored_digest == digest)
 
 
 @dataclass
@@ -73,11 +89,15 @@ def whole_records(data: bytes) -> Iterator[tuple[bytes, int, int, int, int]]:
     position = 0
     while 0 <= position <= len(data) - HEADER.size:
         magic, kind, key_size, value_size, digest, crc = HEADER.unpack_from(data, position)
-        if magic != MAGIC or crc != crc32(data[position : position + FIELDS.size], position):
+        fields = data[position : position + FIELDS.size]
+        if magic != MAGIC or crc != crc32(fields, position):
+            # The sizes in this header cannot be trusted, so search for the next one.  If there is none, -1 ends the loop.
             position = data.find(MAGIC, position + 1)
             continue
-        value_start = position + HEADER.size + key_size
-        key = data[position + HEADER.size : value_start]
+
+        key_start = position + HEADER.size
+        value_start = key_start + key_size
+        key = data[key_start:value_start]
         end = value_start + value_size
         if digest == digest_of(key, data[value_start:end]):
             yield key, kind, position, end - position, digest
@@ -89,7 +109,7 @@ def scan(data: bytes, file_number: int) -> Index:
     index = Index()
     for key, kind, position, size, digest in whole_records(data):
         index.entries[key] = pack_entry(kind, file_number, position, size, digest)
-        index.damaged += position - index.end
+        index.damaged += position - index.end  # the gap since the last whole record
         index.end = position + size
     return index
 
@@ -108,9 +128,9 @@ class GrowingHint:
 
     def encode_recent(self) -> None:
         """Append the recent keys and entries to their encoded arrays, without an array's header."""
-        skipped = len(msgpack.Packer().pack_array_header(len(self.recent)))
-        self._keys += msgpack.packb(list(self.recent))[skipped:]
-        self._entries += msgpack.packb(list(self.recent.values()))[skipped:]
+        header_bytes = len(msgpack.Packer().pack_array_header(len(self.recent)))
+        self._keys += msgpack.packb(list(self.recent))[header_bytes:]
+        self._entries += msgpack.packb(list(self.recent.values()))[header_bytes:]
         self._count += len(self.recent)
         self.recent = {}
 
@@ -118,28 +138,35 @@ class GrowingHint:
         """Return the whole hint file in pieces: a CRC-32, and the msgpack array [data_size, keys, entries]."""
         self.encode_recent()
         packer = msgpack.Packer()
+        start = packer.pack_array_header(3) + packer.pack(data_size)
+        array_header = packer.pack_array_header(self._count)  # there are as many entries as keys
+        body = [start + array_header, self._keys, array_header, self._entries]
         checksum = 0
-        header = packer.pack_array_header(self._count)
-        body = [packer.pack_array_header(3) + packer.pack(data_size) + header, self._keys, header, self._entries]
         for piece in body:
             checksum = crc32(piece, checksum)
-        return [checksum.to_bytes(4), *body]
+        return [checksum.to_bytes(CRC_BYTES), *body]
 
 
 def size_in_hint_file(content: bytes) -> int:
     """Return the size that the data file had when its hint file was written, or 0 if the hint file is torn."""
-    return int(msgpack.unpackb(content[4:])[0]) if _is_whole(content) else 0
+    if not _is_whole(content):
+        return 0
+    data_size, _keys, _entries = msgpack.unpackb(content[CRC_BYTES:])
+    return int(data_size)
 
 
 def _is_whole(hint_file: bytes) -> bool:
-    return len(hint_file) > 4 and crc32(memoryview(hint_file)[4:]).to_bytes(4) == hint_file[:4]
+    """Return whether a hint file matches its checksum."""
+    checksum = hint_file[:CRC_BYTES]
+    body = memoryview(hint_file)[CRC_BYTES:]
+    return len(body) > 0 and crc32(body).to_bytes(CRC_BYTES) == checksum
 
 
 def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
     """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
     if not _is_whole(content):
         return None
-    size, keys, entries = msgpack.unpackb(memoryview(content)[4:])
+    size, keys, entries = msgpack.unpackb(memoryview(content)[CRC_BYTES:])
     return (keys, entries) if size == data_size else None
 
 

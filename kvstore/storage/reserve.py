@@ -31,19 +31,22 @@ class Reserve:
 
     def resize(self, merge_bytes: int) -> None:
         """Make the reserve as large as a merge of `merge_bytes` needs, or as large as the disk allows."""
-        self.wanted = merge_bytes * 3 // 2
+        self.wanted = merge_bytes * 3 // 2  # the merge gets two thirds
         self.error = None
         try:
             self._file.shrink_to(self.wanted)
             self._file.grow_to(self.wanted)
         except OSError as error:
-            self.error = error if error.errno in FULL else None  # another error is no reason to refuse values
+            if error.errno in FULL:  # another error is no reason to refuse values
+                self.error = error
 
     def release(self, size: int, for_merge: bool) -> bool:
         """Give up to `size` bytes back to the disk, and return whether there were any to give."""
         kept_for_merge = 0 if for_merge else self.wanted * 2 // 3
         with suppress(OSError):
-            if self._file.shrink_to(max(self._file.size() - size, kept_for_merge)):
+            new_size = max(self._file.size() - size, kept_for_merge)
+            if self._file.shrink_to(new_size):
+                # From now on, new values are refused as on a full disk.
                 self.error = DiskError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._file.path)
                 return True
         return False

@@ -1,4 +1,4 @@
-"""The context as clients see it: X-Riak-Vclock, and the first element of the reply to KV.GET.
+"""The context, which is a vector clock as clients see it: X-Riak-Vclock, and the first element of the reply to KV.GET.
 
     base64( signature, 8 bytes | msgpack of the vector )
 
@@ -41,4 +41,6 @@ def decode_context(context: bytes | str, key: bytes, cluster: bytes) -> Vector:
 
 
 def _signature(packed: bytes, key: bytes, cluster: bytes) -> bytes:
-    return blake2b(len(key).to_bytes(4) + key + packed, key=cluster, digest_size=SIGNATURE_BYTES).digest()
+    """Return a keyed hash of the key and its packed vector.  The secret is the cluster's random id."""
+    message = len(key).to_bytes(4) + key + packed  # the length fixes where the key ends
+    return blake2b(message, key=cluster, digest_size=SIGNATURE_BYTES).digest()

@@ -20,18 +20,22 @@ PROTOCOL = 1
 PROTOCOL_WITH_FOLDERS = 2
 """The same messages.  A node names it to keep away the nodes of older versions, which cannot tell folders apart."""
 PROTOCOLS = (PROTOCOL, PROTOCOL_WITH_FOLDERS)
-HEADER = Struct(">Id")
-HEADER_AND_ARRAY = Struct(">IdBI")
+HEADER = Struct(">Id")  # size, time
+HEADER_AND_ARRAY = Struct(">IdBI")  # size, time, ARRAY_32, the number of items
 HEADER_BYTES = HEADER.size
 ARRAY_BYTES = HEADER_AND_ARRAY.size - HEADER.size
 ARRAY_32 = 0xDD
 """In msgpack, this byte and a count of 32 bits begin an array.  Writing them by hand saves packing the items again."""
 GREETING_BYTES_MAX = 8 * 1024 * 1024
 FRAME_BYTES_MAX = 1024 * 1024 * 1024
+ANY_RING = 0
+"""The ring version in a request that does not depend on the ring, and so is never refused as stale."""
 GOAWAY = 0
 """No request has this number.  A reply with it says that its sender shuts down.  Older versions ignore it."""
 
-GOSSIP, REQUESTS, BULK = "gossip", "requests", "bulk"
+GOSSIP = "gossip"
+REQUESTS = "requests"
+BULK = "bulk"
 """The three lanes between two nodes.  Each has a connection of its own.
 
 So a large transfer delays neither the requests of clients nor the pings, whose delay would make a node look dead.
@@ -94,7 +98,8 @@ pack = msgpack.Packer().pack
 
 def encode_frame(time: float, packed: list[bytes], size: int) -> bytes:
     """Return the frame of requests or replies that are packed already, and have `size` bytes together."""
-    return b"".join([HEADER_AND_ARRAY.pack(ARRAY_BYTES + size, time, ARRAY_32, len(packed)), *packed])
+    header = HEADER_AND_ARRAY.pack(ARRAY_BYTES + size, time, ARRAY_32, len(packed))
+    return b"".join([header, *packed])
 
 
 class FrameReader:
@@ -106,19 +111,25 @@ class FrameReader:
 
     def receive(self, data: bytes | bytearray) -> list[tuple[float, Any]]:
         """Return the time and the content of each frame that `data` completes.  Raises ValueError or TypeError."""
-        if self._buffer:
+        if self._buffer:  # otherwise `data` is read in place, without a copy
             self._buffer += data
             data = self._buffer
+
         frames = []
         start = 0
         while start + HEADER_BYTES <= len(data):
             size, time = HEADER.unpack_from(data, start)
             if size > self.size_max:
                 raise ValueError(f"a frame of {size} bytes is too large")
-            if (end := start + HEADER_BYTES + size) > len(data):
+            content_start = start + HEADER_BYTES
+            end = content_start + size
+            if end > len(data):
                 break
-            frames.append((time, msgpack.unpackb(data[end - size : end], use_list=False, strict_map_key=False)))
+            content = msgpack.unpackb(data[content_start:end], use_list=False, strict_map_key=False)
+            frames.append((time, content))
             start = end
+
+        # Keep the beginning of the next frame.
         if data is self._buffer:
             del self._buffer[:start]
         elif start < len(data):

@@ -256,12 +256,12 @@ BUGS = {
         test_a_copy_that_is_told_to_join_its_running_original_stops, copies, "_member_at", "other.name == name", "False"),
     "a replaced folder is not told so": (
         partial(test_a_replaced_folder_is_refused_and_revives_nothing, old_node="was stopped"),
-        View, "enter", ", next_lineage(news[2], self.name, self._location)", ""),
+        View, "enter", ", next_lineage(their_rows, self.name, self._location)", ""),
     "a store with data is adopted": (
         partial(test_a_store_with_data_enters_another_cluster_only_when_it_is_told_to, has_data="at its start"),
         Peers, "greeted_by", "self.is_new()", "True"),
     "a minority removes the majority": (
-        test_a_minority_removes_the_majority_only_by_force, Changes, "remove", "not force and", "False and"),
+        test_a_minority_removes_the_majority_only_by_force, Changes, "remove", "if not force:", "if False:"),
     "one broken link is a death": (
         test_a_member_that_others_reach_is_not_removed_even_by_force,
         Changes, "remove", "await self._until_dead(name)", "await self._gossip.ping(name)"),

@@ -54,7 +54,7 @@ BUGS = [
         Change(Tally.votes, "return votes, primary", "return votes, votes"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=2),
     Bug("empty-fallback-counts", "A fallback node that has never seen the key counts for a read's quorum.",
-        Change(Read._votes, " if copy}", "}"),
+        Change(Read._final_votes, " if copy}", "}"),
         verdict="lost Write", needs=under("kill_two", "crash"), seed=2),
     Bug("wiped-owner-counts", "An owner that has lost its disk counts for a read's quorum before it is refilled.",
         Change(View.enter, "self.name in ring.members", "False"),
@@ -110,7 +110,7 @@ BUGS = [
         Change(Tree.replace, "old ^ new", "new"),
         verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=4),
     Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
-        Change(merge.move_live_records, "store.put(partition, key, entry[0], value)", "store.forget(partition, key)"),
+        Change(merge.move_live_records, "store.put(partition, key, kind, value)", "store.forget(partition, key)"),
         verdict="lost Write", needs=under("clock_jump"), seed=5),
 
     # Membership

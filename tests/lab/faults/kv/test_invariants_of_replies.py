@@ -19,4 +19,4 @@ async def test_a_node_counts_as_refilled_only_when_what_it_has_pulled_is_durable
 
 def test_a_refill_without_an_fsync_is_noticed():
     test = test_a_node_counts_as_refilled_only_when_what_it_has_pulled_is_durable
-    fails_with_bug(test, AntiEntropy, "round", "await self.until_durable()", "pass")
+    fails_with_bug(test, AntiEntropy, "_end_refill", "await self.until_durable()", "pass")

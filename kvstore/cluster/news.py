@@ -1,0 +1,35 @@
+"""The parts of `news`, the cluster state that nodes send each other.
+
+    (ring, rumours about the members, rows of the catalog)                in gossip
+    (ring, rumours about the members, rows of the catalog, generation)    in a greeting; identity.py explains generations
+
+The state arrives as plain tuples, so these functions give its parts their names.  Next: view.py merges them.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from .buckets import Row
+from .ring import Ring
+
+RING_AT = 0
+RUMOURS_AT = 1
+CATALOG_AT = 2
+GENERATION_AT = 3
+
+
+def ring_in(news: Sequence[Any]) -> Ring:
+    """Return the sender's ring."""
+    return Ring(*news[RING_AT])
+
+
+def rumours_in(news: Sequence[Any]) -> dict[str, Any]:
+    """Return the sender's membership list, which has the fields of a Rumour for each member."""
+    rumours: dict[str, Any] = news[RUMOURS_AT]
+    return rumours
+
+
+def catalog_in(news: Sequence[Any]) -> Sequence[Row]:
+    """Return the rows of the sender's catalog."""
+    rows: Sequence[Row] = news[CATALOG_AT]
+    return rows
