@@ -1,4 +1,4 @@
-"""Dynamo in one file: a hash ring, quorums, vector clocks, gossip, hinted handoff and Merkle trees.
+"""Dynamo in one file: consistent hashing, sloppy quorums, vector clocks, gossip, hinted handoff and Merkle trees.
 
     python nano_dynamo.py    starts five nodes, and prints what to type
 
@@ -59,14 +59,16 @@ from urllib.parse import parse_qsl, unquote
 say = logging.getLogger(__name__).info  # prints what the node decides
 
 HOST = "127.0.0.1"
-N, R, W = 3, 2, 2  # a request may choose its own R or W, as in ?w=3
+N = 3  # the copies of each key
+R = 2  # the nodes that must answer a read
+W = 2  # the nodes that must store a write; a request may choose its own R or W, as in ?w=3
 VIRTUAL_NODES = 32
 CALL_TIMEOUT = 1.0  # seconds
 GOSSIP_INTERVAL = 0.3
 FAILURE_TIMEOUT = 4.0
 REPAIR_INTERVAL = 1.0
 MAX_VALUE_LENGTH = 1_000_000
-MAX_BODY_BYTES = 64 << 20  # a call between nodes may carry many values
+MAX_BODY_BYTES = 64 * 1024 * 1024  # a call between nodes may carry many values
 
 
 class Unavailable(Exception):
@@ -78,7 +80,8 @@ class Unavailable(Exception):
 
 def digest(value: object) -> str:
     """Return a hash in hex digits that is the same on every node."""
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
+    text = json.dumps(value, sort_keys=True)
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 class Ring:
@@ -89,12 +92,17 @@ class Ring:
     """
 
     def __init__(self, nodes: list[str]) -> None:
-        self.points = sorted((digest([node, number]), node) for node in nodes for number in range(VIRTUAL_NODES))
+        self.points: list[tuple[str, str]] = []  # a position on the circle, and its node
+        for node in nodes:
+            for number in range(VIRTUAL_NODES):
+                self.points.append((digest([node, number]), node))
+        self.points.sort()
 
     def preference_list(self, key: str) -> list[str]:
         """Return all nodes, each once, in the order in which a walk from the key meets them."""
-        start = bisect_left(self.points, (digest(key), ""))
-        return list(dict.fromkeys(node for _, node in self.points[start:] + self.points[:start]))
+        start = bisect_left(self.points, (digest(key), ""))  # the first point at or after the key
+        clockwise = self.points[start:] + self.points[:start]
+        return list(dict.fromkeys(node for _, node in clockwise))  # a dict drops repetitions, and keeps the order
 
     def owners(self, key: str) -> list[str]:
         return self.preference_list(key)[:N]
@@ -123,21 +131,31 @@ class Version(TypedDict):
     seen: VectorClock  # what its client had read
 
 
+def dot_of(version: Version) -> tuple[str, int]:
+    """Return the dot of a write, which is its unique number, such as A:2."""
+    return version["actor"], version["counter"]
+
+
 def replaces(new: Version, old: Version) -> bool:
+    """Return whether the client that wrote `new` had seen `old`."""
     return new["seen"].get(old["actor"], 0) >= old["counter"]
 
 
 def merge(*copies: list[Version]) -> list[Version]:
     """Return the versions that no other replaces.  Order and repetition do not matter, so all replicas converge."""
-    versions = {(version["actor"], version["counter"]): version for copy in copies for version in copy}
-    return [old for _, old in sorted(versions.items()) if not any(replaces(new, old) for new in versions.values())]
+    by_dot = {}
+    for copy in copies:
+        for version in copy:
+            by_dot[dot_of(version)] = version
+    versions = [by_dot[dot] for dot in sorted(by_dot)]  # sorted, so that equal copies are equal lists
+    return [old for old in versions if not any(replaces(new, old) for new in versions)]
 
 
 def clock_of(versions: list[Version]) -> VectorClock:
     """Return the clock that covers these versions and all that they have replaced."""
     clock: VectorClock = {}
     for version in versions:
-        for actor, counter in [*version["seen"].items(), (version["actor"], version["counter"])]:
+        for actor, counter in [*version["seen"].items(), dot_of(version)]:
             clock[actor] = max(clock.get(actor, 0), counter)
     return clock
 
@@ -146,6 +164,8 @@ def clock_of(versions: list[Version]) -> VectorClock:
 
 
 class Store:
+    """The versions of each key, in memory.  Every change goes to the journal on the disk first."""
+
     def __init__(self, name: str, folder: Path) -> None:
         self.name = name
         self.journal = Journal(folder / "data.jsonl")
@@ -174,6 +194,7 @@ class Store:
         return self.data[key]
 
     def drop(self, key: str) -> None:
+        """Forget a key after its handoff.  Unlike a delete, this leaves no tombstone."""
         self.journal.append([key, []])
         del self.data[key]
         self.actors.pop(key, None)
@@ -193,14 +214,20 @@ class Membership:
         self.name = name
         self.heartbeats = dict.fromkeys(nodes, 0)
         self.rounds = 0
-        self.advanced_at = dict.fromkeys(nodes, self.rounds)
+        self.advanced_at = dict.fromkeys(nodes, self.rounds)  # the round in which each node's heartbeat last rose
         self.down: set[str] = set()
 
     def beat(self) -> None:
+        """Begin a round: raise our own heartbeat, and decide which nodes are down."""
         self.rounds += 1
         self.absorb({self.name: self.heartbeats[self.name] + 1})
-        down = {node for node, at in self.advanced_at.items() if (self.rounds - at) * GOSSIP_INTERVAL > FAILURE_TIMEOUT}
-        for node in sorted(down ^ self.down):
+        down = set()
+        for node, last_round in self.advanced_at.items():
+            silent_seconds = (self.rounds - last_round) * GOSSIP_INTERVAL
+            if silent_seconds > FAILURE_TIMEOUT:
+                down.add(node)
+        changed = down ^ self.down
+        for node in sorted(changed):
             say(f"gossip: {node} is {'down' if node in down else 'up'}")
         self.down = down
 
@@ -208,7 +235,8 @@ class Membership:
         """Keep the higher counter of each node, and return all.  A restarted node learns its own counter this way."""
         for node, heartbeat in heartbeats.items():
             if heartbeat > self.heartbeats[node]:
-                self.heartbeats[node], self.advanced_at[node] = heartbeat, self.rounds
+                self.heartbeats[node] = heartbeat
+                self.advanced_at[node] = self.rounds
         return self.heartbeats
 
 
@@ -218,6 +246,7 @@ class Membership:
 # is "".  If two nodes have the same hash for a branch, they need not compare anything below it.
 
 TREE_DEPTH = 2
+ROOT = ""
 
 
 def leaf_of(key: str) -> str:
@@ -236,11 +265,13 @@ def merkle_tree(data: dict[str, list[Version]]) -> dict[str, str]:
     tree: dict[str, str] = {}
 
     def build(branch: str) -> str:
-        is_leaf = len(branch) == TREE_DEPTH
-        tree[branch] = digest(leaves[branch] if is_leaf else [build(child) for child in children_of(branch)])
+        if len(branch) == TREE_DEPTH:
+            tree[branch] = digest(leaves[branch])
+        else:
+            tree[branch] = digest([build(child) for child in children_of(branch)])
         return tree[branch]
 
-    build("")
+    build(ROOT)
     return tree
 
 
@@ -272,6 +303,7 @@ class Node:
         say(f"put {key!r}: its owners are {self.ring.owners(key)}, and {list(stored)} were the first to store it")
 
     async def get(self, key: str, r: int) -> list[Version]:
+        """Return the merge of the first `r` copies, and repair the owners among them that are stale."""
         copies = await self.quorum(r, "read", key)
         versions = merge(*copies.values())
         for node, copy in copies.items():
@@ -291,13 +323,15 @@ class Node:
         """
         unasked = self.candidates(key)  # the N calls share this list, so no node is asked twice
         calls = [self.in_background(self.call_first(unasked, procedure, key, *arguments)) for _ in range(N)]
-        while True:  # a call that has run out of candidates has the result None
-            answers = dict(call.result() for call in calls if call.done() and call.result())
+        while True:
+            results = [call.result() for call in calls if call.done()]  # (node, answer), or None if no node was left
+            answers = dict(result for result in results if result is not None)
             if len(answers) >= needed:
                 return answers
-            if all(call.done() for call in calls):
+            running = [call for call in calls if not call.done()]
+            if not running:
                 raise Unavailable(f"{needed} nodes must answer, and {len(answers)} did")
-            await asyncio.wait([call for call in calls if not call.done()], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
 
     async def call_first(self, unasked: list[str], procedure: str, *arguments: object) -> tuple[str, Any]:
         """Take nodes off the list until one answers.  Return that node and its answer."""
@@ -308,6 +342,7 @@ class Node:
         raise Unavailable("no node is left to ask")
 
     async def call(self, node: str, procedure: str, *arguments: object) -> Any:
+        """Run one of `procedures` on a node, which may be this one.  Raises Unavailable."""
         if node == self.name:
             return self.procedures[procedure](*arguments)
         return await post_json(self.ports[node], f"/peer/{procedure}", arguments)
@@ -325,14 +360,17 @@ class Node:
         return task
 
     async def gossip(self) -> None:
+        """Do one round of gossip: swap heartbeats with a random peer."""
+
         async def swap_with(peer: str) -> None:
-            self.membership.absorb(await self.call(peer, "gossip", self.membership.heartbeats))
+            theirs = await self.call(peer, "gossip", self.membership.heartbeats)
+            self.membership.absorb(theirs)
 
         self.membership.beat()
         self.in_background(swap_with(random.choice(self.others)))  # a frozen peer must not delay our next heartbeat
 
     async def hand_off(self) -> None:
-        """Send each key that we keep as a fallback to all its owners, and then drop it.
+        """Hinted handoff: send each key that we keep as a fallback to all its owners, and then drop it.
 
         In Dynamo's paper, a hint beside the copy names the node that it is meant for.  Here the ring tells us that.
         """
@@ -349,27 +387,32 @@ class Node:
         """Walk down a random peer's Merkle tree where it differs from ours, and pull the keys of those leaves."""
         peer = random.choice(self.others)
         ours = merkle_tree(self.shared_with(peer))
-        branches = [""]
+        branches = [ROOT]
         for _level in range(TREE_DEPTH + 1):
             theirs = await self.call(peer, "hashes", self.name, branches)
             differing = [branch for branch in branches if theirs[branch] != ours[branch]]
             if not differing:
                 return
             branches = [child for branch in differing for child in children_of(branch)]
+
         say(f"anti-entropy: the leaves {differing} differ from those of {peer}")
         for leaf in differing:
-            for key, versions in (await self.call(peer, "leaf", self.name, leaf)).items():
+            copies = await self.call(peer, "leaf", self.name, leaf)
+            for key, versions in copies.items():
                 self.store.write(key, versions)
 
     def shared_with(self, peer: str) -> dict[str, list[Version]]:
         """Return our copies of the keys for which both nodes are owners."""
-        return {key: copy for key, copy in self.store.data.items() if {self.name, peer} <= set(self.ring.owners(key))}
+        both = {self.name, peer}
+        return {key: copy for key, copy in self.store.data.items() if both.issubset(self.ring.owners(key))}
 
     def hashes(self, peer: str, branches: list[str]) -> dict[str, str]:
+        """Tell a peer our hashes of some branches of the Merkle tree."""
         tree = merkle_tree(self.shared_with(peer))
         return {branch: tree[branch] for branch in branches}
 
     def leaf(self, peer: str, leaf: str) -> dict[str, list[Version]]:
+        """Give a peer our copies of the keys in one leaf."""
         return {key: copy for key, copy in self.shared_with(peer).items() if leaf_of(key) == leaf}
 
 
@@ -391,9 +434,12 @@ class Response:
 
 
 async def handle(node: Node, method: str, target: str, headers: dict[str, str], body: str) -> Response:
+    """Answer a call of another node, or a client's request for a key."""
     path, _, query = target.partition("?")
-    if method == "POST" and (procedure := node.procedures.get(path.removeprefix("/peer/"))):
-        return Response(HTTPStatus.OK, json.dumps(procedure(*json.loads(body))))
+    procedure = node.procedures.get(path.removeprefix("/peer/"))
+    if method == "POST" and procedure:
+        arguments = json.loads(body)
+        return Response(HTTPStatus.OK, json.dumps(procedure(*arguments)))
     if path == "/local":  # lets you look at this node's own copies
         return Response(HTTPStatus.OK, json.dumps(node.store.data, indent=2) + "\n")
     if not re.fullmatch(r"/buckets/[^/]+/keys/[^/]+", path):
@@ -408,13 +454,16 @@ async def handle(node: Node, method: str, target: str, headers: dict[str, str], 
     if len(body) > MAX_VALUE_LENGTH:
         raise ValueError(f"a value has at most {MAX_VALUE_LENGTH} characters")
     seen = decode_clock(headers["x-riak-vclock"]) if "x-riak-vclock" in headers else None
+
     match method:
         case "GET":
             return show(await node.get(key, r))
         case "PUT":
             await node.put(key, body, seen or {}, w)
-        case "DELETE":  # without a clock, it deletes what a read finds now
-            await node.put(key, None, clock_of(await node.get(key, r)) if seen is None else seen, w)
+        case "DELETE":
+            if seen is None:  # without a clock, it deletes what a read finds now
+                seen = clock_of(await node.get(key, r))
+            await node.put(key, None, seen, w)
         case _:
             return Response(HTTPStatus.METHOD_NOT_ALLOWED, "", {"Allow": "GET, PUT, DELETE"})
     return Response(HTTPStatus.NO_CONTENT)
@@ -423,12 +472,16 @@ async def handle(node: Node, method: str, target: str, headers: dict[str, str], 
 def show(versions: list[Version]) -> Response:
     """Return the response to a read: nothing, one value, or the siblings as a JSON list."""
     values = sorted({version["value"] for version in versions if version["value"] is not None})
-    headers = {"X-Riak-Vclock": base64.b64encode(json.dumps(clock_of(versions)).encode()).decode()}
+    headers = {"X-Riak-Vclock": encode_clock(clock_of(versions))}
     if not values:
         return Response(HTTPStatus.NOT_FOUND, "not found\n", headers)
     if len(values) == 1:
         return Response(HTTPStatus.OK, values[0], headers)
     return Response(HTTPStatus.MULTIPLE_CHOICES, json.dumps(values) + "\n", headers)
+
+
+def encode_clock(clock: VectorClock) -> str:
+    return base64.b64encode(json.dumps(clock).encode()).decode()
 
 
 def decode_clock(header: str) -> VectorClock:
@@ -448,7 +501,8 @@ class Journal:
         self.path = path
         path.touch()
         if os.name == "posix":  # Windows cannot open a folder
-            os.fsync(folder := os.open(path.parent, os.O_RDONLY))  # a file's own fsync does not make its name durable
+            folder = os.open(path.parent, os.O_RDONLY)
+            os.fsync(folder)  # a file's own fsync does not make its name durable
             os.close(folder)
 
     def recover(self) -> list[Any]:
@@ -471,12 +525,17 @@ class Journal:
 
 async def read_http(reader: StreamReader) -> tuple[str, dict[str, str], str]:
     """Read a request or a response, and return its first line, headers and body.  The body must be text in UTF-8."""
-    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")[:-2]
-    headers = {name.lower(): value.strip() for name, value in (line.split(":", 1) for line in lines)}
+    head = await reader.readuntil(b"\r\n\r\n")
+    first, *lines = head.decode("latin-1").removesuffix("\r\n\r\n").split("\r\n")
+    headers = {}
+    for line in lines:
+        name, value = line.split(":", 1)
+        headers[name.lower()] = value.strip()
     length = int(headers.get("content-length", 0))
     if "transfer-encoding" in headers or length > MAX_BODY_BYTES:
         raise ValueError(f"a body needs a Content-Length of at most {MAX_BODY_BYTES}")
-    return first, headers, (await reader.readexactly(length)).decode()
+    body = await reader.readexactly(length)
+    return first, headers, body.decode()
 
 
 def encode_http(first: str, headers: dict[str, str], body: str) -> bytes:
@@ -529,7 +588,9 @@ Then kill an owner of the key, write again, and restart the node.  Or delete its
 async def run_node(port: int, folder: Path, peers: list[int]) -> None:
     listener = socket.create_server((HOST, port))  # first, so that a second start fails before it touches the files
     folder.mkdir(parents=True, exist_ok=True)
-    node = Node(f"n{peers.index(port) + 1}", folder, {f"n{number}": each for number, each in enumerate(peers, 1)})
+    ports = {f"n{number}": peer_port for number, peer_port in enumerate(peers, 1)}
+    name = f"n{peers.index(port) + 1}"
+    node = Node(name, folder, ports)
     await asyncio.start_server(lambda reader, writer: serve(node, reader, writer), sock=listener)
     say(f"ready as {node.name}")
     await asyncio.gather(
@@ -547,11 +608,12 @@ def run_cluster(folder: Path, peers: list[int]) -> None:
         for port in peers:
             arguments = ["--port", port, "--dir", folder / f"dynamo-{port}", "--peers", *peers]
             command = [sys.executable, sys.argv[0], *map(str, arguments)]
-            nodes.append(subprocess.Popen(command))
-            cleanup.callback(nodes[-1].kill)
-            print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
+            process = subprocess.Popen(command)
+            nodes.append(process)
+            cleanup.callback(process.kill)
+            print(f"[{port}] to kill: kill -9 {process.pid}    to restart: {shlex.join(command)}")
         print(TRY_IT.format(*peers), flush=True)
-        while all(node.poll() != 1 for node in nodes):
+        while all(node.poll() != 1 for node in nodes):  # a node that you kill has another exit code
             time.sleep(0.2)
         sys.exit(1)
 
@@ -563,7 +625,8 @@ def main() -> None:
     parser.add_argument("--peers", type=int, nargs="+", help="the ports of all nodes; in the same order for each node")
     options = parser.parse_args()
     peers = options.peers or [8421, 8422, 8423, 8424, 8425]
-    if len(set(peers)) < max(len(peers), 3) or options.port not in (None, *peers):
+    has_duplicates = len(set(peers)) < len(peers)
+    if has_duplicates or len(peers) < 3 or options.port not in (None, *peers):
         parser.error("--peers needs at least 3 different ports, and --port must be one of them")
     if options.port is None:
         return run_cluster(options.dir or Path("nano-data"), peers)
