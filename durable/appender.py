@@ -81,6 +81,7 @@ class Appender:
         return self.written
 
     def _truncate_torn_tail(self) -> None:
+        """Cut off the bytes of a failed append."""
         self.file.truncate(self.written)
         self._torn = False
 
@@ -93,6 +94,7 @@ class Appender:
             self._begin()
 
     def _begin(self) -> None:
+        """Begin an fsync in the background.  It covers only what is written by now."""
         self.syncing = True
         self.syncs += 1
         target = self.written
@@ -100,6 +102,7 @@ class Appender:
         running.add_done_callback(lambda ended: self._synced(ended, target))
 
     def _synced(self, ended: asyncio.Future[None], target: int) -> None:
+        """Report the end of an fsync, and begin the next one if `sync` has asked for more meanwhile."""
         self.syncing = False
         if ended.cancelled():
             return

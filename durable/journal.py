@@ -137,6 +137,7 @@ class Journal:
         self._durable_up_to = durable_up_to
         self._opens_when_full = opens_when_full
         self.syncs_before = 0  # fsyncs of the earlier segments
+
         disk.mkdir(folder)
         self.segments = self._list_segments()
         failures = [name for name in disk.listdir(folder) if name.endswith(FAILED_SUFFIX)]
@@ -170,12 +171,14 @@ class Journal:
         return segments
 
     def _recover(self, segment: Segment, last: bool, replay: Callable[[int, bytes], None]) -> None:
+        """Replay the records of a segment.  If it is the `last`, also cut off its torn tail and make it durable."""
         content = self._disk.read(segment.path)
         if not content.startswith(MAGIC):
             if not (last and MAGIC.startswith(content)):
                 raise CorruptJournal(segment.path, 0, "this is not a segment of a journal")
-            content = b""
-        whole = len(MAGIC)
+            content = b""  # the file ends inside its first line
+
+        whole = len(MAGIC)  # where the whole records end
         try:
             for position, data in whole_records(segment.path, content, may_be_torn=last):
                 replay(segment.base + position, data)
@@ -186,6 +189,7 @@ class Journal:
                 raise
         if not last:
             return
+
         segment.end = segment.base + whole
         if segment.end < self._durable_up_to:
             missing = (
@@ -267,11 +271,11 @@ class Journal:
             if size < 2 * self.segment_bytes:
                 return
             self._appender.sync_now()
-        left = self._appender
+        previous = self._appender
         self._create(self.written)
         self._open_last()
-        self.syncs_before += left.syncs
-        left.close()
+        self.syncs_before += previous.syncs
+        previous.close()
 
     def sync(self) -> None:
         """Make all written records durable in the background, and then call `on_durable`."""
@@ -288,14 +292,21 @@ class Journal:
 
         Raises CorruptJournal, and LookupError when it was dropped or is not written yet.
         """
-        segment = self.segments[bisect_right(self.segments, position, key=lambda each: each.base) - 1]
+        index = bisect_right(self.segments, position, key=lambda each: each.base) - 1
+        segment = self.segments[index]
         if not segment.base <= position < segment.end:
             raise LookupError(f"no record at {position}: the journal holds {self.start} to {self.written}")
-        file = segment.file = segment.file or self._disk.open(segment.path)
+        if segment.file is None:
+            segment.file = self._disk.open(segment.path)
+
         offset = position - segment.base
-        header = file.pread(HEADER.size, offset)
-        length = FIELDS.unpack_from(header)[0] if _header_is_whole(header) else 0
-        return next(whole_records(segment.path, header + file.pread(length, offset + HEADER.size), base=offset))[1]
+        header = segment.file.pread(HEADER.size, offset)
+        length = 0  # the length in a corrupt header must not be used; `whole_records` reports the corruption
+        if _header_is_whole(header):
+            length, _ = FIELDS.unpack_from(header)
+        record = header + segment.file.pread(length, offset + HEADER.size)
+        _, data = next(whole_records(segment.path, record, base=offset))
+        return data
 
     def drop_before(self, position: int) -> None:
         """Forget the segments that end at `position` or before.  The last one stays.  Raises OSError."""
@@ -318,7 +329,12 @@ class Journal:
 
 
 def _header_is_whole(header: bytes) -> bool:
-    return len(header) == HEADER.size and crc32c(header[: FIELDS.size]).to_bytes(4, "little") == header[FIELDS.size :]
+    """Return whether the header of a record is complete, and matches its own checksum."""
+    if len(header) != HEADER.size:
+        return False
+    fields = header[: FIELDS.size]
+    checksum = header[FIELDS.size :]
+    return crc32c(fields).to_bytes(4, "little") == checksum
 
 
 def whole_records(
@@ -338,6 +354,7 @@ def whole_records(
             if may_be_torn and (len(header) < HEADER.size or ends_in_empty_sectors(content, offset, HEADER.size)):
                 return
             raise CorruptJournal(path, position, "the header of a record does not match its checksum")
+
         length, checksum = FIELDS.unpack_from(header)
         data = content[offset + HEADER.size : offset + HEADER.size + length]
         if len(data) < length:
@@ -358,7 +375,7 @@ def ends_in_empty_sectors(content: bytes, start: int, size: int | None = None) -
     A file grows before its data arrives; the sectors in between read as zeros, up to the end of the file.
     """
     filled = len(content.rstrip(b"\0"))
-    first_empty = -(-filled // SECTOR) * SECTOR
+    first_empty = (filled + SECTOR - 1) // SECTOR * SECTOR  # rounded up to a sector boundary
     if size is None:  # the record reaches to the end of the file, and its first sector has arrived
         return start < first_empty < len(content)
     return filled <= start or first_empty < start + size

@@ -53,7 +53,8 @@ def mapping_of(data: bytes | bytearray | memoryview) -> MappedFile | None:
 
 def copy_of(data: bytes | bytearray | memoryview) -> bytes:
     """Return the bytes of `data`.  Raises OSError for a view of a truncated file, which would kill us with SIGBUS."""
-    if (file := mapping_of(data)) and file.size() < file.position + file.length:
+    file = mapping_of(data)
+    if file and file.size() < file.position + file.length:
         raise OSError(errno.EIO, "The file was truncated", file.path)
     return bytes(data)
 
@@ -70,5 +71,8 @@ def view_of(path: str, position: int, length: int) -> memoryview:
         mapped = MappedFile(fd, end - page, access=ACCESS_READ, offset=page)
     finally:
         os.close(fd)
-    mapped.path, mapped.status, mapped.position, mapped.length = path, status, position, end - position
+    mapped.path = path
+    mapped.status = status
+    mapped.position = position
+    mapped.length = end - position
     return memoryview(mapped)[position - page :]

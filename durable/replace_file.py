@@ -86,9 +86,10 @@ async def replace_file_soon(
     If another task replaces `path` in that time, `wanted()` must return False.  Then `content` is dropped.
     """
     aside = _temporary_path(path, temporary)
+    pieces = [content] if isinstance(content, bytes | bytearray | memoryview) else content
     try:
         with closing(disk.open(aside, "w")) as file:
-            for piece in [content] if isinstance(content, bytes | bytearray | memoryview) else content:
+            for piece in pieces:
                 _append(file, piece)
                 await file.fsync()
         if not wanted():

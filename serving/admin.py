@@ -196,7 +196,9 @@ class Admin:
 
     async def _answer_metrics(self, request: web.Request) -> web.Response:
         encode, content_type = choose_encoder(request.headers.get("Accept", ""))
-        body, last_name, ending = bytearray(), "", encode(CollectorRegistry())  # OpenMetrics has a last line
+        ending = encode(CollectorRegistry())  # OpenMetrics has a last line, and an empty registry gives only that
+        body = bytearray()
+        last_name = ""
         for family in self.registry.collect():
             text = encode(_FamilyCollector(family)).removesuffix(ending)
             if family.name == last_name:  # a further slice of the same metric

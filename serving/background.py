@@ -53,7 +53,10 @@ class Background:
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
         vital = self._tasks.pop(task, False)
-        if task.cancelled() or (error := task.exception()) is None:
+        if task.cancelled():
+            return
+        error = task.exception()
+        if error is None:
             return
         report(f"{task.get_name()} failed", error)
         if vital and self._on_vital_failure is not None:

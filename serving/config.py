@@ -30,6 +30,7 @@ from serving.kinds import Kind, Members
 from serving.words import split_words
 
 HELP_WIDTH = 80
+HELP_INDENT = " " * 6
 
 if TYPE_CHECKING:
     import typing_extensions  # only type checkers have it; Python 3.11 knows no default of a TypeVar
@@ -58,12 +59,23 @@ class SettingError(Exception):
         self.reason = reason
 
     def __str__(self) -> str:
-        what = " ".join(part for part in (self.name, self.value) if part)
-        return ": ".join(part for part in (self.where, what and f"'{what}'", self.reason) if part)
+        setting = " ".join(part for part in (self.name, self.value) if part)
+        quoted = f"'{setting}'" if setting else ""
+        return ": ".join(part for part in (self.where, quoted, self.reason) if part)
 
 
 class UnknownOption(SettingError):
     """No option has that name."""
+
+
+def _instance_of(kind: Kind | type[Kind]) -> Kind:
+    """Return a kind.  A table may write `Integer` for `Integer()`."""
+    return kind() if isinstance(kind, type) else kind
+
+
+def _as_identifier(name: str) -> str:
+    """Return a name with underscores for its dashes and dots."""
+    return re.sub(r"\W", "_", name)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -133,6 +145,7 @@ class Option:
         check: Callable[[Any], None] | None = None,
     ) -> None:
         def assign(**values: Any) -> None:
+            """Set fields, although the dataclass is frozen."""
             for attribute, value in values.items():
                 object.__setattr__(self, attribute, value)
 
@@ -140,12 +153,14 @@ class Option:
         assign(mutable=mutable, protected=protected, secret=secret, hidden=hidden, ours=ours)
         assign(effect=effect and not lacking, lacking=lacking, listed=listed, volatile=volatile)
         assign(multiple=multiple, aliases=tuple(aliases), check=check)
-        assign(kind=kind() if isinstance(kind, type) else kind, attribute=re.sub(r"\W", "_", name))
-        assign(default=self.parse([default]) if isinstance(default, str) else default)
+        assign(kind=_instance_of(kind), attribute=_as_identifier(name))
+        if isinstance(default, str):  # this comes last, since parsing needs the other fields
+            default = self.parse([default])
+        assign(default=default)
 
     def parse(self, words: Sequence[str]) -> Any:
         """Return the value that `words` spell.  Raises ValueError with the reason."""
-        if self.kind.several and len(words) == 1 and words[0]:
+        if self.kind.several and len(words) == 1 and words[0]:  # several words may come as one text, as in CONFIG SET
             words = split_words(words[0])
         value = self.kind.parse(words, self)
         if self.check is not None:
@@ -178,23 +193,26 @@ class Family(Option):
     several `$` parts; the members are then called by all of them, with dots between.
     """
 
-    pattern: re.Pattern[str]
-    stem: str
+    pattern: re.Pattern[str]  # matches the name of a member, with a group for each `$` part
+    stem: str  # the name before its last `$` part, such as listeners.tcp
 
     def __init__(self, name: str, kind: Kind | type[Kind], default: dict[str, Any], doc: str = "", **more: Any) -> None:
-        super().__init__(name, Members(kind() if isinstance(kind, type) else kind), default, doc, multiple=True, **more)
-        fixed = [part for part in name.split(".") if part[0] != "$"]
-        object.__setattr__(self, "attribute", re.sub(r"\W", "_", ".".join(fixed)))
+        super().__init__(name, Members(_instance_of(kind)), default, doc, multiple=True, **more)
+        fixed_parts = [part for part in name.split(".") if not part.startswith("$")]
+        stem, _, _ = name.rpartition(".$")
+        object.__setattr__(self, "attribute", _as_identifier(".".join(fixed_parts)))
         object.__setattr__(self, "pattern", re.compile(self._matching(r"\."), re.IGNORECASE))
-        object.__setattr__(self, "stem", name.rpartition(".$")[0])
+        object.__setattr__(self, "stem", stem)
 
     def _matching(self, dot: str) -> str:
         """Return a regular expression for the names of members, with `dot` between their parts."""
-        return dot.join("(.+)" if part[0] == "$" else part for part in self.name.split("."))
+        return dot.join("(.+)" if part.startswith("$") else part for part in self.name.split("."))
 
     def read(self, name: str, words: Sequence[str]) -> dict[str, Any]:
+        """Return one member with its value, or no member for `stem = none`.  Raises ValueError."""
         if match := self.pattern.fullmatch(name):
-            return {".".join(match.groups()): self.parse(words)}
+            member = ".".join(match.groups())
+            return {member: self.parse(words)}
         if list(words) != ["none"]:
             raise ValueError(f"only 'none' is allowed here; to set one member, use {self.name}")
         return {}
@@ -202,16 +220,21 @@ class Family(Option):
     def named_by(self, variable: str) -> str | None:
         """Return the member that an environment variable names, such as LISTENERS_TCP_LOCAL, or None."""
         match = re.fullmatch(self._matching("_"), variable, re.IGNORECASE)
-        return None if match is None else self._filled([member.lower() for member in match.groups()])
+        if match is None:
+            return None
+        return self._filled([member.lower() for member in match.groups()])
 
     def names_in(self, value: dict[str, Any]) -> list[str]:
+        """Return the full name of each member in `value`, or the stem if it has none."""
+        if not value:
+            return [self.stem]
         variables = self.name.count("$")
-        return [self._filled(member.split(".", variables - 1)) for member in value] or [self.stem]
+        return [self._filled(member.split(".", maxsplit=variables - 1)) for member in value]
 
     def _filled(self, members: Sequence[str]) -> str:
         """Return the family's name with `members` in place of its `$` parts."""
         words = iter(members)
-        return ".".join(next(words) if part[0] == "$" else part for part in self.name.split("."))
+        return ".".join(next(words) if part.startswith("$") else part for part in self.name.split("."))
 
 
 class Table(Generic[SettingsType]):
@@ -248,13 +271,17 @@ class Table(Generic[SettingsType]):
             attributes.add(option.attribute)
 
     def find(self, name: str) -> Option | None:
-        """Return the option with that name or alias, or else its family.  If several families match, the longest name
-        wins.
-        """
-        if (option := self.named.get(name.lower())) is not None:
+        """Return the option with that name or alias, or else its family, or else None."""
+        option = self.named.get(name.lower())
+        if option is not None:
             return option
-        fitting = [each for each in self.families if each.pattern.fullmatch(name) or each.stem.lower() == name.lower()]
-        return max(fitting, key=lambda each: len(each.name.replace("$", "")), default=None)
+
+        # If several families match, the one with the longest name wins.
+        matching = []
+        for family in self.families:
+            if family.pattern.fullmatch(name) or family.stem.lower() == name.lower():
+                matching.append(family)
+        return max(matching, key=lambda family: len(family.name.replace("$", "")), default=None)
 
     def named_by(self, variable: str) -> str:
         """Return the option name for an environment variable, which has capitals, and underscores for dots and dashes.
@@ -262,10 +289,13 @@ class Table(Generic[SettingsType]):
         If no option matches, the variable is returned in lower case.  `load` then reports it as unknown.
         """
         for name in self.named:
-            if re.sub(r"\W", "_", name).upper() == variable.upper():
+            if _as_identifier(name).upper() == variable.upper():
                 return name
-        members = (family.named_by(variable) for family in self.families)
-        return next((name for name in members if name is not None), variable.lower())
+        for family in self.families:
+            member = family.named_by(variable)
+            if member is not None:
+                return member
+        return variable.lower()
 
     def load(self, *sources: Iterable[Given]) -> SettingsType:
         """Apply all `sources` in order and return the settings.
@@ -288,29 +318,34 @@ class Table(Generic[SettingsType]):
 
     def help_text(self) -> str:
         """Return the text of --help: every option with its value, meaning and default.  Our own options are marked."""
-        blocks = []
-        for option in self.options:
-            shown = "|".join(option.choices) if option.choices else option.kind.placeholder
-            notes = [f"default {option.kind.text(option.default) or 'none'}"]
-            notes += ["ours"] * option.ours
-            if not option.effect:
-                notes.append("refused here" if option.lacking else "no effect here")
-            notes += ["fixed while running"] * (not option.mutable)
-            meaning = wrap(f"{option.doc} ({', '.join(notes)})".strip(), HELP_WIDTH - 6)
-            head = wrap(
-                f"  --{option.name} {shown}".replace("|", " | "),
-                HELP_WIDTH,
-                subsequent_indent=" " * 10,
-                break_on_hyphens=False,
-            )
-            blocks.append(
-                "\n".join([*(line.replace(" | ", "|") for line in head), *(f"      {line}" for line in meaning)])
-            )
-        return "\n".join(blocks)
+        return "\n".join(_help_for(option) for option in self.options)
+
+
+def _help_for(option: Option) -> str:
+    """Return the lines of --help for one option: its usage, and below that its meaning."""
+    value = "|".join(option.choices) if option.choices else option.kind.placeholder
+    # `wrap` breaks lines only at spaces, so the bars between choices get spaces for that step.
+    spaced = f"  --{option.name} {value}".replace("|", " | ")
+    usage = wrap(spaced, HELP_WIDTH, subsequent_indent=" " * 10, break_on_hyphens=False)
+    lines = [line.replace(" | ", "|") for line in usage]
+
+    default = option.kind.text(option.default) or "none"
+    notes = [f"default {default}"]
+    if option.ours:
+        notes.append("ours")
+    if not option.effect:
+        notes.append("refused here" if option.lacking else "no effect here")
+    if not option.mutable:
+        notes.append("fixed while running")
+    meaning = f"{option.doc} ({', '.join(notes)})".strip()
+    lines += [HELP_INDENT + line for line in wrap(meaning, HELP_WIDTH - len(HELP_INDENT))]
+    return "\n".join(lines)
 
 
 @dataclass
 class _Listener:
+    """A function to call when one of the attributes `names` changes.  Without names, any change counts."""
+
     function: Callable[[Any], None]
     names: frozenset[str] = field(default_factory=frozenset)
 
@@ -334,20 +369,26 @@ class Settings:
     @property
     def without_effect(self) -> list[str]:
         """Options that a user changed from their default, though they change nothing here: for one line in the log."""
-        unused = [option for option in self.table.options if not option.effect]
-        values = [(option, getattr(self, option.attribute)) for option in unused]
-        return [name for option, value in values if value != option.default for name in option.names_in(value)]
+        names = []
+        for option in self.table.options:
+            if option.effect:
+                continue
+            value = getattr(self, option.attribute)
+            if value != option.default:
+                names += option.names_in(value)
+        return names
 
     def _take(self, given: Given) -> None:
+        """Apply one setting from a file, the environment or the command line.  Raises SettingError."""
         option = self.table.find(given.name)
         value = " ".join(given.words)
         if option is None:
             raise UnknownOption(given.name, value, given.where, self.table.unknown)
         before = getattr(self, option.attribute)
-        again = option.multiple and option.name in self.where
+        is_repeated = option.multiple and option.name in self.where
         try:
             new = option.read(given.name, given.words)
-            new = option.kind.repeat(before, new) if again else option.kind.amend(before, new)
+            new = option.kind.repeat(before, new) if is_repeated else option.kind.amend(before, new)
         except ValueError as error:
             shown = "(secret)" if option.secret else value
             raise SettingError(given.name, shown, given.where, reason_in(error)) from None
@@ -366,18 +407,19 @@ class Settings:
         """
         found: dict[str, tuple[str, str]] = {}
         for pattern in patterns:
-            if not set(pattern) & set("*?["):
+            has_wildcards = any(wildcard in pattern for wildcard in "*?[")
+            if not has_wildcards:
                 matches = [pattern] if pattern.lower() in self.table.named else []
             elif pattern.rfind("[") > pattern.rfind("]"):
                 matches = []  # no name has a bracket, and fnmatch would take quadratic time for many open ones
             else:
-                lowered = pattern.lower().replace("[^", "[!")
+                lowered = pattern.lower().replace("[^", "[!")  # fnmatch negates a set with "!"
                 named = self.table.named
                 matches = [name for name in named if named[name].listed and fnmatchcase(name, lowered)]
             for name in matches:
                 option = self.table.named[name.lower()]
                 if not option.hidden:
-                    found.setdefault(name.lower(), (name, option.kind.text(getattr(self, option.attribute))))
+                    found.setdefault(name.lower(), (name, self.text(name)))
         return [found[name] for name in self.table.named if name in found]
 
     def set(self, changes: Mapping[str, str] | Iterable[tuple[str, str]], *, protected: bool = False) -> None:
@@ -390,8 +432,8 @@ class Settings:
         """
         pairs = list(changes.items() if isinstance(changes, Mapping) else changes)
         self._check_names(pairs, protected)
-        new: dict[str, Any] = {}
-        blamed: dict[str, tuple[str, str]] = {}
+        new: dict[str, Any] = {}  # the values, by attribute
+        as_given: dict[str, tuple[str, str]] = {}  # by attribute too: the user's name and text, for an error message
         for name, text in pairs:
             option = self.table.named[name.lower()]
             try:
@@ -401,15 +443,17 @@ class Settings:
                 raise SettingError(name, text, "", str(error)) from None
             before = new.get(option.attribute, getattr(self, option.attribute))
             new[option.attribute] = option.kind.amend(before, value)
-            blamed[option.attribute] = name, text
-        self._apply(new, blamed)
+            as_given[option.attribute] = name, text
+        self._apply(new, as_given)
 
     def _check_names(self, pairs: list[tuple[str, str]], protected: bool) -> None:
-        seen = set()
+        """Raise SettingError unless each option may be set now, and occurs once.  An unknown one is reported first."""
         for name, text in pairs:
             option = self.table.find(name)
             if option is None or option.hidden:
                 raise UnknownOption(name, text, "", "unknown option")
+
+        seen = set()
         for name, text in pairs:
             option = self.table.named[name.lower()]
             if not option.mutable:
@@ -420,24 +464,27 @@ class Settings:
                 raise SettingError(name, text, "", "duplicate parameter")
             seen.add(name.lower())
 
-    def _apply(self, new: dict[str, Any], blamed: dict[str, tuple[str, str]]) -> None:
+    def _apply(self, new: dict[str, Any], as_given: dict[str, tuple[str, str]]) -> None:
+        """Set the `new` values and call the listeners.  If one refuses, restore the old values and raise SettingError."""
         old = {attribute: getattr(self, attribute) for attribute in new}
         volatile = {option.attribute for option in self.table.options if option.volatile}
         changed = [attribute for attribute in new if new[attribute] != old[attribute] or attribute in volatile]
         self.__dict__.update(new)
-        told = []
+
+        called = []
         for listener in self._listeners:
-            concerned = [a for a in changed if not listener.names or a in listener.names]
+            concerned = [attribute for attribute in changed if not listener.names or attribute in listener.names]
             if not concerned:
                 continue
-            told.append(listener)
+            called.append(listener)
             try:
                 listener.function(self)
             except ValueError as error:
                 self.__dict__.update(old)
-                for earlier in told:  # the listeners that applied the new values apply the old ones again
+                for earlier in called:  # the listeners that applied the new values apply the old ones again
                     earlier.function(self)
-                raise SettingError(*blamed[concerned[0]], "", str(error)) from None
+                name, text = as_given[concerned[0]]
+                raise SettingError(name, text, "", str(error)) from None
 
     def on_change(self, function: Callable[[Self], None], *names: str) -> None:
         """Call `function(settings)` once after each `set` that changes one of `names` (any option, if none are named).

@@ -27,4 +27,6 @@ def note(transport: asyncio.BaseTransport) -> None:
     own = transport.get_extra_info("sockname")
     peer = transport.get_extra_info("peername")
     if isinstance(own, tuple) and isinstance(peer, tuple):
-        logger.info("%d %d", own[1], peer[1])
+        _, own_port, *_ = own
+        _, peer_port, *_ = peer
+        logger.info("%d %d", own_port, peer_port)

@@ -10,7 +10,6 @@ import json
 import re
 import unicodedata
 from collections.abc import Callable
-from itertools import chain
 from typing import Any
 
 DEPTH_MAX = 100
@@ -32,8 +31,11 @@ def parse_toml(text: str) -> Any:
     try:
         return _within_limits(lambda: tomllib.loads(text))
     except tomllib.TOMLDecodeError as error:
-        at = re.search(r"line (\d+), column (\d+)\)$", str(error))
-        raise ValueError(f"{error}{_hint(text, int(at[1]), int(at[2])) if at else ''}") from None
+        message = str(error)
+        position = re.search(r"line (?P<line>\d+), column (?P<column>\d+)\)$", message)
+        if position:
+            message += _hint(text, int(position["line"]), int(position["column"]))
+        raise ValueError(message) from None
 
 
 def parse_json(content: bytes) -> Any:
@@ -54,6 +56,7 @@ def _hint(text: str, line_number: int, column: int) -> str:
 
 
 def _within_limits(parse: Callable[[], Any]) -> Any:
+    """Return what `parse` returns.  Raises ValueError if that is nested too deeply, or has too long a number."""
     try:
         document = parse()
     except RecursionError:
@@ -62,13 +65,21 @@ def _within_limits(parse: Callable[[], Any]) -> Any:
         if reason_in(error) != TOO_LONG:
             raise
         raise ValueError(TOO_LONG) from None
-    values = [document]
-    for _ in range(DEPTH_MAX):  # one level after the other
-        if any(isinstance(each, int) and abs(each) >= 10**DIGITS_MAX for each in values):
-            raise ValueError(TOO_LONG)
-        inner = (each.values() if isinstance(each, dict) else each for each in values if isinstance(each, dict | list))
-        if not (values := list(chain.from_iterable(inner))):
+
+    # Walk through the document, one level after the other.
+    level = [document]
+    for _ in range(DEPTH_MAX):
+        next_level: list[Any] = []
+        for value in level:
+            if isinstance(value, dict):
+                next_level.extend(value.values())
+            elif isinstance(value, list):
+                next_level.extend(value)
+            elif isinstance(value, int) and abs(value) >= 10**DIGITS_MAX:
+                raise ValueError(TOO_LONG)
+        if not next_level:
             return document
+        level = next_level
     raise ValueError(TOO_DEEP)
 
 

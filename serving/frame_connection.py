@@ -152,7 +152,8 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
     def _end(self, error: Exception | None) -> None:
         """Free the buffers.  The connection is part of reference cycles, so it may wait long for the garbage collector."""
         super()._end(error)
-        self._shared, self._view = bytearray(), memoryview(b"")
+        self._shared = bytearray()
+        self._view = memoryview(b"")
         self._start = self._filled = 0
         self._large = self._spare = None
 

@@ -43,6 +43,9 @@ def count_ended() -> None:
         return
     blocks = sys.getallocatedblocks()
     _least_blocks = min(_least_blocks, blocks)
-    if min(blocks - _least_blocks, _ended * BLOCKS_EACH) > blocks // 2:
+    growth = blocks - _least_blocks
+    garbage_max = min(growth, _ended * BLOCKS_EACH)
+    if garbage_max > blocks // 2:
         gc.collect()
-        _ended, _least_blocks = 0, sys.getallocatedblocks()
+        _ended = 0
+        _least_blocks = sys.getallocatedblocks()

@@ -30,8 +30,9 @@ def input_left_in(transport: asyncio.Transport) -> bytes:
 def output_left_in(transport: asyncio.Transport) -> int:
     """Return how many bytes the kernel has not sent yet, or 0 if the socket is closed or the kernel does not say."""
     with suppress(OSError, ValueError):
-        if (bound := transport.get_extra_info("socket")) is not None and bound.fileno() >= 0:
-            return unsent_bytes(bound)
+        sock = transport.get_extra_info("socket")
+        if sock is not None and sock.fileno() >= 0:
+            return unsent_bytes(sock)
     return 0
 
 

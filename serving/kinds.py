@@ -26,6 +26,7 @@ INT64_MAX = 2**63 - 1
 UINT64_MAX = 2**64 - 1
 UNITS = {"": 1, "b": 1, "k": 1000, "kb": 1024, "m": 10**6, "mb": 2**20, "g": 10**9, "gb": 2**30}
 MEMORY = re.compile(r"([0-9]*)([a-z]*)", re.IGNORECASE)
+MEMORY_DIGITS_MAX = 127
 INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # as in Redis: no leading plus sign, space or zero
 REAL = re.compile(r"[+-]?([0-9]++\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
 
@@ -167,10 +168,14 @@ class Memory(Integer):
 
     def read(self, text: str, option: Option) -> int:
         match = MEMORY.fullmatch(text)
-        unit = match and UNITS.get(match[2].lower())
-        if not match or not unit or len(match[1]) > 127:
+        if not match:
             raise ValueError(self.complaint)
-        return self.within(min(int(match[1] or "0") * unit, UINT64_MAX), option)
+        digits, unit_name = match.groups()
+        unit = UNITS.get(unit_name.lower())
+        if unit is None or len(digits) > MEMORY_DIGITS_MAX:
+            raise ValueError(self.complaint)
+        size = int(digits or "0") * unit
+        return self.within(min(size, UINT64_MAX), option)
 
     def lines(self, value: int) -> list[str]:
         for unit in ("gb", "mb", "kb"):
@@ -189,11 +194,12 @@ class MemoryOrPercent(Memory):
     def read(self, text: str, option: Option) -> int:
         if not text.endswith("%"):
             return super().read(text, option)
-        if not INTEGER.fullmatch(text[:-1]) or int(text[:-1]) < 0:
+        percent = text.removesuffix("%")
+        if not INTEGER.fullmatch(percent) or int(percent) < 0:
             raise ValueError(self.complaint)
-        if int(text[:-1]) > 100:
+        if int(percent) > 100:
             raise ValueError("percentage argument must be less or equal to 100")
-        return -int(text[:-1])
+        return -int(percent)
 
     def text(self, value: int) -> str:
         return f"{-value}%" if value < 0 else str(value)
@@ -245,7 +251,8 @@ class CommaList(Kind):
     placeholder = "word,..."
 
     def read(self, text: str, option: Option) -> tuple[str, ...]:
-        return tuple(word for part in text.split(",") if (word := part.strip()))
+        words = [part.strip() for part in text.split(",")]
+        return tuple(word for word in words if word)
 
     def text(self, value: tuple[str, ...]) -> str:
         return ",".join(value)

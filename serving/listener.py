@@ -348,7 +348,10 @@ def listen_error(error: OSError, address: str) -> ListenError:
     """Return the exception to raise when listening on `address` has failed."""
     if error.errno == errno.EADDRINUSE:
         return AddressInUse(f"{address} is taken: another process listens there")
-    reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or str(error)
+    if error.errno and error.errno > 0:
+        reason = os.strerror(error.errno)
+    else:
+        reason = error.strerror or str(error)
     return ListenError(f"cannot listen on {address}: {reason}")
 
 
@@ -382,10 +385,11 @@ def tls_context(
     """
     # Set what the handshake may negotiate.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    versions = sorted(set(protocols.lower().split())) or list(TLS_VERSIONS)
-    if not TLS_VERSIONS.keys() >= set(versions):
+    versions = protocols.lower().split() or list(TLS_VERSIONS)
+    if any(version not in TLS_VERSIONS for version in versions):
         raise ListenError(f"TLS: cannot use the protocols {protocols!r}: choose from TLSv1.2 and TLSv1.3")
-    context.minimum_version, context.maximum_version = TLS_VERSIONS[versions[0]], TLS_VERSIONS[versions[-1]]
+    context.minimum_version = TLS_VERSIONS[min(versions)]
+    context.maximum_version = TLS_VERSIONS[max(versions)]
     if prefer_server_ciphers:
         context.options |= ssl.OP_CIPHER_SERVER_PREFERENCE
 

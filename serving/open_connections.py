@@ -118,6 +118,14 @@ class OpenConnections:
 
 def _peers_of(connections: list[Link]) -> str:
     """Return the addresses of the first few peers, for the log."""
-    peers = [connection.transport.get_extra_info("peername") for connection in connections[:NAMED_PEERS_MAX]]
-    named = ", ".join(f"{peer[0]}:{peer[1]}" if isinstance(peer, tuple) else "a local client" for peer in peers)
-    return f"{named} and {more} more" if (more := len(connections) - len(peers)) else named
+    addresses = []
+    for connection in connections[:NAMED_PEERS_MAX]:
+        peer = connection.transport.get_extra_info("peername")
+        if isinstance(peer, tuple):
+            host, port, *_ = peer
+            addresses.append(f"{host}:{port}")
+        else:
+            addresses.append("a local client")
+    named = ", ".join(addresses)
+    more = len(connections) - len(addresses)
+    return f"{named} and {more} more" if more else named

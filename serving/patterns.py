@@ -50,7 +50,11 @@ def compiled(pattern: str) -> re.Pattern[str]:
             return f"(?P<{found['group']}>"
         if found["again"]:
             return f"(?P={found['again']})"
-        return r"\Z" if found["end"] else r"(?=\n?\Z)" if found["last"] else found[0]
+        if found["end"]:  # PCRE's \z is the very end
+            return r"\Z"
+        if found["last"]:  # PCRE's \Z also matches before a final line feed
+            return r"(?=\n?\Z)"
+        return found[0]
 
     try:
         return re.compile(DIALECT.sub(translate, pattern), re.ASCII)

@@ -45,7 +45,8 @@ class Part(NamedTuple):
 
     def is_found(self, name: str) -> bool:
         """Whether this matches anywhere in the name."""
-        return bool(self.step(name, set(range(len(name) + 1))))
+        all_positions = set(range(len(name) + 1))
+        return bool(self.step(name, all_positions))
 
 
 class NotUnderstood(ValueError):
@@ -72,6 +73,7 @@ def parse(pattern: str, count: Count = lambda steps: None) -> Part:
 
 
 def _alternatives(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
+    """Read `a|b|c`."""
     parts = []
     while True:
         part, at = _sequence(text, at, flags, count)
@@ -82,11 +84,19 @@ def _alternatives(text: str, at: int, flags: int, count: Count) -> tuple[Part, i
     if len(parts) == 1:
         return parts[0], at
     steps = [part.step for part in parts]
+
+    def follow_each(name: str, positions: set[int]) -> set[int]:
+        reached: set[int] = set()
+        for step in steps:
+            reached |= step(name, positions)
+        return reached
+
     weight = 1 + max(part.weight for part in parts)
-    return Part(lambda name, positions: set().union(*(step(name, positions) for step in steps)), weight), at
+    return Part(follow_each, weight), at
 
 
 def _sequence(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
+    """Read pieces that follow each other, each with its quantifier if it has one."""
     steps = []
     weight = 0
     while at < len(text) and text[at] not in "|)":
@@ -112,7 +122,7 @@ def _sequence(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
 
 
 def _piece(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
-    """One character, class, anchor or group."""
+    """Read one character, class, anchor or group."""
     if found := ATOM.match(text, at):
         return Part(_matched_by_re(found[0], flags), 0), found.end()
     opening = OPENING.match(text, at)
@@ -120,31 +130,49 @@ def _piece(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
         raise NotUnderstood(text[at:])
     part, end = _alternatives(text, opening.end(), flags, count)
     end += 1  # the closing bracket
-    if opening[1] in ("?<=", "?<!"):  # `re` allows only fixed lengths there, so nothing in it can take long
+    kind = opening[1]
+    if kind in ("?<=", "?<!"):  # `re` allows only fixed lengths in a lookbehind, so nothing in it can take long
         return Part(_matched_by_re(text[at:end], flags), 0), end
-    if opening[1] in ("?=", "?!"):
-        return Part(_looked_ahead(part.step, opening[1] == "?="), part.weight), end
+    if kind in ("?=", "?!"):
+        return Part(_looked_ahead(part.step, is_positive=kind == "?="), part.weight), end
     return part, end
 
 
 def _matched_by_re(text: str, flags: int) -> Step:
+    """Return a step that lets `re` match `text` at each position."""
     match = re.compile(text, flags).match
-    return lambda name, positions: {found.end() for position in positions if (found := match(name, position))}
+
+    def follow(name: str, positions: set[int]) -> set[int]:
+        reached = set()
+        for position in positions:
+            if found := match(name, position):
+                reached.add(found.end())
+        return reached
+
+    return follow
 
 
-def _looked_ahead(step: Step, wanted: bool) -> Step:
-    """Return a lookahead: a step that keeps the positions where the pattern matches (or, if not `wanted`, where it fails)."""
-    return lambda name, positions: {position for position in positions if bool(step(name, {position})) is wanted}
+def _looked_ahead(step: Step, is_positive: bool) -> Step:
+    """Return a lookahead.  A positive one keeps the positions where `step` matches, and a negative one the others."""
+
+    def look(name: str, positions: set[int]) -> set[int]:
+        matching = {position for position in positions if step(name, {position})}
+        return matching if is_positive else positions - matching
+
+    return look
 
 
 def _repeated(part: Part, quantifier: re.Match[str]) -> Part:
+    """Return `part` with a quantifier, such as `+` or `{2,5}`."""
     sign, exactly, least_text, most_text = quantifier.groups()
     if sign:
         least, most = COUNTS[sign]
     elif exactly:
         least = most = int(exactly)
     else:
-        least, most = int(least_text or 0), int(most_text) if most_text else None
+        least = int(least_text or 0)
+        most = int(most_text) if most_text else None
+    optional_rounds = None if most is None else most - least  # None is no limit
     step = part.step
 
     def repeat(name: str, positions: set[int]) -> set[int]:
@@ -153,15 +181,19 @@ def _repeated(part: Part, quantifier: re.Match[str]) -> Part:
             positions = step(name, positions)
             if positions == before:
                 break
+
+        # The match may end after any further round.  Only new positions need another one.
         reached = set(positions)
         new = positions
         rounds = 0
-        while new and rounds != (most if most is None else most - least):
+        while new and rounds != optional_rounds:
             new = step(name, new) - reached
             reached |= new
             rounds += 1
         return reached
 
-    if part.weight and most != 1:
+    if part.weight and most != 1:  # `re` would make the part's choices again in every round
         return Part(repeat, ENDLESS)
-    return Part(repeat, part.weight + (least != most))
+    if least == most:
+        return Part(repeat, part.weight)
+    return Part(repeat, part.weight + 1)  # the number of rounds is one more choice

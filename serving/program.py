@@ -380,9 +380,11 @@ def tell_systemd(state: str, log: logging.Logger) -> None:
     path = os.environ.get("NOTIFY_SOCKET", "")
     if not path:
         return
+    if path.startswith("@"):  # the name of an abstract socket, whose address begins with a zero byte
+        path = "\0" + path[1:]
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-            systemd.sendto(state.encode(), "\0" + path[1:] if path[0] == "@" else path)
+            systemd.sendto(state.encode(), path)
     except OSError as error:
         log.warning("Cannot tell systemd %s: %s", state, error.strerror)
 

@@ -100,21 +100,30 @@ def read_properties(text: str, file: str = "server.properties") -> Iterator[Give
         if not line or line[0] in "#!":
             continue
         while _has_continuation(line):
-            line = line[:-1] + next(lines, (0, ""))[1].lstrip(" \t\f")
+            _, next_line = next(lines, (0, ""))
+            line = line.removesuffix("\\") + next_line.lstrip(" \t\f")
         match = PROPERTY_NAME.fullmatch(line)
         assert match is not None  # the pattern takes any text
-        yield Given(_unescape(match[1]), [_unescape(match[2])], f"{file}, line {number}")
+        name, value = match.groups()
+        yield Given(_unescape(name), [_unescape(value)], f"{file}, line {number}")
 
 
 def _has_continuation(line: str) -> bool:
-    return (len(line) - len(line.rstrip("\\"))) % 2 == 1
+    """Return whether `line` ends in a backslash that is not itself escaped."""
+    backslashes = len(line) - len(line.rstrip("\\"))
+    return backslashes % 2 == 1
 
 
 def _unescape(text: str) -> str:
-    def one(match: re.Match[str]) -> str:
-        return chr(int(match[1], 16)) if match[1] else PROPERTY_NAMED.get(match[2] or "", match[2] or "")
+    """Return a name or a value of a properties file with its escapes replaced."""
 
-    return PROPERTY_ESCAPE.sub(one, text)
+    def replacement(match: re.Match[str]) -> str:
+        code_point, letter = match.groups(default="")
+        if code_point:
+            return chr(int(code_point, 16))
+        return PROPERTY_NAMED.get(letter, letter)
+
+    return PROPERTY_ESCAPE.sub(replacement, text)
 
 
 RABBITMQ_NAME = r"(?:[A-Za-z0-9_-]|\\\.)+(?:\.(?:[A-Za-z0-9_-]|\\\.)+)*"
@@ -132,9 +141,11 @@ def read_rabbitmq_conf(
         if not line or line.startswith("#"):
             continue
         if setting := RABBITMQ_SETTING.fullmatch(line):
-            value = setting[3].rstrip(" \t") if setting[2] is None else setting[2]
-            if value or setting[2] is not None:
-                yield Given(setting[1].replace("\\.", "."), [value], where)
+            name, quoted, unquoted = setting.groups()
+            is_quoted = quoted is not None
+            value = quoted if is_quoted else unquoted.rstrip(" \t")
+            if value or is_quoted:  # an empty value needs quotes
+                yield Given(name.replace("\\.", "."), [value], where)
                 continue
         elif included := RABBITMQ_INCLUDE.fullmatch(line):
             for name, content in _included(included[1], where, include, depth):
@@ -199,15 +210,17 @@ def read_arguments(arguments: Sequence[str]) -> Arguments:
     given: list[Given] = []
     needs_a_word = False
     for i, word in enumerate(words):
-        if word == "-" and ((i == 0 and config_file is None) or i == len(words) - 1):
+        is_first = i == 0 and config_file is None
+        is_last = i == len(words) - 1
+        if word == "-" and (is_first or is_last):
             standard_input = True
         elif word.startswith("--") and not needs_a_word:
             try:
                 name, *rest = split_words(word[2:]) or [""]
             except ValueError as error:
                 raise SettingError(word, "", "arguments", str(error)) from None
-            following = words[i + 1] if i + 1 < len(words) else "--"
-            if name.lower() == "save" and not rest and following.startswith("--"):
+            value_follows = not is_last and not words[i + 1].startswith("--")
+            if name.lower() == "save" and not rest and not value_follows:
                 rest = [""]
             given.append(Given(name.lower(), rest, f"--{name}"))
             needs_a_word = not rest

@@ -66,7 +66,12 @@ class ReplyOrder:
             return
         slots.popleft()
         self._send(slot.data)
-        while slots and (data := slots[0].data) is not None:  # the responses that waited for this one
+
+        # Send the responses that have waited for this one.
+        while slots:
+            data = slots[0].data
+            if data is None:
+                break
             slots.popleft()
             self.waiting_bytes -= size_of(data)
             self._send(data)

@@ -56,7 +56,10 @@ async def create_connection(
     try:
         return await first_to_accept(connect, make, addresses)
     except OSError:  # the name may have moved since its last lookup
-        if is_ip_address(host) or not (others := await _resolver().other_addresses(host, addresses)):
+        if is_ip_address(host):
+            raise
+        others = await _resolver().other_addresses(host, addresses)
+        if not others:
             raise
     return await first_to_accept(connect, make, others)
 
@@ -108,7 +111,8 @@ class Resolver:
         """Return the known addresses of `name` if they are fresh or the lookup is slow, or else new ones.  Raises OSError."""
         if name not in self._known:
             return await self.resolve(name)
-        (addresses, ended), now = self._known[name], asyncio.get_running_loop().time()
+        addresses, ended = self._known[name]
+        now = asyncio.get_running_loop().time()
         if now < ended + FRESH_S:
             return addresses
         lookup, began = self._shared_lookup(name)
@@ -118,8 +122,10 @@ class Resolver:
 
     async def other_addresses(self, name: str, failed: list[str]) -> list[str]:
         """Look `name` up again because its addresses have `failed`, and return the new ones.  Raises OSError."""
-        if name in self._unmoved and asyncio.get_running_loop().time() < self._known[name][1] + UNMOVED_S:
-            return [each for each in self._known[name][0] if each not in failed]  # a slow attempt may have older ones
+        if name in self._unmoved:
+            addresses, ended = self._known[name]
+            if asyncio.get_running_loop().time() < ended + UNMOVED_S:
+                return [each for each in addresses if each not in failed]  # a slow attempt may have had older ones
         others = [each for each in await self.resolve(name) if each not in failed]
         if not others and name in self._known:
             self._unmoved.add(name)
@@ -133,13 +139,19 @@ class Resolver:
         return self._result(name, lookup)
 
     def _result(self, name: str, lookup: asyncio.Future[list[str]]) -> list[str]:
-        return self._known[name][0] if lookup.exception() and name in self._known else lookup.result()
+        """Return the addresses from a finished lookup, or the last good ones if it has failed.  Raises OSError."""
+        if lookup.exception() and name in self._known:
+            last_good, _ = self._known[name]
+            return last_good
+        return lookup.result()
 
     def _shared_lookup(self, name: str) -> tuple[asyncio.Future[list[str]], float]:
         """Return the lookup of `name` that is under way, or a new one, and the time at which it began."""
-        if (shared := self._lookups.get(name)) is None:
+        shared = self._lookups.get(name)
+        if shared is None:
             lookup = asyncio.ensure_future(self._look_up(name))
-            shared = self._lookups[name] = lookup, lookup.get_loop().time()
+            shared = (lookup, lookup.get_loop().time())
+            self._lookups[name] = shared
             if lookup.done():
                 self._ended(name, lookup)
             else:
@@ -147,11 +159,13 @@ class Resolver:
         return shared
 
     def _ended(self, name: str, lookup: asyncio.Future[list[str]]) -> None:
+        """Keep the result of a lookup, and log if the name has begun or ceased to fail."""
         del self._lookups[name]
         if lookup.cancelled():
             return
         last_good, _ = self._known.pop(name, ([], 0.0))
         self._unmoved.discard(name)
+
         if error := lookup.exception():
             addresses = last_good if is_temporary(error) else []
             if name not in self._failing and len(self._failing) < NAMES_MAX:
@@ -163,10 +177,12 @@ class Resolver:
             if name in self._failing:
                 self._failing.remove(name)
                 logger.info("The name %s has an address again", name)
+
         if addresses:
             self._known[name] = addresses, lookup.get_loop().time()
             if len(self._known) > NAMES_MAX:
-                del self._known[oldest := next(iter(self._known))]
+                oldest = next(iter(self._known))
+                del self._known[oldest]
                 self._unmoved.discard(oldest)
 
 
@@ -177,8 +193,17 @@ async def look_up(name: str) -> list[str]:
         found: list[Any] = await asyncio.get_running_loop().run_in_executor(DaemonThreads(), ask)
     except ValueError as error:  # the name is malformed
         raise socket.gaierror(socket.EAI_NONAME, str(error)) from None
-    # A link-local IPv6 address needs its scope id, which is the fourth field.
-    return list(dict.fromkeys(f"{each[0]}%{each[3]}" if any(each[3:]) else each[0] for *_, each in found))
+    addresses = [_ip_address_in(socket_address) for *_, socket_address in found]
+    return list(dict.fromkeys(addresses))  # each once, in their order
+
+
+def _ip_address_in(socket_address: tuple[Any, ...]) -> str:
+    """Return the IP address in a socket address.  A link-local IPv6 address needs its scope id."""
+    match socket_address:
+        case (address, _port, _flow, scope_id) if scope_id:
+            return f"{address}%{scope_id}"
+        case _:
+            return str(socket_address[0])
 
 
 class DaemonThreads(Executor):

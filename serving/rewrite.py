@@ -32,22 +32,27 @@ def rewrite(settings: Settings, old_text: str, skipped: Sequence[str] = ()) -> s
     lines, line_numbers = _find_options(settings, old_text)
     added = []
     untouched = [settings.table.find(name) for name in skipped]
-    for option in (each for each in settings.table.options if each not in untouched):
+    for option in settings.table.options:
+        if option in untouched:
+            continue
         value = getattr(settings, option.attribute)
-        wanted = [f"{option.name} {line}" for line in option.kind.lines(value)]
-        standing = line_numbers.get(option.name)
+        new_lines = [f"{option.name} {line}" for line in option.kind.lines(value)]
+        old_numbers = line_numbers.get(option.name)
         if option.hidden:
             if value == option.default:  # another option holds the value now
-                _replace(lines, standing or [], [])
-        elif standing is None:
+                _replace(lines, old_numbers or [], [])
+        elif old_numbers is None:  # the file does not have the option
             if value != option.default:
-                added += wanted
-        elif _read_back(option, [lines[i] or "" for i in standing]) != value:
-            _replace(lines, standing, wanted)
+                added += new_lines
+        elif _read_back(option, [lines[i] or "" for i in old_numbers]) != value:
+            _replace(lines, old_numbers, new_lines)
+
     kept = [line for line in lines if line is not None]
     if added:
         if SIGNATURE not in kept:
-            kept += ["", SIGNATURE] if kept and kept[-1] else [SIGNATURE]
+            if kept and kept[-1]:
+                kept.append("")
+            kept.append(SIGNATURE)
         kept += added
     return "\n".join(kept) + "\n"
 
@@ -79,14 +84,19 @@ def _read_back(option: Option, lines: Sequence[str]) -> Any:
     try:
         for i, line in enumerate(lines):
             new = option.parse(split_words(line)[1:])
-            value = option.kind.repeat(value, new) if i and option.multiple else option.kind.amend(value, new)
+            is_repeated = i > 0 and option.multiple
+            value = option.kind.repeat(value, new) if is_repeated else option.kind.amend(value, new)
     except ValueError:
         return None
     return value
 
 
-def _replace(lines: list[str | None], standing: list[int], wanted: list[str]) -> None:
-    for number, line_number in enumerate(standing):
-        last = number == len(standing) - 1
-        block = wanted[number:] if last else wanted[number : number + 1]
+def _replace(lines: list[str | None], old_numbers: list[int], new_lines: list[str]) -> None:
+    """Put `new_lines` at the line numbers `old_numbers`.  The last place takes all that are left over.
+
+    A removed line becomes None, so that the numbers of the others stay valid.
+    """
+    for number, line_number in enumerate(old_numbers):
+        last = number == len(old_numbers) - 1
+        block = new_lines[number:] if last else new_lines[number : number + 1]
         lines[line_number] = "\n".join(block) if block else None

@@ -56,7 +56,10 @@ def host_of(request: Request) -> str:
 def is_from_another_site(request: Request) -> bool:
     """Return whether a page of another site has caused the request."""
     origin = request.headers.get("Origin")
-    return origin is not None and origin.partition("://")[2].lower() != request.host.lower()
+    if origin is None:
+        return False
+    _, _, origin_host = origin.partition("://")
+    return origin_host.lower() != request.host.lower()
 
 
 def _may_be_browser(request: Request) -> bool:

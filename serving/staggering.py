@@ -30,9 +30,10 @@ async def first_to_accept(
 
     async def attempt(address: str) -> asyncio.Transport | OSError:
         try:
-            return (await connect(lambda: first, address))[0]
+            transport, _ = await connect(lambda: first, address)
         except OSError as error:
             return error
+        return transport
 
     first = _FirstOnly(make)
     waiting = list(addresses)
@@ -43,11 +44,13 @@ async def first_to_accept(
             if waiting and not first.transport:
                 attempts.append(asyncio.create_task(attempt(waiting.pop(0))))
             await asyncio.wait(attempts, timeout=STAGGER_S if waiting else None, return_when=asyncio.FIRST_COMPLETED)
+
             for ended in [each for each in attempts if each.done()]:
                 attempts.remove(ended)
-                if (result := ended.result()) is first.transport:
+                result = ended.result()
+                if result is first.transport:
                     return result, first.protocol
-                if isinstance(result, OSError) and not isinstance(error, ssl.SSLError):  # that one says the most
+                if isinstance(result, OSError) and not isinstance(error, ssl.SSLError):  # a TLS error says the most
                     error = result
             if first.transport and not attempts:  # the connection was lost at once
                 break
@@ -76,6 +79,8 @@ class _FirstOnly(asyncio.Protocol, Generic[AnyProtocol]):
         if self.is_over:
             cast(asyncio.Transport, transport).abort()
             return
-        self.is_over, self.transport, self.protocol = True, cast(asyncio.Transport, transport), self._make()
+        self.protocol = self._make()
+        self.transport = cast(asyncio.Transport, transport)
+        self.is_over = True
         transport.set_protocol(self.protocol)
         self.protocol.connection_made(transport)

@@ -115,7 +115,8 @@ def resident_bytes() -> int:
     if not LINUX:
         return memory_bytes(os.getpid(), "Rss")
     try:
-        return int(Path("/proc/self/statm").read_text().split()[1]) * PAGE
+        _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
+        return int(resident_pages) * PAGE
     except OSError:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
 
@@ -129,8 +130,15 @@ def memory_bytes(pid: int, kind: str) -> int:
         import psutil
 
         return int(psutil.Process(pid).memory_info().rss)
-    file, field = ("status", "VmHWM") if kind == "Peak" else ("smaps_rollup", rf"(?!Pss_){kind}\w*")
-    return 1024 * sum(map(int, re.findall(rf"^{field}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text(), re.M)))
+    if kind == "Peak":
+        file = "status"
+        field = "VmHWM"
+    else:
+        file = "smaps_rollup"
+        field = rf"(?!Pss_){kind}\w*"  # Private_Clean and Private_Dirty add up, but the Pss_ lines are parts of Pss
+    text = Path(f"/proc/{pid}/{file}").read_text()
+    kibibytes = re.findall(rf"^{field}:\s+(\d+)", text, re.MULTILINE)
+    return 1024 * sum(map(int, kibibytes))
 
 
 # Open files
@@ -188,5 +196,7 @@ def unsent_bytes(sock: socket.socket) -> int:
     macOS also counts the bytes that the peer has not acknowledged.
     """
     if LINUX:
-        return int(struct.unpack("i", fcntl.ioctl(sock.fileno(), SIOCOUTQNSD, bytes(4)))[0])
+        packed = fcntl.ioctl(sock.fileno(), SIOCOUTQNSD, bytes(4))
+        [unsent] = struct.unpack("i", packed)
+        return int(unsent)
     return sock.getsockopt(socket.SOL_SOCKET, SO_NWRITE)

@@ -83,10 +83,21 @@ def _single_quoted(text: str, position: int, word: list[str]) -> int:
 def quote(word: str) -> str:
     """Return `word` in double quotes, such that `split_words` gives it back."""
     text = word.encode("utf-8", "surrogateescape").decode("latin-1")
-    return '"' + "".join(ESCAPED.get(c) or (c if " " <= c <= "~" else f"\\x{ord(c):02x}") for c in text) + '"'
+    inside = "".join(map(_escaped, text))
+    return f'"{inside}"'
+
+
+def _escaped(letter: str) -> str:
+    """Return one byte, given as a Latin-1 character, as it is written between double quotes."""
+    if letter in ESCAPED:
+        return ESCAPED[letter]
+    if " " <= letter <= "~":  # printable ASCII
+        return letter
+    return f"\\x{ord(letter):02x}"
 
 
 def quote_if_needed(word: str) -> str:
     """Return `word` unchanged if that is safe, or else in quotes."""
-    plain = word and word.isascii() and word.isprintable() and not set(word) & set(" \"'#\\")
-    return word if plain else quote(word)
+    has_special = any(special in word for special in " \"'#\\")
+    is_plain = word and word.isascii() and word.isprintable() and not has_special
+    return word if is_plain else quote(word)

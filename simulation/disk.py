@@ -114,6 +114,7 @@ class Inode:
                 self.pending[index] = Hole(len(change))
 
     def power_loss(self, random: Random, garbage: float) -> None:
+        """Keep the first few pending changes, and tear the next.  With the chance `garbage`, junk fills its rest."""
         survivors = random.randint(0, len(self.pending))
         torn = self.pending[survivors] if survivors < len(self.pending) else None
         self.persist(self.first_pending + survivors)
@@ -124,7 +125,8 @@ class Inode:
                 lost = len(torn) - kept
                 self.durable += bytes(lost) if random.random() < 0.5 else random.randbytes(lost)
         self.written = bytearray(self.durable)
-        self.first_pending, self.pending = self.end(), deque()
+        self.first_pending = self.end()
+        self.pending = deque()
 
 
 def apply(content: bytearray, change: Change) -> None:
@@ -301,7 +303,8 @@ class SimulatedDisk:
             content = bytearray(inode.durable)
             for change in inode.pending:
                 if not survives(change):
-                    content += change[: len(change) // 2] if torn and isinstance(change, bytes) else b""
+                    if torn and isinstance(change, bytes):
+                        content += change[: len(change) // 2]
                     break
                 apply(content, change)
             image[name] = bytes(content)
@@ -325,10 +328,15 @@ class SimulatedDisk:
     def restore(self, image: Image) -> None:
         """Put the folders and files of `image` on this disk, durably."""
         for name, content in image.items():
-            self.mkdir(name if content is None else dirname(name))
-            if content is not None:
-                inode = self._names[name] = self._durable_names[name] = Inode()
-                inode.written, inode.durable = bytearray(content), bytearray(content)
+            if content is None:  # a folder
+                self.mkdir(name)
+                continue
+            self.mkdir(dirname(name))
+            inode = Inode()
+            inode.written = bytearray(content)
+            inode.durable = bytearray(content)
+            self._names[name] = inode
+            self._durable_names[name] = inode
 
     def fail_next(self, operation: Operation, error: int = errno.EIO, path: str = "") -> None:
         """Make the next `operation` on a file whose path contains `path` raise this errno.  Each call plans one failure."""
@@ -360,9 +368,10 @@ class SimulatedDisk:
         """Raise DiskError if a failure of `operation` was planned, or at random as the options say."""
         kind = DiskError if operation == "append" else FsyncFailed
         for plan in self._planned_failures:
-            if plan[0] == operation and plan[2] in path:
+            planned_operation, error, part_of_path = plan
+            if planned_operation == operation and part_of_path in path:
                 self._planned_failures.remove(plan)
-                raise self.error(plan[1], path, kind)
+                raise self.error(error, path, kind)
         chance = {"append": self.options.append_error, "fsync": self.options.fsync_error, "fsync_dir": 0.0}[operation]
         if chance and self.random.random() < chance:
             raise self.error(errno.EIO, path, kind)
@@ -444,12 +453,17 @@ class SimulatedDisk:
         if self.exists(new):
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
         self.begin(path)
-        for folder in [each for each in self._folders if each == old or each.startswith(old + "/")]:
+
+        def is_moved(name: str) -> bool:
+            return name == old or name.startswith(old + "/")
+
+        for folder in list(filter(is_moved, self._folders)):
             self._folders.add(new + folder.removeprefix(old))
         together = object()
-        for name in [each for each in self._names if each.startswith(old + "/")]:
+        files = [name for name in self._names if name.startswith(old + "/")]
+        for name in files:
             self._change_name(NameChange(name, new + name.removeprefix(old), self._names[name], together))
-        self._folders = {each for each in self._folders if each != old and not each.startswith(old + "/")}
+        self._folders = {folder for folder in self._folders if not is_moved(folder)}
 
     def rmdir(self, path: str) -> None:
         folder = normpath(path)

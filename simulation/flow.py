@@ -82,8 +82,12 @@ class Flow:
             self.network.stalled[self] = None
             return
         now = self.network.loop.now
-        while self._items and self._items[0][0] <= now:
-            self.target.arrived(self._items.popleft()[1])
+        while self._items:
+            arrives_at, item = self._items[0]
+            if arrives_at > now:
+                break
+            self._items.popleft()
+            self.target.arrived(item)
         self._expect()
 
     def take_early(self) -> list[Item]:

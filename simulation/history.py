@@ -70,7 +70,8 @@ class History:
 
     def complete(self, call: Call, result: Any) -> None:
         """Record the reply to `call`."""
-        call.result, call.completed = result, self._next()
+        call.result = result
+        call.completed = self._next()
 
     def refuse(self, call: Call) -> None:
         """Remove a call that certainly had no effect."""
@@ -118,7 +119,9 @@ class _Entry:
     __slots__ = ("after", "before", "call", "end", "number")
 
     def __init__(self, call: Call, number: int, end: "_Entry | None") -> None:
-        self.call, self.number, self.end = call, number, end  # a beginning points to its end, if it has one
+        self.call = call
+        self.number = number
+        self.end = end  # a beginning points to its end, if it has one
         self.before: _Entry | None = None
         self.after: _Entry | None = None
 
@@ -139,14 +142,15 @@ def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit
         if entry is not None and _begins(entry):
             # A beginning: try this call as the next one.  `done` and `mark` have one bit for each applied call.
             after, result = apply(state, entry.call.operation)
-            mark = done | 1 << entry.number
+            mark = done | (1 << entry.number)
             explained = entry.end is None or result == entry.call.result
             if explained and (mark, after) not in seen:
                 seen.add((mark, after))
                 taken.append((entry, state))
                 state = after
                 done = mark
-                unfinished -= entry.end is not None
+                if entry.end is not None:  # a call without a reply may have happened, but need not be explained
+                    unfinished -= 1
                 _lift(entry)
                 entry = head.after
             else:
@@ -157,7 +161,8 @@ def linearizable(calls: Iterable[Call], apply: Apply, initial: State, step_limit
             return Verdict.VIOLATION
         entry, state = taken.pop()
         done &= ~(1 << entry.number)
-        unfinished += entry.end is not None
+        if entry.end is not None:
+            unfinished += 1
         _unlift(entry)
         entry = entry.after
     return Verdict.OK
@@ -189,6 +194,7 @@ def _begins(entry: _Entry) -> bool:
 
 
 def _lift(entry: _Entry) -> None:
+    """Take a call's beginning and end out of the list.  Both keep their own links, so that `_unlift` can undo this."""
     for lifted in (entry, entry.end):
         if lifted is not None:
             if lifted.before is not None:
@@ -198,6 +204,7 @@ def _lift(entry: _Entry) -> None:
 
 
 def _unlift(entry: _Entry) -> None:
+    """Put a call's beginning and end back where they were."""
     for lifted in (entry.end, entry):
         if lifted is not None:
             if lifted.before is not None:

@@ -26,7 +26,7 @@ from contextvars import Context
 from dataclasses import dataclass
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 from serving.resolver import Resolver
 from simulation.process import OUTSIDE, RUNNING, Process, running_host
@@ -36,6 +36,9 @@ if TYPE_CHECKING:
     from simulation.network import Network
 
 T = TypeVar("T")
+WHEN: Final = 0
+HANDLE: Final = 2
+"""Where an entry of the timers' heap has its time and its handle."""
 CANCELLED_TIMERS_MIN = 100  # below this, cancelled timers wait in the heap until their time comes
 EXECUTOR_SECONDS = (0.00005, 0.002)  # how long a function handed to a thread seems to take
 CLOSED = "Event loop is closed"
@@ -138,14 +141,14 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
         # Rebuild the heap if most of its timers are cancelled.
         if self._cancelled_timers > CANCELLED_TIMERS_MIN and self._cancelled_timers * 2 > len(timers):
-            timers[:] = [entry for entry in timers if not entry[2]._cancelled]
+            timers[:] = [entry for entry in timers if not entry[HANDLE]._cancelled]
             heapq.heapify(timers)
             self._cancelled_timers = 0
         if not runnable and not self._stopping:
             self._jump()
         now = self._time
-        while timers and timers[0][0] <= now:
-            runnable.append(heapq.heappop(timers)[2])
+        while timers and timers[0][WHEN] <= now:
+            runnable.append(heapq.heappop(timers)[HANDLE])
 
         # Run what is ready now.  A paused process's callbacks are held back, and a dead one's are dropped.
         for _ in range(len(runnable)):
@@ -169,12 +172,12 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
     def _jump(self) -> None:
         timers = self._timers
-        while timers and timers[0][2]._cancelled:
+        while timers and timers[0][HANDLE]._cancelled:
             heapq.heappop(timers)
             self._cancelled_timers -= 1
         if not timers:
             raise Deadlock("nothing can happen any more; waiting:\n" + "\n".join(self.waiting()))
-        when = timers[0][0]
+        when = timers[0][WHEN]
         if when > self.end_time:
             self._time = max(self._time, self.end_time)
             raise OutOfTime(f"not done after {self.end_time} s of virtual time; waiting:\n" + "\n".join(self.waiting()))
@@ -270,7 +273,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
     def forget(self, process: Process) -> None:
         """Drop the callbacks, timers and tasks of a dead process, but keep them reachable (see `remains`)."""
-        timers = [entry for entry in self._timers if entry[2].process is process]
+        timers = [entry for entry in self._timers if entry[HANDLE].process is process]
         self.remains += [handle for *_, handle in timers]
         self.remains += process.held
         self.remains += [handle for handle in self._runnable if handle.process is process]
@@ -278,7 +281,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         process.held = []
         if timers:
             # In place: this may run within a turn of the loop, which holds on to the list.
-            self._timers[:] = [entry for entry in self._timers if entry[2].process is not process]
+            self._timers[:] = [entry for entry in self._timers if entry[HANDLE].process is not process]
             heapq.heapify(self._timers)
 
     def release(self, process: Process) -> None:

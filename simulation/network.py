@@ -43,7 +43,8 @@ EPHEMERAL_PORT_FIRST = 32768
 LOCAL_LATENCY_S = 0.00002
 RETRANSMISSION_S = 0.2  # the least that Linux waits
 SPLIT_PIECES_MAX = 4
-LINUX_CONNECT_S, LINUX_RETRANSMIT_S = 127.0, 924.6
+LINUX_CONNECT_S = 127.0
+LINUX_RETRANSMIT_S = 924.6
 """When Linux gives up by default.  Source: tcp_syn_retries and tcp_retries2 in its Documentation/networking/ip-sysctl."""
 
 
@@ -199,7 +200,8 @@ class Network:
         """Draw the seconds that a segment takes on `path`."""
         random = self.random
         options = self.options
-        if path[0] == path[1]:
+        sender, receiver = path
+        if sender == receiver:
             return LOCAL_LATENCY_S + random.expovariate(1 / LOCAL_LATENCY_S)
         seconds = options.latency_min_s + random.expovariate(1 / options.latency_mean_s)
         if options.loss:
@@ -213,9 +215,10 @@ class Network:
         """Return `data` whole, or cut at random points."""
         if len(data) < 2 or self.random.random() >= self.options.split:
             return [data]
-        cuts_wanted = min(self.random.randint(1, SPLIT_PIECES_MAX - 1), len(data) - 1)
-        cuts = [0, *sorted(self.random.sample(range(1, len(data)), cuts_wanted)), len(data)]
-        return [data[start:end] for start, end in pairwise(cuts)]
+        cut_count = min(self.random.randint(1, SPLIT_PIECES_MAX - 1), len(data) - 1)
+        cuts = self.random.sample(range(1, len(data)), cut_count)
+        borders = [0, *sorted(cuts), len(data)]
+        return [data[start:end] for start, end in pairwise(borders)]
 
     def gap(self) -> float:
         """Draw the seconds between two pieces.  The gap is above 0, so that they are not read as one."""
@@ -226,7 +229,8 @@ class Network:
         return self.random.uniform(*self.options.retransmit_s)
 
     def is_blocked(self, path: tuple[str, str]) -> bool:
-        return path in self.cut_paths or path[1] in self.down
+        _, receiver = path
+        return path in self.cut_paths or receiver in self.down
 
     def call_at(self, when: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
         return self.loop.call_at(when, callback, context=self._context)

@@ -61,12 +61,18 @@ class Summary:
     met: dict[str, Counter[str]] = field(default_factory=dict)
 
     def count_met(self, met: Met) -> None:
+        """Count what one seed has met.  What was possible but not met gets a count of 0, for `never_met`."""
         for what, values in met.items():
-            self.met.setdefault(what, Counter()).update({value: int(seen) for value, seen in values.items()})
+            seeds = self.met.setdefault(what, Counter())
+            for value, was_met in values.items():
+                seeds[value] += 1 if was_met else 0
 
     def never_met(self) -> list[str]:
         """Return the shapes and faults that were possible, and that no seed has met."""
-        return [f"{what} {value}" for what, seeds in self.met.items() for value, count in seeds.items() if not count]
+        missed = []
+        for what, seeds in self.met.items():
+            missed += [f"{what} {value}" for value, count in seeds.items() if count == 0]
+        return missed
 
     def met_lines(self) -> list[str]:
         """Return a table of the shapes and faults, with the number of seeds that have met each."""
@@ -82,8 +88,9 @@ class Summary:
         return [*lines, fill(f"Never met: {', '.join(self.never_met()) or 'none'}", WIDTH, subsequent_indent="  ")]
 
     def __str__(self) -> str:
+        noun = "seed" if self.seeds == 1 else "seeds"
         return (
-            f"{self.seeds} seed{'s' * (self.seeds != 1)}, {len(self.failures)} failed, {self.events} events, "
+            f"{self.seeds} {noun}, {len(self.failures)} failed, {self.events} events, "
             f"{self.virtual_s:.0f} s of virtual time in {self.wall_s:.1f} s"
         )
 
@@ -253,7 +260,9 @@ class Progress:
             return
         self._next = now + (PROGRESS_S if self._terminal else 20 * PROGRESS_S)
         seeds = f"{summary.seeds}/{self._total}" if self._total else summary.seeds
-        text = f"{seeds} seed{'s' * ((self._total or summary.seeds) != 1)}, {len(summary.failures)} failed"
+        last_number = self._total or summary.seeds
+        noun = "seed" if last_number == 1 else "seeds"
+        text = f"{seeds} {noun}, {len(summary.failures)} failed"
         if self._terminal:
             self._output.write("\r" + text.ljust(self._width))
             self._width = len(text)

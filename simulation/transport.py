@@ -134,8 +134,11 @@ class SimulatedTransport(asyncio.Transport):
             self._fail(connection_error(errno.ECONNRESET))
         if self._closing or not data:
             return
-        if (passes := self.network.write_filters.get(self.local[0])) and not passes():
+        host, _ = self.local
+        passes_filter = self.network.write_filters.get(host)
+        if passes_filter and not passes_filter():
             return
+
         if not self._unsent and len(data) <= self.network.options.window_bytes - self.outgoing.unread:
             self.outgoing.send(bytes(data))
             return
@@ -282,7 +285,10 @@ class SimulatedTransport(asyncio.Transport):
         """Return `data` joined with the bytes that arrived after it, as one read from a kernel would."""
         pieces = [data]
         size = len(data)
-        while self._received and isinstance(following := self._received[0], bytes):
+        while self._received:
+            following = self._received[0]
+            if not isinstance(following, bytes):
+                break
             size += len(following)
             if size > READ_BYTES_MAX:
                 break
@@ -390,7 +396,8 @@ class SimulatedTransport(asyncio.Transport):
                     with suppress(asyncio.CancelledError):
                         vars(self._protocol)["_closed"].exception()
             else:
-                self._lost_before_start, self._lost_by = True, cast(Exception | None, error)
+                self._lost_before_start = True
+                self._lost_by = cast(Exception | None, error)
         finally:
             if self.server is not None:
                 self.server.detach()

@@ -325,8 +325,10 @@ class World:
             host.disk.power_loss()
 
     def _keep_failed_checks(self, process: Process) -> None:
-        for task in sorted((task for task in self.loop.tasks if task.process is process), key=hash):
-            if (error := _unretrieved(task)) and self.is_failed_check(error):
+        tasks = [task for task in self.loop.tasks if task.process is process]
+        for task in sorted(tasks, key=hash):
+            error = _unretrieved(task)
+            if error and self.is_failed_check(error):
                 self.loop.errors.append(HostError(process.host, self.loop.now, UNRETRIEVED, error))
 
     # Running
@@ -376,7 +378,10 @@ class World:
 
     def _report_unretrieved(self, task: SimulatedTask[Any]) -> None:
         """Report a task's exception if nobody retrieved it.  A task that is still referenced would not report it."""
-        if (task.process is None or task.process.alive) and (error := _unretrieved(task)):
+        if task.process is not None and not task.process.alive:
+            return
+        error = _unretrieved(task)
+        if error:
             self.loop.call_exception_handler({"message": UNRETRIEVED, "exception": error, "task": task})
 
     def _is_expected(self, error: HostError) -> bool:
