@@ -61,7 +61,8 @@ def parse(pattern: str, count: Count = lambda steps: None) -> Part:
     """
     flags = re.ASCII
     if found := FLAGS.match(pattern):
-        flags |= re.RegexFlag(sum(re.RegexFlag[letter.upper()] for letter in found[1]))
+        for letter in found[1]:
+            flags |= re.RegexFlag[letter.upper()]
         pattern = pattern[found.end() :]
     part, end = _alternatives(pattern, 0, flags, count)
     if end != len(pattern):

@@ -32,6 +32,14 @@ def test_what_re_finds_is_found(pattern, name):
 
 
 @pytest.mark.parametrize(
+    ("pattern", "name", "is_found"),
+    [("(?ii)a", "A", True), ("(?mm)^b", "a\nb", True), ("(?mm)a.b", "a\nb", False), ("(?ss)a.b", "a\nb", True)],
+)
+def test_a_repeated_flag_counts_once(pattern, name, is_found):
+    assert parse(pattern).is_found(name) is is_found
+
+
+@pytest.mark.parametrize(
     ("pattern", "weight"),
     [
         ("^jobs$", 0),
