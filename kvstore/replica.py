@@ -186,7 +186,7 @@ class Replica:
             headers += dated_after(versions.decode(held).siblings, stamp_us)
         actor = self._actors.get(key) or next(self._new_actors)
 
-        # A write without a context creates a missing or deleted key, and so replaces its tombstones.
+        # If the key has no value, a write without a context creates it again, and replaces its tombstones.
         if overwrites or (not context and held[:1] != versions.LIVE):
             copy = versions.overwrite(held, context, actor, stamp_us, headers, value)
         else:

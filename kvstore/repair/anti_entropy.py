@@ -12,10 +12,10 @@ with all members, and meanwhile its "not found" does not count for a read.  Sour
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import groupby, islice
 
 from ..errors import KvError
 from ..keys import POSITION_BITS, position_of
@@ -53,7 +53,7 @@ class AntiEntropy:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
         async with self._one_round:
             view = self._view
-            fingerprint = view.fingerprint
+            fingerprint = view.fingerprint  # a hash of the ring and the buckets' properties
             losses = self._peers.counts["damaged_records"]
             has_withheld_copies = bool(self._replica.store.withheld)
 
@@ -72,7 +72,7 @@ class AntiEntropy:
     async def _end_refill(self, fingerprint_before: int, losses_before: int) -> None:
         """Note that this node is complete again, unless the round that has just ended is out of date already."""
         view = self._view
-        await self.until_durable()  # or a power failure could take the received copies from a "complete" node
+        await self.until_durable()  # or a power failure could lose the received copies, and the node would not know
         if view.fingerprint != fingerprint_before:  # with a new ring or a new N, this node may own further keys
             return
         if self._peers.counts["damaged_records"] != losses_before:  # a record may have been lost after its comparison
@@ -129,15 +129,17 @@ class AntiEntropy:
         To list a branch, both nodes scan all keys of its partition, and they serve no client meanwhile.
         """
         store = self._replica.store
-        grouped = groupby(branches, key=lambda branch: partitions_of(depth, [branch]))
-        groups = (list(group) for _, group in grouped)  # each has the branches of one partition
-        while True:
+        by_partition: dict[int, list[int]] = defaultdict(list)
+        for branch in branches:
+            [partition] = partitions_of(depth, [branch])
+            by_partition[partition].append(branch)
+
+        groups = list(by_partition.values())
+        while groups:
             # An empty node cannot know how full the partitions are, so it begins with one.
             at_once = min(BRANCHES_AT_ONCE, store.partitions_per_turn()) if store.live_bytes else 1
-            batch = [branch for group in islice(groups, at_once) for branch in group]
-            if not batch:
-                return
-            yield batch
+            yield [branch for group in groups[:at_once] for branch in group]
+            groups = groups[at_once:]
 
     async def _exchange_keys(self, name: str, version: int, depth: int, branches: Sequence[int]) -> int:
         """Pull the keys of `branches` that differ, and push those that still differ after the merge."""

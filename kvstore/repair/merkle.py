@@ -60,9 +60,9 @@ class Tree:
         leaf = (position >> LEAF_SHIFT) % LEAVES  # counted from the start of this partition
         self.leaves[leaf] ^= change
         self.root ^= change
-        if not old:
+        if not old:  # the key is added
             self.keys += 1
-        if not new:
+        if not new:  # the key is removed
             self.keys -= 1
 
     def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
@@ -77,14 +77,14 @@ class Tree:
         self.keys = count
 
 
-def shift_between(depth: int, ancestor_depth: int) -> int:
+def _shift_between(depth: int, ancestor_depth: int) -> int:
     """Return the shift that turns the number of a branch at `depth` into that of its ancestor at `ancestor_depth`."""
     return BITS[depth] - BITS[ancestor_depth]
 
 
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
     """Return the partitions that hold `branches`, which are at PARTITION_DEPTH or deeper."""
-    shift = shift_between(depth, PARTITION_DEPTH)
+    shift = _shift_between(depth, PARTITION_DEPTH)
     return {branch >> shift for branch in branches}
 
 
@@ -102,8 +102,8 @@ def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -
         stored = _leaves_in(trees, partitions_of(parent_depth, parents))
 
     # XOR each stored hash into the branch that contains it.
-    branch_shift = shift_between(stored_depth, depth)
-    parent_shift = shift_between(stored_depth, parent_depth)
+    branch_shift = _shift_between(stored_depth, depth)
+    parent_shift = _shift_between(stored_depth, parent_depth)
     hashes: dict[int, int] = {}
     for number, stored_hash in stored:
         if not stored_hash:  # it has no keys

@@ -53,7 +53,7 @@ class Operation:
         "tally",
         "version",
         "votes_needed",
-    )  # fmt: skip
+    )
 
     counts_of: Callable[[Quorum], tuple[int, int]]
     """Returns R and PR, or W and PW."""
@@ -80,7 +80,7 @@ class Operation:
         self.tally = Tally(preference, fallbacks)
         self.agreed: set[str] = set()
         self.is_over = False
-        self._last_failure = ""
+        self._last_failure = ""  # for the error message
 
         self.votes_needed, self.primary_needed = self.counts_of(quorum)
         owner_count = len(preference.owners)
@@ -89,7 +89,7 @@ class Operation:
             self.primary_needed = min(self.primary_needed, owner_count)
 
         self.deadline = deadline or (now + peers.request_timeout)  # an operation that begins again keeps its deadline
-        self._slow_at = now + SLOW_AFTER_S
+        self._slow_at = now + SLOW_AFTER_S  # when fallbacks are asked for the nodes that are still silent
 
     # What a read and a write do differently
 
@@ -124,7 +124,7 @@ class Operation:
         While a node joins or leaves, a key has old and new owners.  Its *holders* are all of them.
         """
         # The coordinator calls `tick` for each registered operation.  An idle node must speed up its ticks for that.
-        self.coordinator.operations[self] = None
+        self.coordinator.operations[self] = None  # this dict serves as an ordered set
         if self.peers.is_idle:
             self.peers.wake()
 
@@ -209,7 +209,7 @@ class Operation:
 
         # A slow node is awaited only while the client needs its vote.
         if self.reply is None:
-            is_finished = tally.waiting <= tally.given_up
+            is_finished = tally.waiting <= tally.given_up  # each node that has not answered was given up
         else:
             is_finished = not tally.waiting
         if is_finished:

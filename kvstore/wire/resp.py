@@ -129,7 +129,7 @@ def single_request(data: bytes) -> list[bytes] | None:
     if count is None:
         return None
     last_argument = 2 * count
-    if len(lines) != last_argument + 2 or lines[-1]:
+    if len(lines) != last_argument + 2 or lines[-1]:  # only the empty line may follow the last argument
         return None
 
     # An argument may itself contain CRLF.  The split is right only if each has the length that was announced.
@@ -139,7 +139,7 @@ def single_request(data: bytes) -> list[bytes] | None:
         if announced != len(lines[index]):
             return None
         index -= 2
-    return lines[2::2]
+    return lines[2::2]  # the arguments, without the lines that announce them
 
 
 # Replies
