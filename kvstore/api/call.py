@@ -116,9 +116,7 @@ def _parse_json(body: bytes) -> Any:
         return None
     try:
         document = json.loads(body)
-        json.dumps(
-            document, allow_nan=False
-        )  # this refuses NaN and Infinity, which Python reads but JSON does not have
+        json.dumps(document, allow_nan=False)  # Python reads NaN and Infinity, which are not JSON
     except ValueError:
         return None
     return document

@@ -116,7 +116,7 @@ class RedisConnection(Connection):
     def _on_no_request(self) -> None:
         """Close the connection if no further request can follow, or else read on."""
         self._unread = 0
-        self._has_work = not self._reader.is_empty  # the start of a request is there, which rules out the fast path
+        self._has_work = not self._reader.is_empty  # a half-read request rules out the fast path
         if self.peer_ended or self._session.is_ending:
             self.close()
         elif self.held:

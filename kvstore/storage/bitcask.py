@@ -95,9 +95,7 @@ class Bitcask:
         self._refuses_loss = refuses_loss
         self._listed = {listed.number: listed for listed in inventory}
         self._damaged_bytes = {number: listed.damaged for number, listed in self._listed.items()}
-        self._waiting: deque[tuple[int, Callable[[], None]]] = (
-            deque()
-        )  # a position, and whom to call when it is durable
+        self._waiting: deque[tuple[int, Callable[[], None]]] = deque()  # the positions and callbacks of `when_durable`
 
         try:
             self._load_files()
@@ -391,7 +389,7 @@ class Bitcask:
         matches = [pattern.fullmatch(name) for name in names]
         return sorted(int(match[1]) for match in matches if match)
 
-    # Loading at a start
+    # Loading the files, and beginning new ones
 
     def _load_files(self) -> None:
         """Load all data files.  After a loss, writes go to a new file, and the corrupt ones stay as they are."""

@@ -19,7 +19,7 @@ from .record import DROPPED, ENTRY
 SLICE_RECORDS = 1000
 SLICE_BYTES = 1024 * 1024
 FULL_DISK_PARTS = 16
-"""On a full disk, a merge is due if the dead bytes pass one such part of the reserve."""
+"""On a full disk, dead bytes of a sixteenth of the reserve are enough for a merge."""
 
 
 def is_due(store: Bitcask, was_full: bool = False) -> bool:

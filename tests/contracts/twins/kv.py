@@ -125,7 +125,11 @@ PLANTED_BUGS = {
         0,
         Change(Bitcask._load, "keys.pop(key, None)", "pass"),
     ),
-    "a start forgets the tombstones": (OneNode, 0, Change(Replica._load_keys, "if entry[KIND_AT] == TOMBSTONE", "if False")),
+    "a start forgets the tombstones": (
+        OneNode,
+        0,
+        Change(Replica._load_keys, "if entry[KIND_AT] == TOMBSTONE", "if False"),
+    ),
     "a merge revives a removed key": (
         OneNode,
         26,
