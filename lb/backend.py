@@ -53,12 +53,16 @@ class Backend:
         self.name = str(address)
         self.weight = weight
         self.standby = False
+
+        # Whether it may get requests.
         self.mode: Mode = "enabled"
         self.health = Health()
         self.ejection = Ejection()
         self.breaker: CircuitBreaker | None = None
         self.in_service = True  # whether it was healthy and enabled when its pool last looked
         self.in_service_since = -inf  # slow start counts from here
+
+        # Its connections.  A dict whose values are None is a set that keeps its order.
         self.active = 0  # requests in flight, or connections at L4
         self.idle: dict[IdleConnection, None] = {}  # unused connections, the most recently used one last
         self.private: dict[Hashable, IdleConnection] = {}  # those on which a client has logged in, by that client
@@ -68,8 +72,11 @@ class Backend:
         self.sessions_by_client: dict[Hashable, dict[IdleConnection, None]] = {}
         self.streams_max = 0  # of one such connection, as the backend has last announced it
         self.tunnels: WeakSet[TunnelEnd] = WeakSet()
+
+        # Its statistics.
         self.times = ResponseTimes()
-        self.requests = self.failures = 0
+        self.requests = 0
+        self.failures = 0
         self.last_failure = ""
 
     def __repr__(self) -> str:
@@ -106,7 +113,9 @@ class Backend:
         for session in list(self.sessions):
             session.retire()
         while len(self.idle) + len(self.private) > max(keep, 0):
-            next(iter(self.idle or self.private.values())).retire()
+            unused = self.idle or self.private.values()
+            oldest = next(iter(unused))
+            oldest.retire()
 
     # Former names
 
@@ -133,10 +142,12 @@ OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 def reason_of(error: Exception) -> str:
     """Return a short, readable reason for a failed connection."""
-    if isinstance(error, ssl.SSLCertVerificationError):  # the rest of the text names the backend
-        return f"its certificate is refused: {error.verify_message.partition(',')[0].lower()}"
+    if isinstance(error, ssl.SSLCertVerificationError):
+        reason, _, _ = error.verify_message.partition(",")  # the rest of the text names the backend
+        return f"its certificate is refused: {reason.lower()}"
     if isinstance(error, ssl.SSLError):
-        return f"TLS: {str(error.reason).lower().replace('_', ' ')}"
+        reason = str(error.reason).lower().replace("_", " ")
+        return f"TLS: {reason}"
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os.strerror(error.errno).lower()
     return "timed out" if isinstance(error, TimeoutError) else str(error)

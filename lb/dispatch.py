@@ -47,11 +47,9 @@ class Dispatch(ABC, Generic[Connection]):
         self.tried: tuple[Backend, ...] = ()
         self.began = 0.0  # the backend's response time counts from here
         self.deadline = inf  # of all attempts together
-        self._ticket: Ticket | None = None
+        self._ticket: Ticket | None = None  # from the backend's circuit breaker, until it is told the outcome
         self._has_blamed = False  # whether a backend that got this request has been blamed for failing on it
-        self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = (
-            None  # the task that connects, or the queue's timeout
-        )
+        self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = None  # the connect, or the queue's timeout
 
     @abstractmethod
     def value_of(self, source: KeySource) -> bytes | None:
@@ -76,6 +74,7 @@ class Dispatch(ABC, Generic[Connection]):
         queue = self.pool.queue
         if queue.waking:
             queue.wake()  # room that has just become free belongs to the requests that have waited for it
+
         choice = self.pool.choose(self, now)
         if type(choice) is Backend:
             self._begin_attempt(choice, now)
@@ -101,6 +100,7 @@ class Dispatch(ABC, Generic[Connection]):
         return choice is not NoBackend.ALL_FULL
 
     def _queue_timed_out(self) -> None:
+        """Look for a backend one last time, and give up if the request is still in the queue then."""
         timer = self._pending
         self.wake()  # an ejection may have ended, which wakes nobody in a pool without other traffic
         if self._pending is timer:
@@ -108,12 +108,14 @@ class Dispatch(ABC, Generic[Connection]):
             self._fall_back("no backend had room in time", self.frontend.now())
 
     def _stop_waiting(self) -> None:
+        """Leave the queue, or cancel the connect."""
         self.pool.queue.waiters.pop(self, None)
         if self._pending is not None:
             self._pending.cancel()
             self._pending = None
 
     def _fall_back(self, reason: str, now: float) -> None:
+        """Begin again in the fallback pool.  If there is none, or no time is left, give up for `reason`."""
         if self.settings.fallback_pool is None or now >= self.deadline:
             self.unavailable(reason)
             return
@@ -181,15 +183,19 @@ class Dispatch(ABC, Generic[Connection]):
         """Note that the backend has responded: with `status` at L7, and by accepting the connection at L4."""
         backend = self.backend
         assert backend is not None
-        backend.times.add(now - self.began, now, status >= 500)
+        failed = status >= 500
+        backend.times.add(now - self.began, now, failed)
         backend.ejection.answered_at = now
         backend.ejection.confirmed = False
+
         if self._ticket is not None:
             if self.settings.breaker is None or status not in self.settings.breaker.status:
-                self._report_to_breaker(backend, True)
+                self._report_to_breaker(backend, succeeded=True)
             elif not self._has_blamed:
                 self._has_blamed = True
-                self._report_to_breaker(backend, False)
+                self._report_to_breaker(backend, succeeded=False)
+
+        # An ejected backend comes back if it answers an attempt that began after its ejection.
         if not backend.in_service and backend.ejection.since < self.began and now < backend.ejection.until:
             self.pool.readmit(backend, now)
 
@@ -207,17 +213,21 @@ class Dispatch(ABC, Generic[Connection]):
         assert self.backend is not None
         if self._has_blamed:
             return
-        self._has_blamed, ejection, check = True, self.backend.ejection, self.settings.check
+        self._has_blamed = True
+        ejection = self.backend.ejection
+        check = self.settings.check
+
         # An HTTP check finds out whether the suspicion is right.  Without one, a later request has to confirm it.
-        failed_again = ejection.answered_at < ejection.since < self.began
-        self.blame(reason, now, confirmed=failed_again and (check is None or not check.sends_request))
+        has_http_check = check is not None and check.sends_request
+        failed_again = ejection.answered_at < ejection.since < self.began  # it has not answered since its ejection
+        self.blame(reason, now, confirmed=failed_again and not has_http_check)
         ejection.silent = silent
 
     def blame(self, reason: str, now: float, confirmed: bool = True) -> None:
         """Count a failed connection against the backend: in its response times, its circuit breaker and its ejection."""
         assert self.backend is not None
         self.backend.times.add(now - self.began, now, failed=True)
-        self._report_to_breaker(self.backend, False)
+        self._report_to_breaker(self.backend, succeeded=False)
         self.backend.ejection.silent = False
         self.pool.failed(self.backend, reason, now, confirmed)
 
@@ -230,7 +240,7 @@ class Dispatch(ABC, Generic[Connection]):
         if backend is not None:
             backend.active -= 1
             if self._ticket is not None:
-                self._report_to_breaker(backend, None)
+                self._report_to_breaker(backend, succeeded=None)
             if self.pool.queue.waiters:
                 self.pool.queue.wake_soon()
 

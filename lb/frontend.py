@@ -25,7 +25,7 @@ from .admin.access_log import AccessLog
 from .cache.caches import Caches
 from .config.configuration import ListenerConfig
 from .config.consistency import pools_used
-from .config.listeners import RouteTimeouts
+from .config.listeners import ListenerSettings, RouteTimeouts
 from .config.pools import PoolSettings
 from .l7.stores import Stores
 from .legs.leg import Leg, Newcomers
@@ -103,25 +103,33 @@ class Frontend:
         self.now = shared.now
         self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
+
         # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.
         self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
-        others = [getattr(self.settings, each.name) for each in fields(self.settings) if each.name not in SIMPLE_KEYS]
+
         pool_settings = {name: settings for name, (_, settings) in pools.items()}
         self.has_http2_pool = any(pool_settings[name].http2 for name in pools_used(self.settings, pool_settings))
-        self.is_simple = not (self.restricts or self.has_http2_pool) and all(value in (None, ()) for value in others)
+        self.is_simple = not (self.restricts or self.has_http2_pool) and _has_only_simple_keys(self.settings)
         self.forward_types: dict[str, type[Forward]] = {}  # of the pools that speak HTTP/2; server.py fills it
-        self._variants: dict[RouteTimeouts, Frontend] = {}
+        self._variants: dict[RouteTimeouts, Frontend] = {}  # what `with_timeouts` has returned
 
     def with_timeouts(self, timeouts: RouteTimeouts | None) -> Frontend:
         """Return a copy of this frontend in which every pool has the `timeouts` of a route, also a fallback pool."""
         if timeouts is None:
             return self
         if timeouts not in self._variants:
-            self._variants[timeouts] = variant = copy(self)
+            variant = copy(self)
             variant.pools = {
                 name: (pool, settings.with_timeouts(timeouts.given())) for name, (pool, settings) in self.pools.items()
             }
+            self._variants[timeouts] = variant
         return self._variants[timeouts]
+
+
+def _has_only_simple_keys(settings: ListenerSettings) -> bool:
+    """Return whether a listener sets no key outside SIMPLE_KEYS."""
+    other_keys = [key.name for key in fields(settings) if key.name not in SIMPLE_KEYS]
+    return all(getattr(settings, name) in (None, ()) for name in other_keys)
 
 
 @dataclass(slots=True, eq=False)

@@ -20,6 +20,8 @@ from .legs.client_leg import ClientLeg
 logger = logging.getLogger("lb")
 
 BACKLOG = 4096
+OPTIONAL_IPV6 = "-::*"
+"""Every address of IPv6, as serving/listener.py writes it.  The dash allows a machine to have none."""
 
 
 class Listening:
@@ -35,6 +37,7 @@ class Listening:
         self.udp: UdpListener | None = None
 
     def _accept(self) -> ClientLeg:
+        """Return the object that serves a new client's connection."""
         return self._client_class(self.port)
 
     async def open(self) -> None:
@@ -48,12 +51,13 @@ class Listening:
                 )
             except OSError as error:
                 raise listen_error(error, f"{self.address} (UDP)") from None
-            port = transport.get_extra_info("sockname")[1]
+            _, port, *_ = transport.get_extra_info("sockname")
         elif isinstance(self.address, UnixAddress):
             if await _has_listener(host):  # asyncio would replace its file, as it replaces one that a crash has left
                 raise listen_error(OSError(errno.EADDRINUSE, ""), str(self.address))
-            mode = self.port.frontend.settings.socket_mode
-            await self._tcp.start([Unix(host, None if mode is None else int(mode, 8))])
+            octal = self.port.frontend.settings.socket_mode
+            permissions = None if octal is None else int(octal, 8)
+            await self._tcp.start([Unix(host, permissions)])
         else:
             await self._tcp.start([Tcp(host, port)])
             self._accept_quickly(self._tcp)
@@ -65,12 +69,13 @@ class Listening:
         settings = self.port.frontend.settings
         if isinstance(settings.listen, EveryAddress) and settings.mode != "udp":
             try:
-                await self._tcp6.start([Tcp("-::*", self.address.port)])
+                await self._tcp6.start([Tcp(OPTIONAL_IPV6, self.address.port)])
                 self._accept_quickly(self._tcp6)
             except ListenError as error:
                 logger.info("%s takes only IPv4: %s", self.address, error)
 
     def _accept_quickly(self, listener: Listener) -> None:
+        """Let the fast path of fast/acceptor.py accept the clients of an HTTP listener."""
         frontend = self.port.frontend
         # A tunnel does so little that uvloop's transport is quicker.
         if frontend.shared.fast_paths and frontend.settings.mode == "http":
@@ -86,7 +91,8 @@ class Listening:
             self.port.frontend = frontend
         else:
             self._drain()
-            self.port, self._client_class = Port(frontend), _client_class(frontend)
+            self.port = Port(frontend)
+            self._client_class = _client_class(frontend)
 
     def close(self) -> None:
         """Accept nobody new.  Requests and tunnels that have begun go on."""
@@ -99,6 +105,7 @@ class Listening:
         self._drain()
 
     def _drain(self) -> None:
+        """End each connection of this listener after its current request."""
         for client in self.port.frontend.shared.clients:
             if isinstance(client, ClientLeg) and client.port is self.port:
                 client.drain()

@@ -30,14 +30,14 @@ SPARE_FILES = 200
 def real_machine(folder: Path, access_log: str) -> Machine:
     """Return this machine.  Relative paths of the configuration start in `folder`.  Raises OSError for the log."""
     return Machine(
-        time.monotonic,
-        SystemClock().now_ms,
-        Random(),
-        os.urandom(32),
-        files_in(folder),
-        _writer(access_log),
-        Outside(look_up, Leg.connect),
-        steady_clock(),
+        now=time.monotonic,
+        wall_ms=SystemClock().now_ms,
+        random=Random(),
+        secret=os.urandom(32),
+        files=files_in(folder),
+        write_log=_writer(access_log),
+        outside=Outside(look_up, Leg.connect),
+        steady_ms=steady_clock(),
     )
 
 
@@ -59,14 +59,15 @@ def files_in(folder: Path) -> Files:
         return context
 
     return Files(
-        lambda name: (folder / name).read_bytes(),
-        lambda name: signature(str(folder / name)),
-        load_tls,
-        partial(_backend_tls, folder),
+        read=lambda name: (folder / name).read_bytes(),
+        signature=lambda name: signature(str(folder / name)),
+        tls_context=load_tls,
+        backend_tls=partial(_backend_tls, folder),
     )
 
 
 def _backend_tls(folder: Path, tls: BackendTls) -> ssl.SSLContext:
+    """Return the context for TLS to the backends of a pool.  Raises ValueError."""
     key = tls.private_key or tls.certificate
     try:
         context = dialling_context(
@@ -99,11 +100,12 @@ def _writer(path: str) -> Callable[[bytes], None] | None:
         return None
 
     def write(lines: bytes) -> None:
-        with open(sys.stdout.fileno(), "wb", closefd=False) if path == "-" else open(path, "ab") as file:
+        is_stdout = path == "-"
+        with open(sys.stdout.fileno(), "wb", closefd=False) if is_stdout else open(path, "ab") as file:
             file.write(lines)
 
     try:
-        write(b"")
+        write(b"")  # a path that cannot be written is reported at the start
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # a full disk only costs lines, as admin/access_log.py says
             raise

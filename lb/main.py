@@ -55,6 +55,7 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
         if not settings.backend:
             raise StartError("Name a file or backends: mini lb start lb.toml, or mini lb start --backend HOST:PORT")
         return lambda: configuration_of(document_of(settings), files_in(path), "the command line")
+
     for option in WITHOUT_A_FILE:
         if option.name in settings.where:
             raise StartError(
@@ -76,9 +77,11 @@ def build(process: Process[LbSettings]) -> Server:
     """Return the balancer of this process.  Raises StartError."""
     settings = process.settings
     loader = _loader(process)
-    if (possible := clients_possible()) < settings.max_connections:
+    possible = clients_possible()
+    if possible < settings.max_connections:
         logger.info("The limit of open files allows %d clients at once", possible)
         settings.max_connections = possible
+
     try:
         machine = real_machine(Path(process.config_file).parent, settings.access_log)
     except OSError as error:
@@ -94,7 +97,13 @@ def build(process: Process[LbSettings]) -> Server:
 
 def main(argv: Sequence[str]) -> int:
     """Run the balancer as `argv` says, and return its exit code.  `--name=value` is read as `--name value`."""
-    return run(PROGRAM, [part for word in argv for part in (word.split("=", 1) if word.startswith("--") else [word])])
+    words = []
+    for word in argv:
+        if word.startswith("--"):
+            words += word.split("=", 1)
+        else:
+            words.append(word)
+    return run(PROGRAM, words)
 
 
 PROGRAM = Program(

@@ -22,6 +22,7 @@ LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
 
 def _store(url: str) -> None:
+    """Raise ValueError unless `url` is "memory" or the URL of a Redis."""
     store_url(url)
     if url != "memory":
         RedisAddress.parse(url)
@@ -66,6 +67,7 @@ OF_THE_PROCESS = [
 
 
 def _check_admin_port(settings: LbSettings) -> None:
+    """Raise SettingError if other machines could reach the admin port without a password."""
     if settings.admin_port and settings.admin_bind not in LOOPBACK and not settings.admin_password:
         reason = "whoever reaches the admin port can disable every backend; set admin-password"
         raise SettingError("admin-bind", settings.admin_bind, settings.where["admin-bind"], reason)
@@ -80,6 +82,7 @@ OPTIONS = Table(
 
 
 def _read_option(option: Option, value: Any) -> Any:
+    """Return the value of an option from its value in TOML.  Raises ValueError."""
     if isinstance(option.kind, Boolean):
         return truth(value)
     if type(value) not in (str, int):
@@ -96,4 +99,5 @@ def document_of(settings: LbSettings) -> dict[str, Any]:
     pool: dict[str, object] = {"backends": list(settings.backend), "algorithm": settings.algorithm}
     if settings.check:
         pool["check"] = {"path": settings.check}
-    return {"listeners": [{"listen": settings.listen, "mode": settings.mode, "pool": "main"}], "pools": {"main": pool}}
+    listener = {"listen": settings.listen, "mode": settings.mode, "pool": "main"}
+    return {"listeners": [listener], "pools": {"main": pool}}

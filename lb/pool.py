@@ -49,6 +49,8 @@ logger = logging.getLogger("lb")
 SOURCE = KeySource("source")
 COLD_SHARE = 0.1
 """A backend begins its slow start with this share of its chances."""
+HASH_RANGE = 2**64
+"""`position_of` returns a number below this."""
 
 
 class NoBackend(Enum):
@@ -97,7 +99,8 @@ class Pool:
         self.algorithm_name = "round_robin"
         self.algorithm = ALGORITHMS[self.algorithm_name]((), random)
         self._built_from: object = None  # what the algorithm's tables depend on
-        self._layout: tuple[object, object] = None, None  # what `lay_out` was last asked for, and its result
+        self._layout: object = None  # the lookup table that `lay_out` has computed last
+        self._layout_inputs: object = None  # the algorithm's name and the weights for which it has done so
 
         # What dispatch.py keeps here for all requests of the pool.
         self.queue = Queue(soon)
@@ -116,10 +119,12 @@ class Pool:
         session_id = None if sessions is None else seeker.value_of(sessions.source)
         if sessions is not None and session_id:
             own = sessions.backend_of(session_id, now)
-            if own is not None and (own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))):
-                if 0 < self.capacity <= own.active:  # it is full, so the request waits for it
-                    return NoBackend.OWN_FULL
-                return self._remember_session(session_id, own, now)
+            if own is not None:
+                may_serve = own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))
+                if may_serve:
+                    if 0 < self.capacity <= own.active:  # it is full, so the request waits for it
+                        return NoBackend.OWN_FULL
+                    return self._remember_session(session_id, own, now)
 
         # Narrow the tier to the candidates: those that have room, and are not held back by a slow start.
         if not tier:
@@ -129,7 +134,7 @@ class Pool:
             if not tier:
                 return NoBackend.OWN_FULL if seeker.tried else NoBackend.ALL_FULL
         key = b""
-        if self.algorithm.keyed:
+        if self.algorithm.keyed:  # a request that lacks the part to hash is hashed by its client's address
             key = seeker.value_of(self.settings.hash_by) or seeker.value_of(SOURCE) or b""
         if now < self._warm_at:
             tier = self._apply_slow_start(tier, key, now)
@@ -157,16 +162,25 @@ class Pool:
         This works with every algorithm.  A request's key replaces the random draw, so a key that has moved does not
         move back.
         """
-        draw = position_of(b"slow start" + key) / 2**64 if key else self.random.random()
+        if key:
+            draw = position_of(b"slow start" + key) / HASH_RANGE
+        else:
+            draw = self.random.random()
+
         seconds = self.settings.slow_start or inf
-        return [each for each in tier if draw < max(COLD_SHARE, (now - each.in_service_since) / seconds)] or tier
+        candidates = []
+        for backend in tier:
+            share = (now - backend.in_service_since) / seconds
+            if draw < max(COLD_SHARE, share):
+                candidates.append(backend)
+        return candidates or tier  # some backend must take the request
 
     # Sorting into tiers
 
     def _sort_into_tiers(self, now: float) -> None:
         """Sort the backends into tiers, and note until when the result holds."""
         enabled = [backend for backend in self.backends.values() if backend.mode == "enabled" and backend.weight]
-        healthy = dict.fromkeys(backend for backend in enabled if backend.healthy(now))
+        healthy = dict.fromkeys(backend for backend in enabled if backend.healthy(now))  # a set that keeps its order
         self._record_recoveries(healthy, now)
         self._tiers = self._tiers_by_health(enabled, healthy, now)
 
@@ -182,14 +196,20 @@ class Pool:
         """Return the four tiers.  With `fail_back = false`, the loss of all primaries puts the standbys first for good."""
         primaries = [backend for backend in healthy if not backend.standby]
         standbys = [backend for backend in healthy if backend.standby]
-        doubtful = [each for each in enabled if each not in healthy and each.health.up and each.admits(now)]
+
+        unhealthy = [backend for backend in enabled if backend not in healthy]
+        doubtful = [backend for backend in unhealthy if backend.health.up and backend.admits(now)]
         ejected = [backend for backend in doubtful if not backend.health.is_new]
         new = [backend for backend in doubtful if backend.health.is_new]
+
         if standbys and not primaries and not self.settings.fail_back and not self.failed_over:
             # This failover stays until the operator ends it, so neither a suspicion nor a new primary may cause it.
             primaries = [backend for backend in ejected if not backend.standby and backend.is_suspected(now)]
             self.failed_over = not primaries and all(backend.standby for backend in new)
-        return [standbys, primaries, ejected, new] if self.failed_over else [primaries, standbys, ejected, new]
+
+        if self.failed_over:
+            return [standbys, primaries, ejected, new]
+        return [primaries, standbys, ejected, new]
 
     def _record_recoveries(self, healthy: Collection[Backend], now: float) -> None:
         """Note which backends have just come into service, since their slow start begins now."""
@@ -197,6 +217,7 @@ class Pool:
             if backend in healthy and not backend.in_service:
                 backend.in_service_since = now
             backend.in_service = backend in healthy
+
         slow_start = self.settings.slow_start
         if slow_start and healthy:
             self._warm_at = max(each.in_service_since for each in healthy) + slow_start
@@ -211,19 +232,25 @@ class Pool:
             return False
         if backend.is_suspected(now):
             return backend.standby or not self.failed_over
-        return (backend.mode == "draining" or not backend.weight) and backend.healthy(now)
+        is_draining = backend.mode == "draining" or not backend.weight
+        return is_draining and backend.healthy(now)
 
     def sticky_backend(self, mark: bytes | None, served_by: Backend, now: float) -> Backend:
         """Return the backend of the sticky session with the id `mark` after one of its requests has gone to `served_by`.
 
         A request that was repeated on another backend does not move its session, unless its own backend is really out.
         """
-        own = self.sessions.backend_of(mark, now) if self.sessions is not None and mark else None
+        if self.sessions is None or not mark:
+            return served_by
+        own = self.sessions.backend_of(mark, now)
         if own is None or own is served_by or own.ejection.confirmed:
             return served_by
-        return own if own in self.tier((), now) or self._keeps_sessions(own, now) else served_by
+        if own in self.tier((), now) or self._keeps_sessions(own, now):
+            return own
+        return served_by
 
     def _remember_session(self, session_id: bytes, backend: Backend, now: float) -> Backend:
+        """Return `backend`, and note the session in the table.  With cookies, the client remembers it instead."""
         if isinstance(self.sessions, TableSessions):
             self.sessions.remember(session_id, self.sticky_backend(session_id, backend, now), now)
         return backend
@@ -236,20 +263,23 @@ class Pool:
         ejection = backend.ejection
         if check is None:
             return
+        passed = trouble is None
 
         # A passing check ends an ejection, if it could have seen the failure.  A frozen process passes a TCP check.
         could_see = check.sends_request or not (ejection.silent or check.port)
-        if trouble is None and could_see and ejection.since < began and now < ejection.until and backend.health.up:
+        began_during_ejection = ejection.since < began and now < ejection.until
+        if passed and could_see and began_during_ejection and backend.health.up:
             self.readmit(backend, now)
 
         # A backend that is down may get worse: it first says that it does not serve, and then freezes.
-        if trouble is not None and not backend.health.up and backend.last_failure != f"check: {trouble}":
+        if not passed and not backend.health.up and backend.last_failure != f"check: {trouble}":
             backend.last_failure = f"check: {trouble}"
             backend.close_idle()
 
-        if not backend.health.record(trouble is None, check):
+        has_changed = backend.health.record(passed, check)
+        if not has_changed:
             return
-        if trouble is None:
+        if passed:
             logger.info("%s/%s is up", self.name, backend.name, extra={"event": "healthy"})
             backend.ejection.end(now)
         else:
@@ -269,7 +299,9 @@ class Pool:
         was_suspected = backend.is_suspected(now)
         if confirmed:
             backend.ejection.confirmed = True
-        if backend.ejection.failed(self.settings.ejection, now):
+
+        is_newly_ejected = backend.ejection.failed(self.settings.ejection, now)
+        if is_newly_ejected:
             text = "%s/%s is ejected for %.3g s: %s"
             seconds = backend.ejection.until - now
             logger.warning(text, self.name, backend.name, seconds, reason, extra={"event": "ejected"})
@@ -287,9 +319,12 @@ class Pool:
     def ask_breaker(self, backend: Backend, now: float) -> Ticket | None:
         """Tell the breaker of `backend` that an attempt begins, and return the ticket for `tell_breaker`."""
         breaker = backend.breaker
-        if breaker is None or (number := breaker.begin(int(now * 1000))) is None:
+        if breaker is None:
             return None
-        if breaker.state is not State.CLOSED:
+        number = breaker.begin(int(now * 1000))
+        if number is None:
+            return None
+        if breaker.state is not State.CLOSED:  # this is a trial, and the breaker may admit no further one
             self._sort_into_tiers(now)
         return breaker, number
 
@@ -301,6 +336,7 @@ class Pool:
             breaker.cancel(number)
         else:
             breaker.end(number, succeeded, int(now * 1000))
+
         if breaker.state is not before:
             text = "The circuit of %s/%s is %s"
             logger.warning(text, self.name, backend.name, breaker.state.value, extra={"event": "circuit"})
@@ -341,7 +377,8 @@ class Pool:
         before = self.settings
         self.settings = settings
         self._set_members(_members(settings, discovered), before)
-        self.capacity = min(filter(None, (settings.max_requests, settings.max_connections)), default=0)
+        limits = [limit for limit in (settings.max_requests, settings.max_connections) if limit]
+        self.capacity = min(limits, default=0)
         self._rebuild_algorithm()
         if settings.sticky is not None and settings.sticky.by.kind == "cookie":
             self.sessions = CookieSessions(settings.sticky, self.name, self.backends.values(), self._secret)
@@ -356,7 +393,8 @@ class Pool:
         self.backends = {}
         for member in members:
             backend = old.get(str(member.address)) or Backend(member.address)
-            backend.weight, backend.standby = member.weight, member.standby
+            backend.weight = member.weight
+            backend.standby = member.standby
             if backend.name not in old:
                 backend.in_service = not old  # a backend that joins a running pool starts slowly
                 backend.health.is_new = self._built_from is not None  # None means that the pool is just starting
@@ -365,6 +403,7 @@ class Pool:
             if settings.check is None:  # a changed check must pass before a backend that is down comes back
                 backend.health = Health()
             self.backends[backend.name] = backend
+
         for name, backend in old.items():
             if name not in self.backends:
                 backend.mode = "disabled"
@@ -376,18 +415,23 @@ class Pool:
         settings = self.settings
         weights = {backend: backend.weight for backend in self.backends.values() if backend.weight}
         self.algorithm_name = algorithm_of(settings, set(weights.values()))
-        if self._built_from != (built_from := (self.algorithm_name, weights, settings.load_factor)):
-            self._built_from = built_from
-            wanted = self.algorithm_name, {backend.name: weight for backend, weight in weights.items()}
-            layout = self._layout[1] if self._layout[0] == wanted else None
-            self.algorithm = ALGORITHMS[self.algorithm_name](list(weights), self.random, settings.load_factor, layout)
+        built_from = (self.algorithm_name, weights, settings.load_factor)
+        if built_from == self._built_from:
+            return
+        self._built_from = built_from
+
+        weights_by_name = {backend.name: weight for backend, weight in weights.items()}
+        is_laid_out = self._layout_inputs == (self.algorithm_name, weights_by_name)
+        layout = self._layout if is_laid_out else None
+        self.algorithm = ALGORITHMS[self.algorithm_name](list(weights), self.random, settings.load_factor, layout)
 
     def lay_out(self, settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Iterator[None]:
         """Compute in short steps the table that `configure` would compute at once.  The pool serves as before meanwhile."""
         weights = {str(each.address): each.weight for each in _members(settings, discovered) if each.weight}
-        wanted = (name := algorithm_of(settings, set(weights.values()))), weights
-        if self._layout[0] != wanted:
-            self._layout = wanted, (yield from ALGORITHMS[name].lay_out(weights))
+        name = algorithm_of(settings, set(weights.values()))
+        if self._layout_inputs != (name, weights):
+            self._layout = yield from ALGORITHMS[name].lay_out(weights)
+            self._layout_inputs = (name, weights)
 
     # Former names
 
@@ -395,11 +439,14 @@ class Pool:
 
 
 Ticket = tuple[CircuitBreaker, int]
+"""A circuit breaker, and the number that its `begin` has returned for one attempt."""
 
 
 def algorithm_of(settings: PoolSettings, weights: Collection[int]) -> str:
     """Return the name of the algorithm for a pool whose backends have the distinct `weights`."""
-    return settings.algorithm or ("weighted_round_robin" if len(weights) > 1 else "round_robin")
+    if settings.algorithm:
+        return settings.algorithm
+    return "weighted_round_robin" if len(weights) > 1 else "round_robin"
 
 
 def _members(settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Collection[BackendSettings]:

@@ -21,7 +21,7 @@ class Queue:
 
     def __init__(self, soon: Callable[[Callable[[], None]], object]) -> None:
         self._soon = soon
-        self.waiters: dict[Waiter, None] = {}
+        self.waiters: dict[Waiter, None] = {}  # a set that keeps its order
         self.waking = False  # room may have become free, and the waiters have not looked yet
 
     def wake_soon(self) -> None:
@@ -34,5 +34,8 @@ class Queue:
         """Let the waiters look for a backend now, the oldest first."""
         self.waking = False
         for waiter in list(self.waiters):
-            if waiter in self.waiters and not waiter.wake():
+            if waiter not in self.waiters:  # it has left while an earlier one was woken
+                continue
+            all_are_full = not waiter.wake()
+            if all_are_full:
                 break

@@ -28,25 +28,33 @@ def is_repeatable(method: bytes, body_bytes: int) -> bool:
 
 
 class RetryBudget:
-    """A token bucket that is filled by requests instead of by time.  It starts full."""
+    """A token bucket that is filled by requests instead of by time.  A token is one retry.
+
+    The bucket holds `settings.reserve` tokens and starts full.  Each request adds `settings.budget` of a token.
+    """
 
     def __init__(self) -> None:
-        self.spent = self.denied = 0
-        self._missing = 0.0  # the tokens that the bucket lacks
+        self.spent = 0  # the retries that were allowed
+        self.denied = 0
+        self._missing = 0.0  # the tokens that the bucket lacks to be full
         self._requests = 0  # the requests that have been credited
         self._last_denied: bytes | None = None  # the address of a client
 
     def spend(self, settings: Retry, requests: int, client: bytes | None = None) -> bool:
         """Take one retry if the budget has one for `client`.  `requests` counts all requests of the pool so far."""
-        self._missing = max(0.0, self._missing - (requests - self._requests) * settings.budget)
+        # Refill the bucket for the requests since the last call.
+        earned = (requests - self._requests) * settings.budget
+        self._missing = max(0.0, self._missing - earned)
         self._requests = requests
+
         needed = 1
         if client is not None and client == self._last_denied:
-            needed = min(2, settings.reserve)
+            needed = min(2, settings.reserve)  # one more must be left for the others, if the bucket can hold two
         if self._missing + needed > settings.reserve:
             self._last_denied = client
             self.denied += 1
             return False
+
         self._missing += 1
         self.spent += 1
         return True

@@ -75,9 +75,17 @@ class Server:
         self.settings = settings
         self._load = load
         self._machine = machine
-        epoch_ms = machine.wall_ms() - machine.now() * 1000
-        steady_ms = machine.steady_ms or (lambda: int(epoch_ms + machine.now() * 1000))
+        epoch_ms = machine.wall_ms() - machine.now() * 1000  # the time of day at which `now` was 0
+
+        def now_ms() -> int:
+            return int(epoch_ms + machine.now() * 1000)
+
+        steady_ms = machine.steady_ms or now_ms
+
+        # A request's id is a random number of this process, a dash, and a counter.  `__mod__` is the operator %.
         id_format = b"%016x-%%d" % machine.random.getrandbits(64)
+        request_ids = map(id_format.__mod__, count(1))
+
         self.shared = Shared(
             now=machine.now,
             wall_ms=machine.wall_ms,
@@ -87,7 +95,7 @@ class Server:
             upstreams=OpenConnections(limits=RELAY_LIMITS),
             log=AccessLog(machine.write_log, settings.access_log_format == "json", machine.now, machine.wall_ms),
             stores=Stores(settings.store, settings.store_timeout_ms, steady_ms, machine.random),
-            request_ids=map(id_format.__mod__, count(1)),
+            request_ids=request_ids,
             outside=machine.outside,
             fast_paths=settings.fast_paths,
         )
@@ -135,7 +143,8 @@ class Server:
         down = [pool.settings.registry for pool in self.pools.values() if pool.name in self.discovery.troubles]
         registries = [url.nodes for url in down if url]
         addresses = dict.fromkeys(node.path or (node.host, node.port) for nodes in registries for node in nodes)
-        return NeededPeers(list(addresses), min((len(nodes) // 2 + 1 for nodes in registries), default=0))
+        majorities = [len(nodes) // 2 + 1 for nodes in registries]
+        return NeededPeers(list(addresses), min(majorities, default=0))
 
     async def stop(self) -> None:
         """Accept nobody new, and give what is in flight `drain-seconds` to finish."""
@@ -215,10 +224,12 @@ class Server:
             if listening not in listeners:
                 listening.close()
         self.listeners = listeners
-        self.shared.own_ports = {self.settings.admin_port, *(each.address.port for each in listeners if not each.udp)}
+        tcp_ports = [listening.address.port for listening in listeners if not listening.udp]
+        self.shared.own_ports = {self.settings.admin_port, *tcp_ports}
         self._update_probes()
         self.discovery.follow(self.pools.values())
-        if isinstance(store := self.shared.stores.limits, MemoryStore):
+        store = self.shared.stores.limits
+        if isinstance(store, MemoryStore):
             rules = [listener.rules for listener in configuration.listeners if listener.rules is not None]
             store.keep_only({policy.limit for each in rules for policy in each.policies()})
 
@@ -240,10 +251,7 @@ class Server:
         found: list[Listening] = []
         try:
             for frontend in frontends:
-                unused = (each for each in self.listeners if each not in found)
-                listening = next(
-                    (each for each in unused if _socket_of(each.port.frontend) == _socket_of(frontend)), None
-                )
+                listening = self._open_socket_for(frontend, taken=found)
                 if listening is None:
                     listening = Listening(frontend)
                     await listening.open()
@@ -258,24 +266,32 @@ class Server:
             raise
         return found
 
+    def _open_socket_for(self, frontend: Frontend, taken: Sequence[Listening]) -> Listening | None:
+        """Return the open socket that `frontend` can take over, or None."""
+        for listening in self.listeners:
+            if listening not in taken and _socket_of(listening.port.frontend) == _socket_of(frontend):
+                return listening
+        return None
+
     # Work in the background
 
     def _update_probes(self) -> None:
         """See that exactly those backends are probed whose pools ask for it."""
-        wanted = {
-            (backend, pool.settings.check): pool
-            for pool in self.pools.values()
-            for backend in pool.backends.values()
-            if pool.settings.check is not None
-        }
-        for obsolete in [each for each in self._probes if each not in wanted]:
+        needed: dict[tuple[Backend, Check], Pool] = {}
+        for pool in self.pools.values():
+            if pool.settings.check is not None:
+                for backend in pool.backends.values():
+                    needed[backend, pool.settings.check] = pool
+
+        for obsolete in [each for each in self._probes if each not in needed]:
             self._probes.pop(obsolete).cancel()
-        for (backend, check), pool in wanted.items():
+        for (backend, check), pool in needed.items():
             if (backend, check) not in self._probes:
                 checking = keep_checking(pool, backend, check, self.shared.now)
                 self._probes[backend, check] = self.shared.background.start(checking, f"checking {backend.name}")
 
     async def _discovered(self, pool: Pool, backends: Sequence[BackendSettings]) -> None:
+        """Give `pool` the `backends` that service discovery has found."""
         await _run_incrementally(pool.lay_out(pool.settings, backends))
         before = list(pool.backends)
         pool.configure(pool.settings, backends, self.shared.now())
@@ -292,5 +308,6 @@ async def _run_incrementally(steps: Iterable[None]) -> None:
 
 
 def _socket_of(frontend: Frontend) -> object:
+    """Return a value that is equal for frontends that can use the same listening socket."""
     listen = frontend.settings.listen
     return listen, type(listen), frontend.settings.mode == "udp", frontend.settings.socket_mode

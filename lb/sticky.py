@@ -22,6 +22,7 @@ logger = logging.getLogger("lb")
 
 SESSIONS_MAX = 100_000
 REMEMBERED_SECONDS = 1800.0
+TOKEN_BYTES = 16
 
 
 class CookieSessions:
@@ -30,10 +31,10 @@ class CookieSessions:
     def __init__(self, settings: Sticky, pool: str, backends: Iterable[Backend], default_secret: bytes) -> None:
         self.source = KeySource("cookie", settings.by.name or b"lb_" + pool.encode())
         secret = settings.secret.encode() if settings.secret else default_secret
-        self._tokens = {
-            backend: hmac.digest(secret, f"{pool} {backend.name}".encode(), "sha256")[:16].hex().encode()
-            for backend in backends
-        }
+        self._tokens: dict[Backend, bytes] = {}  # the value of the cookie for each backend
+        for backend in backends:
+            signature = hmac.digest(secret, f"{pool} {backend.name}".encode(), "sha256")
+            self._tokens[backend] = signature[:TOKEN_BYTES].hex().encode()
         self._backends = {token: backend for backend, token in self._tokens.items()}
         self._lifetime = b"; Max-Age=%d" % ceil(settings.time) if settings.time else b""
         self._pool = pool
@@ -47,8 +48,9 @@ class CookieSessions:
         """Warn once if the fields of a backend's response set a cookie with the name of the balancer's own."""
         if not self._looks_for_clash:
             return
-        cookies = (value.partition(b"=")[0].strip() for name, value in answer if name.lower() == b"set-cookie")
-        if self.source.name in cookies:
+        cookies = (value.partition(b"=") for name, value in answer if name.lower() == b"set-cookie")
+        cookie_names = (name.strip() for name, _, _ in cookies)
+        if self.source.name in cookie_names:
             self._looks_for_clash = False
             logger.warning(
                 "A backend of %s sets %s, but will never get it back: sticky.by names a cookie that the balancer sets "
@@ -63,8 +65,10 @@ class CookieSessions:
         if token is None or token == mark:
             return ()
         cookie = b"%b=%b; Path=/; HttpOnly; SameSite=Lax%b" % (self.source.name, token, self._lifetime)
+        if secure:
+            cookie += b"; Secure"
         # A shared cache must not hand this cookie to other clients.
-        return (b"Set-Cookie", cookie + b"; Secure" if secure else cookie), (b"Cache-Control", b"private")
+        return (b"Set-Cookie", cookie), (b"Cache-Control", b"private")
 
 
 class TableSessions:
@@ -73,7 +77,7 @@ class TableSessions:
     def __init__(self, settings: Sticky) -> None:
         self.source = settings.by
         self._seconds = settings.time or REMEMBERED_SECONDS
-        self._table: OrderedDict[bytes, tuple[Backend, float]] = OrderedDict()
+        self._table: OrderedDict[bytes, tuple[Backend, float]] = OrderedDict()  # each session's backend and expiry
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
         """Return the backend that the session with the id `mark` had last, or None if the session is unknown."""

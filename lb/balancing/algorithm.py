@@ -19,16 +19,19 @@ def least_busy(loads: list[float], last: int) -> int:
 
     If the first one always won a tie, it would get all requests of a pool that is mostly idle.
     """
+    lowest = min(loads)
     start = (last + 1) % len(loads)
-    return (loads + loads).index(min(loads), start) % len(loads)  # the list is doubled, so that the search wraps around
+    if lowest in loads[start:]:
+        return loads.index(lowest, start)
+    return loads.index(lowest)  # the search wraps around
 
 
 class Algorithm(ABC):
     """The state of one algorithm for one pool.  The pool makes a new one if its members or their weights change.
 
     members       all backends of the pool that have a weight, whether they are healthy or not
-    load_factor   the bound of ring_hash.py
-    layout        what `lay_out` has returned for these members; without it, the layout is computed at once
+    load_factor   how far above its fair share a backend may be loaded; only ring_hash.py uses it
+    layout        the lookup table that `lay_out` has returned for these members; without it, it is computed at once
     """
 
     weighted = True
@@ -40,24 +43,31 @@ class Algorithm(ABC):
         self.members = sorted(members, key=lambda backend: backend.name)  # so that several balancers hash alike
         self.random = random
         self.load_factor = load_factor
-        self.turn = -1
-        self.layout = layout or _result_of(self.lay_out({backend.name: backend.weight for backend in members}))
+        self.turn = -1  # the position of the last choice, for the algorithms in which backends take turns
+        if not layout:
+            weights = {backend.name: backend.weight for backend in members}
+            layout = _run_to_end(self.lay_out(weights))
+        self.layout = layout
         self.prepare()
 
     @staticmethod
     def lay_out(weights: Mapping[str, int]) -> Generator[None, None, Any]:
-        """Return the large table that shares the keys out among backends of these names, if the algorithm has one.
+        """Return the lookup table from keys to the names in `weights`.  Only ring hash and Maglev have one.
 
-        It yields between short steps, so that the balancer serves its clients meanwhile.
+        The table is large.  So this is a generator that yields after each short step, and clients are served in between.
         """
-        yield from ()
+        yield from ()  # by default there is no step, and no table
 
     def prepare(self) -> None:  # noqa: B027  most algorithms need no table
         """Build the tables that depend on the members alone."""
 
     @abstractmethod
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
-        """Return one of the `candidates`, of which there is at least one.  `now` is in seconds."""
+        """Return one of the `candidates`, of which there is at least one.
+
+        key   what a `keyed` algorithm hashes, such as the client's address
+        now   the time in seconds
+        """
 
     def lowest(self, candidates: Sequence[Backend], scores: list[float]) -> Backend:
         """Return the candidate with the lowest score.  Candidates that tie take turns."""
@@ -65,8 +75,8 @@ class Algorithm(ABC):
         return candidates[self.turn]
 
 
-def _result_of(steps: Generator[None, None, Any]) -> Any:
-    """Take all steps without a pause, and return their result."""
+def _run_to_end(steps: Generator[None, None, Any]) -> Any:
+    """Run a generator without a pause, and return the value that it returns."""
     try:
         while True:
             next(steps)

@@ -14,6 +14,9 @@ from ..backend import Backend
 from .algorithm import Algorithm
 
 HASHES_MAX = 20
+"""A key is hashed at most this often in search of a backend that is a candidate."""
+POSITION_BYTES = 8
+"""`position_of` is a hash function with 64 bits."""
 
 
 class IpHash(Algorithm):
@@ -22,13 +25,17 @@ class IpHash(Algorithm):
     keyed = True
 
     def prepare(self) -> None:
-        self.table = [backend for backend in self.members for _ in range(backend.weight)]
+        """Build the table of slots, in which each backend has as many as its weight."""
+        self.table: list[Backend] = []
+        for backend in self.members:
+            self.table += [backend] * backend.weight
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Return the backend in the key's slot of the table.  If that one is no candidate, hash again."""
         position = position_of(key)
         for _ in range(HASHES_MAX):
-            if (backend := self.table[position % len(self.table)]) in candidates:
+            backend = self.table[position % len(self.table)]
+            if backend in candidates:
                 return backend
-            position = position_of(position.to_bytes(8))
+            position = position_of(position.to_bytes(POSITION_BYTES))
         return candidates[position % len(candidates)]  # nearly all backends are down

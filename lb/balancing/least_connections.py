@@ -18,4 +18,5 @@ class LeastConnections(Algorithm):
     weighted = False
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Return the candidate with the fewest requests or connections in flight."""
         return self.lowest(candidates, [backend.active for backend in candidates])

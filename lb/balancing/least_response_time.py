@@ -18,4 +18,5 @@ class LeastResponseTime(Algorithm):
     weighted = False
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Return the candidate at which a new request is expected to wait the shortest time."""
         return self.lowest(candidates, [backend.active * backend.times.mean for backend in candidates])

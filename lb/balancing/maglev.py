@@ -4,10 +4,16 @@ Each backend has its own order of preference over all slots of the table.  The b
 slot of its order that is still free.  Turns make the shares equal, and preferences keep most slots with their owner when the
 members change.  A backend that is merely down keeps its slots, and its keys move on to the following slots.
 
+A backend's order begins at its *offset*, and advances by its *skip*.  Both are hashes of its name.  With seven slots:
+
+    backend   offset   skip   order of preference        slot    0 1 2 3 4 5 6
+    a         0        2      0 2 4 6 1 3 5              owner   a a a b a b b
+    b         3        3      3 6 2 5 1 4 0
+
 Source: Eisenbud et al., "Maglev: A Fast and Reliable Software Network Load Balancer" (2016), §3.4.
 """
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from itertools import cycle, islice
 
 from hashring import position_of
@@ -16,7 +22,11 @@ from ..backend import Backend
 from .algorithm import Algorithm
 
 SLOTS = 65537
-"""A prime, so that steps of any size visit every slot."""
+"""The size of the table.  It is a prime, so that every skip visits every slot."""
+FREE = ""
+"""The owner of a slot that no backend has claimed."""
+FREE_SLOTS_PER_CLAIM = 32
+"""One step of `lay_out` claims one of so many free slots."""
 
 
 class Maglev(Algorithm):
@@ -26,32 +36,57 @@ class Maglev(Algorithm):
 
     @staticmethod
     def lay_out(weights: Mapping[str, int]) -> Generator[None, None, list[str]]:
+        """Return the name of each slot's owner.  The table of a pool without backends is empty."""
         names = sorted(weights)
-        next_slot = {name: position_of(f"offset {name}".encode()) % SLOTS for name in names}
-        steps = {name: position_of(f"step {name}".encode()) % (SLOTS - 1) + 1 for name in names}
-        levels = range(max(weights.values(), default=0))
-        turns = cycle(name for level in levels for name in names if weights[name] > level)
-        owners = [""] * SLOTS
-        free = SLOTS
-        while free:
-            claims = free // 32 + 1  # the fewer slots are free, the longer it takes to find one
+        next_slot = {name: _offset_of(name) for name in names}
+        skips = {name: _skip_of(name) for name in names}
+        turns = cycle(_turns_by_weight(weights))
+
+        owners = [FREE] * SLOTS
+        free_slots = SLOTS
+        while free_slots:
+            # The fewer slots are free, the longer it takes to find one.  So later steps make fewer claims.
+            claims = free_slots // FREE_SLOTS_PER_CLAIM + 1
             for name in islice(turns, claims):
                 slot = next_slot[name]
-                step = steps[name]
-                while owners[slot]:
-                    slot = (slot + step) % SLOTS
+                skip = skips[name]
+                while owners[slot]:  # it is taken
+                    slot = (slot + skip) % SLOTS
                 owners[slot] = name
                 next_slot[name] = slot
-            free -= claims
+            free_slots -= claims
             yield
-        return list(filter(None, owners))
+        return [name for name in owners if name != FREE]
 
     def prepare(self) -> None:
+        """Turn the layout's names into backends."""
         by_name = {backend.name: backend for backend in self.members}
-        self.table = list(map(by_name.__getitem__, self.layout))
+        self.table = [by_name[name] for name in self.layout]
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
-        slot = position_of(key)
-        while (backend := self.table[slot % SLOTS]) not in candidates:
-            slot += 1
-        return backend
+        """Return the owner of the key's slot.  If that one is no candidate, try the following slots."""
+        slot = position_of(key) % SLOTS
+        while self.table[slot] not in candidates:
+            slot = (slot + 1) % SLOTS
+        return self.table[slot]
+
+
+def _offset_of(name: str) -> int:
+    """Return the slot that a backend prefers most."""
+    return position_of(f"offset {name}".encode()) % SLOTS
+
+
+def _skip_of(name: str) -> int:
+    """Return the distance from each of a backend's preferences to the next.  It is from 1 to SLOTS - 1."""
+    position = position_of(f"step {name}".encode())
+    return 1 + position % (SLOTS - 1)
+
+
+def _turns_by_weight(weights: Mapping[str, int]) -> Iterator[str]:
+    """Yield each name as often as its weight, in rounds.  The weights a=3 and b=2 give a b, a b, a."""
+    names = sorted(weights)
+    rounds = max(weights.values(), default=0)
+    for round_number in range(rounds):
+        for name in names:
+            if round_number < weights[name]:
+                yield name

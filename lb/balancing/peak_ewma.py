@@ -15,9 +15,12 @@ class PeakEwma(Algorithm):
     """Two random backends are compared by their load and the recent peak of their response time."""
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Draw two candidates, and return the one with the lower cost."""
+
         def cost(backend: Backend) -> float:
             if not backend.times.measured:  # it gets one request, and the others wait for that measurement
                 return inf if backend.active else 0
             return backend.times.peak(now) * (backend.active + 1) / backend.weight
 
-        return min(self.random.sample(candidates, min(2, len(candidates))), key=cost)
+        drawn = self.random.sample(candidates, min(2, len(candidates)))
+        return min(drawn, key=cost)

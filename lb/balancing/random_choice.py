@@ -14,4 +14,7 @@ class RandomChoice(Algorithm):
     """A backend is drawn at random, by its weight."""
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
-        return self.random.choices(candidates, [backend.weight for backend in candidates])[0]
+        """Return a random candidate.  One with twice the weight has twice the chance."""
+        weights = [backend.weight for backend in candidates]
+        [drawn] = self.random.choices(candidates, weights)
+        return drawn

@@ -1,4 +1,4 @@
-"""Ring hash with bounded load: a key goes to the next backend on a hash ring, unless that one is too busy.
+"""Consistent hashing with bounded loads: a key goes to the next backend on a hash ring, unless that one is too busy.
 
 If a backend comes or goes, only its own share of the keys moves, so the caches of the other backends stay warm.  One popular
 key could still overload its backend.  Therefore no backend may hold more than `load_factor` times its fair share of the
@@ -15,8 +15,10 @@ from hashring import Ring, position_of
 from ..backend import Backend
 from .algorithm import Algorithm
 
-POINTS, RING_POINTS_MAX = 160, 256_000
-"""The points for each unit of weight.  A very heavy pool gets fewer, which bounds the memory of its ring."""
+POINTS = 160
+"""A backend has this many points on the ring (virtual nodes) for each unit of its weight."""
+RING_POINTS_MAX = 256_000
+"""The most points of one ring, which bounds its memory.  The backends of a very heavy pool get fewer than POINTS."""
 
 
 class RingHash(Algorithm):
@@ -26,14 +28,22 @@ class RingHash(Algorithm):
 
     @staticmethod
     def lay_out(weights: Mapping[str, int]) -> Generator[None, None, Ring]:
-        return Ring.in_steps(weights, min(POINTS, RING_POINTS_MAX // (sum(weights.values()) or 1)))
+        """Return the hash ring of the backends with these names."""
+        total_weight = sum(weights.values()) or 1  # a pool may be empty
+        points_per_weight = min(POINTS, RING_POINTS_MAX // total_weight)
+        return Ring.in_steps(weights, points_per_weight)
 
     def prepare(self) -> None:
         self.ring: Ring = self.layout
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
-        fair_share = (sum(each.active for each in candidates) + 1) / sum(each.weight for each in candidates)
-        bound = self.load_factor * fair_share or inf
+        """Walk along the ring from the key's position, and return the first candidate that has room."""
+        total_load = sum(backend.active for backend in candidates) + 1  # the new request counts too
+        total_weight = sum(backend.weight for backend in candidates)
+        fair_share = total_load / total_weight  # of a backend with the weight 1
+        bound = self.load_factor * fair_share if self.load_factor else inf  # the factor 0 turns the bound off
+
         # Not all backends can be above the average, so at least one has room.
         with_room = {backend.name: backend for backend in candidates if backend.active < bound * backend.weight}
-        return next(with_room[name] for name in self.ring.walk(position_of(key)) if name in with_room)
+        names_along_ring = self.ring.walk(position_of(key))
+        return next(with_room[name] for name in names_along_ring if name in with_room)

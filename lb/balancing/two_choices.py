@@ -16,5 +16,6 @@ class TwoChoices(Algorithm):
     """The less busy of two random backends is chosen."""
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Draw two candidates, and return the one with fewer active requests for its weight."""
         drawn = self.random.sample(candidates, min(2, len(candidates)))
         return min(drawn, key=lambda backend: backend.active / backend.weight)

@@ -14,4 +14,5 @@ class WeightedLeastConnections(Algorithm):
     """The backend with the fewest active requests for its weight is chosen."""
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Return the candidate with the lowest ratio of active requests to weight."""
         return self.lowest(candidates, [backend.active / backend.weight for backend in candidates])

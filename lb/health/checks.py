@@ -13,7 +13,6 @@ until its first pass, and gets requests only if no other backend can take them. 
 
 from __future__ import annotations
 
-from itertools import takewhile
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -27,8 +26,10 @@ RESULTS_KEPT = 10
 def is_up(was_up: bool, results: list[bool], fall: int, rise: int) -> bool:
     """Return whether a backend is up after its latest probes.  True is a pass, and the newest result is the last."""
     if was_up:
-        return results[-fall:] != [False] * fall
-    return results[-rise:] == [True] * rise
+        has_fallen = results[-fall:] == [False] * fall
+        return not has_fallen
+    has_risen = results[-rise:] == [True] * rise
+    return has_risen
 
 
 class Health:
@@ -42,20 +43,29 @@ class Health:
     @property
     def contrary(self) -> int:
         """The failures in a row while the backend is up, or the passes in a row while it is down."""
-        return len(list(takewhile(lambda passed: passed != self.up, reversed(self.results))))
+        count = 0
+        for passed in reversed(self.results):
+            if passed == self.up:
+                break
+            count += 1
+        return count
 
     @contrary.setter
     def contrary(self, count: int) -> None:
+        """Replace the results by `count` of them that contradict `up`."""
         self.results = [not self.up] * count
 
     def record(self, passed: bool, check: Check) -> bool:
         """Take the result of one probe, and return whether `up` or `is_new` has changed."""
         kept = max(RESULTS_KEPT, check.fall, check.rise)
         self.results = [*self.results, passed][-kept:]
+
+        # A new backend need not wait for `rise` passes.
         if passed and self.is_new:
             self.up = True
             self.is_new = False
             return True
+
         was_up = self.up
         self.up = is_up(self.up, self.results, check.fall, check.rise)
         return self.up != was_up
@@ -66,5 +76,9 @@ class Health:
         A backend that has begun to fail is asked twice as often.  Jitter keeps several balancers from asking in step.  It
         only shortens the interval, so it never delays the detection of a failure.
         """
-        seconds = check.interval / 2 if self.up and self.contrary else check.interval
-        return seconds * (1 - check.jitter * random.random())
+        seconds = check.interval
+        has_begun_to_fail = self.up and self.contrary > 0
+        if has_begun_to_fail:
+            seconds /= 2
+        jitter = check.jitter * random.random()
+        return seconds * (1 - jitter)

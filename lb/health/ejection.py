@@ -24,11 +24,12 @@ class Ejection:
 
     def __init__(self) -> None:
         self.failures = 0  # in a row
-        self.since = self.until = -inf
+        self.since = -inf
+        self.until = -inf
         self.answered_at = -inf
         self.confirmed = False  # whether the backend has failed by its own fault, and has not answered since
         self.silent = False  # whether the last failure was a timeout on an open connection
-        self._repetitions = 0
+        self._repetitions = 0  # ejections that have followed each other closely
 
     def failed(self, settings: EjectionSettings, now: float) -> bool:
         """Count a failure, and return whether it has ejected the backend."""

@@ -20,7 +20,8 @@ from ..http2.messages import request_block, response_head
 from ..wire.heads import BadMessage, Fields, RequestHead
 
 METHOD = b"/grpc.health.v1.Health/Check"
-PREFIX_BYTES = 5
+PREFIX_BYTES = 5  # of a message, before its content
+NOT_COMPRESSED = b"\0"
 SERVING = b"\x08\x01"
 USER_AGENT = (b"user-agent", b"mini-lb health check")
 STREAM_ID = 1
@@ -29,7 +30,7 @@ STREAM_ID = 1
 def health_request(service: str) -> bytes:
     """Return the message that asks about `service`.  Its name is shorter than 128 bytes, so the varint is one byte."""
     content = b"\x0a%c%b" % (len(service), service.encode())
-    return b"\0" + len(content).to_bytes(4) + content
+    return NOT_COMPRESSED + len(content).to_bytes(4) + content
 
 
 class Http2Probe:
@@ -58,6 +59,7 @@ class Http2Probe:
         return await self._check_response(check)
 
     async def _check_call(self) -> str | None:
+        """Read the response to a gRPC health check, and return what is wrong with it, or None."""
         while not self._has_ended:
             await self._read_frame()
         status = status_in(self._last_block)
@@ -66,6 +68,7 @@ class Http2Probe:
         return None if self._body.startswith(SERVING, PREFIX_BYTES) else "the service is not SERVING"
 
     async def _check_response(self, check: Check) -> str | None:
+        """Read the response to a GET, and return what is wrong with it, or None."""
         while not self._status:
             await self._read_frame()
         if self._status not in check.status:
@@ -83,6 +86,7 @@ class Http2Probe:
             found = self._codec.next_events()
         except Violation as violation:
             raise BadMessage(502, f"the answer is not valid HTTP/2: {violation}") from None
+
         if found is None:
             if not self._writer.is_closing():
                 self._writer.write(self._codec.data_to_send())
@@ -90,7 +94,9 @@ class Http2Probe:
             if not data:
                 raise BadMessage(502, "the connection ended without an answer")
             self._codec.buffer += data
-        for event in found or ():
+            return
+
+        for event in found:
             match event:
                 case events.ResponseReceived():
                     self._status = response_head(self._codec.decoder.fields).status

@@ -52,6 +52,7 @@ async def probe(
         preface = b""
         tls = None
         http2 = False
+
     if tls and tls.server_name:
         host = tls.server_name
     elif isinstance(address, UnixAddress):
@@ -92,19 +93,29 @@ async def probe(
 async def _check_response(stream: asyncio.StreamReader, check: Check) -> str | None:
     """Read a response, and return what is wrong with it, or None.  Raises OSError and BadMessage."""
     reader = response_reader()
-    while (head := reader.next_head(BYTES_MAX)) is None or head.status < 200:
-        if head is not None:
-            reader.begin_body(0, False)  # an interim response is skipped
-        elif data := await stream.read(BYTES_MAX):
+
+    # Read up to the head of the final response.
+    while True:
+        head = reader.next_head(BYTES_MAX)
+        if head is None:
+            data = await stream.read(BYTES_MAX)
+            if not data:
+                return "the connection ended without an answer"
             reader.buffer += data
+        elif head.status < 200:  # an interim response is skipped
+            reader.begin_body(length=0, chunked=False)
         else:
-            return "the connection ended without an answer"
+            break
     if head.status not in check.status:
         return f"the status is {head.status}"
+
+    # Read the body until the expected text appears.
     whole = reader.begin_body(head.length, head.chunked)
     body = reader.next_piece() if whole is None else bytes(whole)
     while check.body not in body:
-        if reader.trailers is not None or len(body) >= BYTES_MAX or not (data := await stream.read(BYTES_MAX)):
+        may_read_more = reader.trailers is None and len(body) < BYTES_MAX
+        data = await stream.read(BYTES_MAX) if may_read_more else b""
+        if not data:
             return "the expected text is not in the body"
         reader.buffer += data
         body += reader.next_piece()

@@ -7,11 +7,14 @@ every sample counted the same, a backend that gets few requests would keep its o
 from bisect import bisect_left
 from math import exp, inf
 
-MEAN_SECONDS, PEAK_SECONDS = 0.5, 10.0
-"""After this many seconds, the past has 1/e of its weight in each average."""
+# After this many seconds, the past has 1/e of its weight in each average.
+MEAN_SECONDS = 0.5
+PEAK_SECONDS = 10.0
+
 PENALTY_SECONDS = 1.0
 """A failure counts as at least this slow, or a backend that fails quickly would look like the best one."""
 BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, inf)
+"""The upper bound of each bucket of the histogram, in seconds."""
 
 
 class ResponseTimes:
@@ -23,7 +26,7 @@ class ResponseTimes:
         self.mean = PENALTY_SECONDS  # the first sample replaces it
         self._peak = 0.0
         self._sampled_at = -inf
-        self.counts = [0] * len(BOUNDS)
+        self.counts = [0] * len(BOUNDS)  # the samples in each bucket
         self.total = 0.0
 
     @property
@@ -35,10 +38,13 @@ class ResponseTimes:
         """Add one response time to the histogram, and to the moving mean and peak, in which old samples fade."""
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
+
         if failed:
             seconds = max(seconds, PENALTY_SECONDS)
         age = now - self._sampled_at
         self._sampled_at = now
+
+        # Each average becomes the new sample, plus the part of its distance from that sample that has not faded.
         self.mean = seconds + (self.mean - seconds) * exp(-age / MEAN_SECONDS)
         if seconds >= self._peak:
             self._peak = seconds
