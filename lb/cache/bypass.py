@@ -6,7 +6,6 @@ Source: RFC 9111 §4.4 (invalidating stored responses).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
@@ -28,17 +27,30 @@ SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
 def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[bytes, bytes]) -> Iterator[bytes]:
     """Yield the URL of an unsafe request, and those that its response names, unless they belong to another origin."""
     yield url_of(authority, target, secure)
-    base = b"%b://%b%b" % (b"https" if secure else b"http", authority, target)
-    for reference in filter(None, (response.get(b"location"), response.get(b"content-location"))):
-        with suppress(ValueError):
-            absolute = urljoin(base.decode("latin-1"), reference.decode("latin-1")).encode("latin-1").partition(b"#")[0]
-            match, same_scheme = ABSOLUTE_TARGET.fullmatch(absolute), absolute.lower().startswith(b"https") == secure
-            if match and same_scheme and url_of(match[1], b"", secure) == url_of(authority, b"", secure):
-                yield url_of(authority, b"/" + match[2], secure)
+
+    scheme = b"https" if secure else b"http"
+    base = b"%b://%b%b" % (scheme, authority, target)
+    for reference in response.get(b"location"), response.get(b"content-location"):
+        if not reference:
+            continue
+        try:
+            joined = urljoin(base.decode("latin-1"), reference.decode("latin-1"))
+        except ValueError:
+            continue
+        absolute, _, _fragment = joined.encode("latin-1").partition(b"#")
+        match = ABSOLUTE_TARGET.fullmatch(absolute)
+        if match is None:
+            continue
+
+        named_authority, path = match.groups()
+        same_scheme = absolute.lower().startswith(b"https") == secure
+        same_host = url_of(named_authority, b"", secure) == url_of(authority, b"", secure)
+        if same_scheme and same_host:
+            yield url_of(authority, b"/" + path, secure)
 
 
 class Bypass:
-    """Stands before `asker`, and looks at the response on its way.  `cache` is that of the request's route, if it has one."""
+    """The step that passes a response on to `asker`, uncached.  `cache` is that of the request's route, if it has one."""
 
     def __init__(self, exchange: Exchange, asker: Downstream, cache: Cache | None) -> None:
         self._exchange = exchange
@@ -52,9 +64,10 @@ class Bypass:
         if request.method not in SAFE_METHODS and head.status < 400:
             secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS
             authority = request.authority or caller.own_authority
-            for each in {secure, caller.secure}:
-                for url in changed_urls(authority, request.target, each, head.values):
+            for is_https in {secure, caller.secure}:
+                for url in changed_urls(authority, request.target, is_https, head.values):
                     self._exchange.frontend.shared.caches.invalidate(url)
+
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
             head = with_fields(head, self._cache.status(outcome))

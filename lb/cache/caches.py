@@ -28,6 +28,7 @@ OUTCOMES = ("hits", "misses", "stale", "revalidated")
 """Each request that a cache may answer is counted as one of these."""
 PURGED_AT_ONCE = 500
 PATTERN = re.compile(rb"(?:(https?://)?([\w.~%:\[\]-]+))?(/[^#*\r\n]*)?(\**)", re.IGNORECASE)
+"""What may be purged.  The groups are the scheme, the authority, the target, and the stars at the end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +57,8 @@ def key_of(exchange: Exchange, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
     lines = b"\n" + (exchange.block or encode_fields(exchange.fields))
     origin = reported_origin(lines) if cache.trusts_proxies else b""
-    return url, (cache.route, exchange.chosen_pool(), caller.secure, origin), lines
+    scope = (cache.route, exchange.chosen_pool(), caller.secure, origin)
+    return url, scope, lines
 
 
 class Caches:
@@ -70,34 +72,49 @@ class Caches:
 
     def of_listener(self, listener: ListenerSettings) -> dict[int, Cache] | None:
         """Return the caches of a listener and its routes, by the `id` of their settings, or None if it has none."""
-        users = [each for each in (listener, *listener.routes) if listener.cache_of(each)]
-        return {id(each): self._of_route(listener, None if each is listener else each) for each in users} or None
+        caches = {}
+        if listener.cache_of(listener):
+            caches[id(listener)] = self._of_route(listener, None)
+        for route in listener.routes:
+            if listener.cache_of(route):
+                caches[id(route)] = self._of_route(listener, route)
+        return caches or None
 
     def _of_route(self, listener: ListenerSettings, route: Handling | None) -> Cache:
+        """Return the cache of a route, or with None that of the listener.  Unchanged settings keep their cache."""
         own_keys = replace(listener, routes=())
-        owner = route if route and route.cache else None
-        if (own_keys, route) not in self._routes:
-            settings = (owner or listener).cache
-            assert settings
-            new = Store(settings.size, settings.max_object or settings.size // 8)
-            edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
-            self._routes[own_keys, route] = Cache(
-                store=self._stores.setdefault((own_keys, owner), new),
-                route=next(self._numbers),
-                name=settings.name.encode(),
-                counts=self.counts,
-                names_client=any(each.names_client for each in edits),
-                trusts_proxies=bool(listener.trusted_proxies),
-                is_cdn=listener.forward_proxy is None,
-                guesses=settings.guess_lifetimes,
-                bypass_cookies=tuple(f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies),
-            )
-        return self._routes[own_keys, route]
+        if (own_keys, route) in self._routes:
+            return self._routes[own_keys, route]
+
+        owner = route if route and route.cache else None  # None means that the store is the listener's
+        settings = (owner or listener).cache
+        assert settings
+        new_store = Store(settings.size, settings.max_object or settings.size // 8)
+        edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
+        # The name "sessionid" gives the prefix "sessionid=", and "wp_*" gives "wp_".
+        cookie_prefixes = [f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies]
+        cache = Cache(
+            store=self._stores.setdefault((own_keys, owner), new_store),
+            route=next(self._numbers),
+            name=settings.name.encode(),
+            counts=self.counts,
+            names_client=any(each.names_client for each in edits),
+            trusts_proxies=bool(listener.trusted_proxies),
+            is_cdn=listener.forward_proxy is None,
+            guesses=settings.guess_lifetimes,
+            bypass_cookies=tuple(cookie_prefixes),
+        )
+        self._routes[own_keys, route] = cache
+        return cache
 
     def keep_only(self, listeners: Iterable[dict[int, Cache] | None]) -> None:
         """Drop what none of the `listeners` uses any more.  Requests that began before the reload then store nothing."""
-        numbers = {cache.route for caches in listeners if caches for cache in caches.values()}
-        self._routes = {key: cache for key, cache in self._routes.items() if cache.route in numbers}
+        routes_in_use: set[int] = set()
+        for caches in listeners:
+            if caches:
+                routes_in_use.update(cache.route for cache in caches.values())
+        self._routes = {key: cache for key, cache in self._routes.items() if cache.route in routes_in_use}
+
         for key, store in list(self._stores.items()):
             if not any(cache.store is store for cache in self._routes.values()):
                 self._stores.pop(key).close()
@@ -113,19 +130,12 @@ class Caches:
         A pattern is a URL, or a path on any host.  If it ends with `*`, it matches all that begins like it.  Each byte
         matches with and without an escape, so `/café` finds `/caf%C3%A9`.
         """
-        if b"*" in pattern.rstrip(b"*"):
-            raise ValueError("a * can stand only at the end, as in /img/*; write %2A for a star in the URL itself")
-        if not pattern or (match := PATTERN.fullmatch(pattern)) is None:
-            raise ValueError("expected a URL or a path, which may end with *, or * alone for everything")
-        scheme, authority, target, is_prefix = match.groups(b"")
-        host = url_of(authority, b"", scheme.lower() == b"https://")
-        hosts = re.escape(host) if host else rb"[^/]*"
-        spellings = (b"(?:%b|(?i:%%%02x))" % (re.escape(bytes([byte])), byte) for byte in unquote_to_bytes(target[1:]))
-        wanted = re.compile(hosts + b"/" + b"".join(spellings) + (b".*" if is_prefix else b""), re.DOTALL)
+        expression = _expression_for(pattern)
         for store in list(self._stores.values()):
             urls = [*store.entries, *store.fetches]
             for start in range(0, len(urls), PURGED_AT_ONCE):
-                yield sum(map(store.invalidate, filter(wanted.fullmatch, urls[start : start + PURGED_AT_ONCE])))
+                matching = filter(expression.fullmatch, urls[start : start + PURGED_AT_ONCE])
+                yield sum(store.invalidate(url) for url in matching)
 
     def totals(self) -> dict[str, int] | None:
         """Return the figures of all caches together, or None if there is no cache."""
@@ -139,3 +149,23 @@ class Caches:
             "bytes": sum(store.used for store in stores),
             "size": sum(store.size for store in stores),
         }
+
+
+def _expression_for(pattern: bytes) -> re.Pattern[bytes]:
+    """Return the regular expression for the URLs that a purge of `pattern` removes.  Raises ValueError."""
+    if b"*" in pattern.rstrip(b"*"):
+        raise ValueError("a * can stand only at the end, as in /img/*; write %2A for a star in the URL itself")
+    match = PATTERN.fullmatch(pattern)
+    if not pattern or match is None:
+        raise ValueError("expected a URL or a path, which may end with *, or * alone for everything")
+    scheme, authority, target, is_prefix = match.groups(b"")
+
+    host = url_of(authority, b"", secure=scheme.lower() == b"https://")
+    parts = [re.escape(host) if host else rb"[^/]*", b"/"]
+    for byte in unquote_to_bytes(target.removeprefix(b"/")):
+        literal = re.escape(bytes([byte]))
+        percent_encoded = b"(?i:%%%02x)" % byte
+        parts.append(b"(?:%b|%b)" % (literal, percent_encoded))
+    if is_prefix:
+        parts.append(b".*")
+    return re.compile(b"".join(parts), re.DOTALL)

@@ -26,7 +26,8 @@ class Delivery:
         self._exchange = exchange
         self._store = store
         self._content = content
-        self._position, self._stop = (0, content.length) if part is None else (part.start, part.stop)
+        self._position = 0 if part is None else part.start
+        self._stop = content.length if part is None else part.stop  # None if the length is not known yet
         self._paused = False
         self._timer: asyncio.TimerHandle | None = None
         self.trailers: Fields = ()
@@ -39,15 +40,19 @@ class Delivery:
         content = self._content
         exchange = self._exchange
         while self.is_open and not self._paused:
-            there = len(content.data) if self._stop is None else min(len(content.data), self._stop)
-            if self._position < there:
+            available = len(content.data)
+            if self._stop is not None:
+                available = min(available, self._stop)
+
+            if self._position < available:
                 start = self._position
-                self._position = min(self._position + PIECE_BYTES, there)
+                self._position = min(start + PIECE_BYTES, available)
                 exchange.answer_data(bytes(content.data[start : self._position]))
             elif content.is_whole or self._position == self._stop:
                 self.close()
                 exchange.answer_end(self.trailers)
-            elif (caught_up := self.caught_up) is not None:
+            elif self.caught_up is not None:
+                caught_up = self.caught_up  # `close` clears it
                 self.close()
                 caught_up()
             else:
@@ -66,6 +71,7 @@ class Delivery:
         self.send()
 
     def _check_client(self) -> None:
+        """Give a paused client another `idle_timeout` if it is still reading, and otherwise end its request."""
         self._timer = None
         if self._paused and self._exchange.client_is_reading():
             self.pause()

@@ -27,6 +27,7 @@ def ask_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
             exchange.go_on_with(request)
             request.start()
             return
+
     forward = exchange.forward(Bypass(exchange, exchange, cache))
     exchange.go_on_with(forward)
     forward.seek(exchange.frontend.now())
@@ -34,5 +35,8 @@ def ask_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
 
 def _has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:
     """Return whether the client has sent a cookie with one of the `beginnings`, such as `sessionid=`."""
-    cookies = exchange.asked.values.get(b"cookie", b"").translate(None, b" \t").replace(b",", b";")
-    return bool(cookies) and any(b";" + beginning in b";" + cookies for beginning in beginnings)
+    field = exchange.asked.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
+    if not field:
+        return False
+    cookies = b";" + field.replace(b",", b";")  # now a semicolon stands before each cookie
+    return any(b";" + beginning in cookies for beginning in beginnings)

@@ -62,7 +62,8 @@ class Fetch:
         self.waiters: dict[CachedRequest, None] = {}
         self.readers: dict[CachedRequest, Delivery] = {}
         self._asked_at = uptime_s()
-        self._has_outgrown = self._is_over = False
+        self._has_outgrown = False  # the body has become too long to be stored
+        self._is_over = False
         self._upstream = self._exchange.forward(self)
         if stored is not None:
             stored.content.users += 1  # it may be evicted meanwhile
@@ -79,7 +80,9 @@ class Fetch:
     def evidence(self) -> Entry | None:
         """The new response, or before its head the stored one, if it can be shared without a validation.  Otherwise None."""
         entry = self.entry or self._stored
-        return entry if entry and (entry.freshness.lifetime or entry.freshness.while_revalidating) else None
+        if entry and (entry.freshness.lifetime or entry.freshness.while_revalidating):
+            return entry
+        return None
 
     def leave(self, request: CachedRequest) -> None:
         """Go on without `request`, which has led the fetch, waited for it, or read along."""
@@ -93,11 +96,15 @@ class Fetch:
         """Give the fetch up if no client is sure to get its response, unless it is likely to serve others."""
         if self.leader or self.readers or self._is_over or (self.waiters and self.evidence):
             return
+
+        # An orphan is a fetch that goes on only to fill the cache.
         orphans = self._store.orphans
         is_useful = (self.is_shared or self.entry) and self.evidence
-        if is_useful and self._may_still_store() and (self in orphans or len(orphans) < ORPHANS_MAX):
+        has_room = self in orphans or len(orphans) < ORPHANS_MAX
+        if is_useful and self._may_still_store() and has_room:
             orphans.add(self)
             return
+
         self._upstream.request_abort()
         self._finish()
         for waiter in self._take_waiters():  # the first one leads a new fetch
@@ -110,10 +117,12 @@ class Fetch:
     # The head
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+        """Decide what follows the head of the backend's response, as the diagram at the top shows."""
         stored = self._stored
         leader = self.leader
+        # A response without a body can confirm the stored one: a 304 to our own conditions, or any response to a HEAD.
         is_about_stored = self._validates if head.status == 304 else self.request.is_head
-        if head.status in ERRORS and (leader is None or leader.stand_in()):
+        if head.status in ERRORS and (leader is None or leader.stand_in()):  # no client needs to see this error
             self._upstream.request_abort()
             self.answer_abort(Failure(head.status, "the backend has answered with an error"))
         elif stored is None or head.status >= 500:
@@ -147,38 +156,50 @@ class Fetch:
         is_from_fallback = self._upstream.pool.name != self._exchange.chosen_pool()  # such as a page "back soon"
         if not self._may_still_store() or request.demands.no_store or is_from_fallback:
             return None
+
+        # Apply the rules of freshness.py.
         now = uptime_s()
         wall = frontend.shared.wall_ms() / 1000
-        said = freshness.directives_of(head.values, request.cache.is_cdn)
+        directives = freshness.directives_of(head.values, request.cache.is_cdn)
         vary = head.values.get(b"vary", b"")
         date = syntax.date(head.values.get(b"date"), wall) or int(wall)
-        allowed = freshness.freshness_of(head, said, date, request.cache.guesses)
-        if not (request.cache.guesses or freshness.is_offered(head, said, allowed)):
+        allowed = freshness.freshness_of(head, directives, date, request.cache.guesses)
+        if not (request.cache.guesses or freshness.is_offered(head, directives, allowed)):
             return None
-        if not can_match(vary) or not freshness.may_store(
-            head, said, allowed, request.is_authorized(), request.is_personal()
-        ):
+        if not can_match(vary):
+            return None
+        if not freshness.may_store(head, directives, allowed, request.is_authorized(), request.is_personal()):
             return None
 
         # `private` and `no-cache` may name single fields, which only the leader gets.
-        withheld = set(syntax.members(b"%b,%b" % (said.get(b"private", b""), said.get(b"no-cache", b""))))
+        named_fields = directives.get(b"private", b"") + b"," + directives.get(b"no-cache", b"")
+        withheld = set(syntax.members(named_fields))
         if withheld & validation.VITAL:
             return None
         fields = without(head.fields, validation.NOT_STORED | withheld)
         if b"date" not in head.values:
             fields += (date_field(date),)
-        kept = validation.head_with(head.status, head.reason, fields, head.length)
-        age = freshness.initial_age(head.values, date, wall, now - self._asked_at)
-        names = varying_names(vary)
-        variant = variant_of(request.lines, names)
+
+        age = freshness.initial_age(head.values, date, wall, delay=now - self._asked_at)
+        varies_by = varying_names(vary)
         return Entry(
-            request.url, request.scope, names, variant, kept, content, allowed, self._asked_at, now - age, wall - age
-        )  # fmt: skip
+            url=request.url,
+            scope=request.scope,
+            varies_by=varies_by,
+            variant=variant_of(request.lines, varies_by),
+            head=validation.head_with(head.status, head.reason, fields, head.length),
+            content=content,
+            freshness=allowed,
+            asked_at=self._asked_at,
+            born=now - age,
+            born_wall=wall - age,
+        )
 
     def _refresh(self, stored: Entry, new: ResponseHead) -> None:
         """Serve the stored body, which the backend has declared good, with the fields that it has sent now."""
         head = validation.updated(stored.head, new)
-        if (entry := self._entry_for(head, stored.content)) is None:
+        entry = self._entry_for(head, stored.content)
+        if entry is None:
             self._store.remove(stored)
         else:
             self._store.add(entry)
@@ -224,6 +245,7 @@ class Fetch:
         self._check_clients()
 
     def answer_data(self, data: bytes) -> None:
+        """Add a piece to the body, and send it to the readers.  A body of unknown length needs room for each piece."""
         assert self.entry is not None
         content = self.entry.content
         content.data += data
@@ -244,11 +266,13 @@ class Fetch:
         self._check_clients()
 
     def _hand_over(self) -> None:
+        """Connect the leader directly to the backend, now that it has got all that was gathered."""
         self._finish()
         self.request.take_over(self._upstream)
         self._upstream.resume_answer()
 
     def answer_end(self, trailers: Fields) -> None:
+        """Store the response, and finish it for the readers and the waiters."""
         assert self.entry is not None
         self._complete(self.entry)
         for reader, delivery in list(self.readers.items()):
@@ -261,7 +285,9 @@ class Fetch:
         """Store a response, now that it is known to be whole."""
         content = entry.content
         head = entry.head
-        content.data, content.length, content.is_whole = bytes(content.data), len(content.data), True
+        content.data = bytes(content.data)
+        content.length = len(content.data)
+        content.is_whole = True
         if head.length is None:
             fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
             entry.head = validation.head_with(head.status, head.reason, fields, content.length)
@@ -285,6 +311,7 @@ class Fetch:
             waiter.woken(entry, has_failed)
 
     def _take_waiters(self) -> Iterator[CachedRequest]:
+        """Remove the waiters one by one, and yield each."""
         for waiter in list(self.waiters):
             if waiter in self.waiters:  # serving one waiter may end another's connection
                 del self.waiters[waiter]
@@ -299,10 +326,12 @@ class Fetch:
         """Take no further waiters.  `entry` is the outcome, which shows whether waiting for this URL is worth it."""
         store = self._store
         url = self.request.url
-        if entry is not None and entry.freshness.lifetime > uptime_s() - entry.born:
+        is_fresh = entry is not None and entry.freshness.lifetime > uptime_s() - entry.born
+        if is_fresh:
             store.unshared.pop(hash(url), None)
         elif entry is not None:
             self._note_unshared()
+
         if self._may_still_store():
             del store.fetches[url][self]
             if not store.fetches[url]:

@@ -3,6 +3,10 @@
     age 0                    lifetime       + stale-while-revalidate       + stale-if-error
      ├────────── fresh ─────────┼───── served while it is fetched again ──┼── served if the fetch fails ──┤
 
+A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  `directives_of` reads those of a
+response, and the functions below it get them as the argument `said`.  To *validate* a stored response is to ask the backend
+whether it is still right.
+
 Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
 stores only what a backend offers to it, unless `guess_lifetimes` is set.  Even then it guesses nothing about a request that
 is visibly *personal*: one that has Cookie or Authorization, or whose client is named by an edit.
@@ -23,22 +27,27 @@ HEURISTIC_STATUSES = frozenset((200, 203, 204, 300, 301, 308, 404, 405, 410, 414
 """Responses with these may be stored although they say nothing about caching (RFC 9110 §15.1)."""
 NEVER_STORED = frozenset((206, 304, 407, 412, 416, 417, 428, 429, 431, 511))
 """Responses with these speak about one request or one client, and not about the resource (see also RFC 6585)."""
-HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX = 0.1, 86_400
-"""What has not changed for ten hours is taken to stay the same for one more, but never for more than a day."""
+HEURISTIC_SHARE = 0.1
+"""A guessed lifetime is this share of the time since the last change: one hour, if that change was ten hours ago."""
+HEURISTIC_SECONDS_MAX = 86_400
 FORBID_STALE = frozenset((b"must-revalidate", b"proxy-revalidate", b"s-maxage"))
+"""A response with one of these directives is never served stale."""
 ALLOW_AUTHORIZATION = frozenset((b"public", b"must-revalidate", b"s-maxage"))
+"""The response to a request with credentials is stored only if it has one of these directives (§3.5)."""
+NO_ARGUMENT = b""
+"""The value of a directive that stands alone.  With an argument, `private` and `no-cache` concern only the named fields."""
 
 
 @dataclass(frozen=True, slots=True)
 class Demands:
     """What the directives of a request ask for (§5.2.1).  Times are in seconds."""
 
-    max_age: float = inf
-    min_fresh: float = 0
-    max_stale: float = 0
-    stale_if_error: float = 0
+    max_age: float = inf  # the response must be younger than this
+    min_fresh: float = 0  # it must stay fresh for this much longer
+    max_stale: float = 0  # it may have been stale for this long
+    stale_if_error: float = 0  # the same, but only if the backend fails
     no_store: bool = False
-    only_if_cached: bool = False
+    only_if_cached: bool = False  # no backend may be asked
 
 
 NO_DEMANDS = Demands()
@@ -47,16 +56,24 @@ NO_DEMANDS = Demands()
 def demands_of(request: dict[bytes, bytes]) -> Demands:
     """Return the demands of a request.  Pragma is read only if there is no Cache-Control (§5.4)."""
     if b"cache-control" not in request:
-        return Demands(max_age=0) if b"no-cache" in syntax.directives(request.get(b"pragma", b"")) else NO_DEMANDS
-    said = syntax.directives(request[b"cache-control"])
-    max_age = seconds(said[b"max-age"]) if b"max-age" in said else inf
+        pragmas = syntax.directives(request.get(b"pragma", b""))
+        return Demands(max_age=0) if b"no-cache" in pragmas else NO_DEMANDS
+    directives = syntax.directives(request[b"cache-control"])
+
+    max_age = inf
+    if b"no-cache" in directives or b"no-store" in directives:
+        max_age = 0
+    elif b"max-age" in directives:
+        max_age = seconds(directives[b"max-age"])
+
+    accepts_any_staleness = directives.get(b"max-stale") == NO_ARGUMENT
     return Demands(
-        max_age=0 if b"no-cache" in said or b"no-store" in said else max_age,
-        min_fresh=seconds(said.get(b"min-fresh", b"")),
-        max_stale=inf if said.get(b"max-stale") == b"" else seconds(said.get(b"max-stale", b"")),
-        stale_if_error=seconds(said.get(b"stale-if-error", b"")),
-        no_store=b"no-store" in said,
-        only_if_cached=b"only-if-cached" in said,
+        max_age=max_age,
+        min_fresh=seconds(directives.get(b"min-fresh", b"")),
+        max_stale=inf if accepts_any_staleness else seconds(directives.get(b"max-stale", b"")),
+        stale_if_error=seconds(directives.get(b"stale-if-error", b"")),
+        no_store=b"no-store" in directives,
+        only_if_cached=b"only-if-cached" in directives,
     )
 
 
@@ -67,8 +84,8 @@ class Freshness:
     lifetime: float
     is_heuristic: bool  # the response names no lifetime, so `lifetime` is a guess, or 0
     must_revalidate: bool  # it is never served stale
-    while_revalidating: int
-    if_error: int
+    while_revalidating: int  # the window of stale-while-revalidate, which begins when the lifetime ends
+    if_error: int  # the window of stale-if-error, which begins then too
 
     def satisfies(self, age: float, demands: Demands) -> bool:
         """Return whether the response may answer a request without being validated."""
@@ -83,7 +100,9 @@ class Freshness:
 
     def serves_on_error(self, age: float, demands: Demands) -> bool:
         """Return whether the response may answer a request whose fetch has failed."""
-        window = max(self.if_error if age < demands.max_age else 0, self._allowed_staleness(demands.stale_if_error))
+        backend_window = self.if_error if age < demands.max_age else 0
+        client_window = self._allowed_staleness(demands.stale_if_error)
+        window = max(backend_window, client_window)
         return window > 0 and age < self.lifetime + window
 
     def _allowed_staleness(self, staleness: float) -> float:
@@ -91,7 +110,9 @@ class Freshness:
 
         A response that has never been declared fresh may be somebody else's, so no client can ask for it unvalidated.
         """
-        return 0 if self.must_revalidate or self.is_heuristic or not self.lifetime else staleness
+        if self.must_revalidate or self.is_heuristic or not self.lifetime:
+            return 0
+        return staleness
 
 
 def directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
@@ -99,33 +120,58 @@ def directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
 
     is_cdn   the cache works for the backend, so a valid CDN-Cache-Control replaces both Cache-Control and Expires
     """
-    if is_cdn and (targeted := syntax.targeted_directives(response.get(b"cdn-cache-control", b""))):
-        return targeted
-    said = syntax.directives(response.get(b"cache-control", b""))
+    if is_cdn:
+        cdn_directives = syntax.targeted_directives(response.get(b"cdn-cache-control", b""))
+        if cdn_directives:
+            return cdn_directives
+
+    directives = syntax.directives(response.get(b"cache-control", b""))
     if b"expires" in response:
-        said[b"Expires"] = response[b"expires"]  # no real directive has a capital letter here
-    return said
+        directives[b"Expires"] = response[b"expires"]  # real directives are in lower case, so none has this name
+    return directives
 
 
 def freshness_of(head: ResponseHead, said: Directives, date: int, guesses: bool = True) -> Freshness:
-    """Return what a response allows.  `said` are its directives, and `date` is the time of its Date."""
-    lifetime: float
-    is_heuristic = False
-    if said.get(b"no-cache") == b"":
-        lifetime = 0
-    elif (explicit := said.get(b"s-maxage", said.get(b"max-age"))) is not None:
-        lifetime = seconds(explicit)
-    elif b"Expires" in said:
-        lifetime = max(0, (syntax.date(said[b"Expires"], date) or 0) - date)
-    else:
-        modified = syntax.date(head.values.get(b"last-modified"), date)
-        is_heuristic = True
-        unchanged_for = 0 if modified is None or not guesses else max(0, date - modified)
-        lifetime = min(unchanged_for * HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX)
-    if said.get(b"no-cache") == b"" or not FORBID_STALE.isdisjoint(said):
-        return Freshness(lifetime, is_heuristic, True, 0, 0)
-    windows = (seconds(said.get(name, b"")) for name in (b"stale-while-revalidate", b"stale-if-error"))
-    return Freshness(lifetime, is_heuristic, False, *windows)
+    """Return the lifetime and the stale windows of a response.
+
+    date      the time in its field Date
+    guesses   whether a response that names no lifetime gets a guessed one
+    """
+    lifetime = _explicit_lifetime(said, date)
+    is_heuristic = lifetime is None
+    if lifetime is None:
+        lifetime = _guessed_lifetime(head, date) if guesses else 0.0
+
+    must_revalidate = said.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(said)
+    if must_revalidate:
+        return Freshness(lifetime, is_heuristic, must_revalidate, while_revalidating=0, if_error=0)
+
+    while_revalidating = seconds(said.get(b"stale-while-revalidate", b""))
+    if_error = seconds(said.get(b"stale-if-error", b""))
+    return Freshness(lifetime, is_heuristic, must_revalidate, while_revalidating, if_error)
+
+
+def _explicit_lifetime(directives: Directives, date: int) -> float | None:
+    """Return the lifetime that the backend has named, or None if it has named none (§4.2.1)."""
+    if directives.get(b"no-cache") == NO_ARGUMENT:  # it may be stored, but must be validated before each use
+        return 0
+    if b"s-maxage" in directives:  # the max-age for shared caches
+        return seconds(directives[b"s-maxage"])
+    if b"max-age" in directives:
+        return seconds(directives[b"max-age"])
+    if b"Expires" in directives:
+        expires = syntax.date(directives[b"Expires"], date) or 0  # an invalid date counts as long past
+        return max(0, expires - date)
+    return None
+
+
+def _guessed_lifetime(head: ResponseHead, date: int) -> float:
+    """Return a heuristic lifetime: what has not changed for long is unlikely to change soon (§4.2.2)."""
+    modified = syntax.date(head.values.get(b"last-modified"), date)
+    if modified is None:
+        return 0.0
+    unchanged_for = max(0, date - modified)
+    return min(unchanged_for * HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX)
 
 
 def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bool:
@@ -139,27 +185,49 @@ def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bo
 
 
 def may_store(head: ResponseHead, said: Directives, freshness: Freshness, authorized: bool, personal: bool) -> bool:
-    """Return whether a shared cache may store a response to GET, and could ever use it (§3, §3.5)."""
+    """Return whether a shared cache may store a response to GET, and could ever use it (§3, §3.5).
+
+    authorized   the request had credentials
+    personal     the request visibly named its user
+    """
     values = head.values
-    if head.status in NEVER_STORED or said.get(b"private") == b"" or b"set-cookie" in values:
+    is_private = said.get(b"private") == NO_ARGUMENT
+    is_public = b"public" in said
+
+    # The response itself may forbid it.  A cookie may be somebody's session.
+    if head.status in NEVER_STORED or is_private or b"set-cookie" in values:
         return False
-    if head.status not in KNOWN_STATUSES if b"must-understand" in said else b"no-store" in said:
+    if b"must-understand" in said:  # this lifts no-store, but only for a status that the cache knows (§5.2.2.3)
+        if head.status not in KNOWN_STATUSES:
+            return False
+    elif b"no-store" in said:
         return False
+
+    # The response to one user is shared only if the backend says so.
     if authorized and ALLOW_AUTHORIZATION.isdisjoint(said):
         return False
-    if personal and (freshness.is_heuristic or not (freshness.lifetime or b"public" in said)):
+    is_declared_shareable = not freshness.is_heuristic and (freshness.lifetime or is_public)
+    if personal and not is_declared_shareable:
         return False
+
+    # A directive or the status must allow caching.
     names_lifetime = b"s-maxage" in said or b"max-age" in said or b"Expires" in said
-    if not (names_lifetime or b"public" in said or head.status in HEURISTIC_STATUSES):
+    if not (names_lifetime or is_public or head.status in HEURISTIC_STATUSES):
         return False
+
+    # A copy is useless if it can be neither served nor validated.
+    can_be_served = freshness.lifetime or freshness.while_revalidating or freshness.if_error
     has_validator = b"etag" in values or b"last-modified" in values
-    return bool(freshness.lifetime or freshness.while_revalidating or freshness.if_error or has_validator)
+    return bool(can_be_served or has_validator)
 
 
 def initial_age(response: dict[bytes, bytes], date: int, wall: float, delay: float) -> float:
     """Return the age of a response when it arrives, `delay` seconds after it was asked for (§4.2.3).
 
-    Its Date depends on the backend's clock, and its Age on all caches before this one.  The older estimate counts.
+    There are two estimates, and the higher one counts.  The first compares its Date with our time of day `wall`, and so
+    depends on the backend's clock.  The second takes its field Age, and so depends on all caches before this one.
     """
-    reported = seconds(response.get(b"age", b"").partition(b",")[0].strip())
-    return max(int(wall) - date, reported + delay)
+    apparent_age = int(wall) - date
+    first_age, _, _ = response.get(b"age", b"").partition(b",")  # a repeated field has been joined by commas
+    reported_age = seconds(first_age.strip())
+    return max(apparent_age, reported_age + delay)

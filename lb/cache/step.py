@@ -49,7 +49,7 @@ class CachedRequest:
     """One request that a cache may answer."""
 
     __slots__ = (
-        "_delivery", "_fetch", "_timer", "_upstream", "_values", "_waits", "_why", "cache", "demands",
+        "_delivery", "_fetch", "_miss_reason", "_steering", "_timer", "_upstream", "_waits", "cache", "demands",
         "exchange", "is_head", "lines", "scope", "store", "url",
     )  # fmt: skip
 
@@ -59,18 +59,18 @@ class CachedRequest:
         self.store = cache.store
         self.is_head = exchange.asked.method == b"HEAD"
         self.url, self.scope, self.lines = key_of(exchange, cache)
-        self._values = picked(self.lines, STEERING)
-        self.demands = demands_of(self._values) if self._values else NO_DEMANDS
+        self._steering = picked(self.lines, STEERING)  # Cache-Control, Range, conditions; most requests have none
+        self.demands = demands_of(self._steering) if self._steering else NO_DEMANDS
         self._fetch: Fetch | None = None  # which the request leads, waits for, or reads along with
         self._delivery: Delivery | None = None
         self._upstream: Upstream | None = None  # of a response that is passed on directly
         self._timer: asyncio.TimerHandle | None = None
-        self._waits = 0
+        self._waits = 0  # how often it has waited for the fetch of another request
 
     def is_cacheable(self) -> bool:
         """Return whether a cache may answer the request.  A body could change the response, and is not part of the key."""
         head = self.exchange.asked
-        values = self._values
+        values = self._steering
         is_plain = (head.method == b"GET" or self.is_head) and head.length == 0 and not head.upgrade
         return is_plain and b"if-match" not in values and b"if-unmodified-since" not in values  # §4.3.2
 
@@ -88,7 +88,10 @@ class CachedRequest:
         """Answer the request, now or later.  `varies_by` is what the last response for its URL has named in Vary."""
         exchange = self.exchange
         demands = self.demands
-        if (entry := self._find()) is not None:
+
+        # A stored response may answer at once.
+        entry = self._find()
+        if entry is not None:
             age = self._age(entry)
             if entry.freshness.satisfies(age, demands):
                 self._serve(entry, age, b"hit")
@@ -104,25 +107,30 @@ class CachedRequest:
             return
 
         # Note why a backend has to be asked, and which request fields the responses for this URL depend on.
-        if others := self.store.entries.get(self.url):
+        others = self.store.entries.get(self.url)
+        if others:
             varies_by = others[-1].varies_by
         if entry is None:
-            self._why = b"vary-miss" if others else b"uri-miss"
+            self._miss_reason = b"vary-miss" if others else b"uri-miss"
         else:
-            self._why = b"request" if age < entry.freshness.lifetime else b"stale"
+            self._miss_reason = b"request" if age < entry.freshness.lifetime else b"stale"
 
         # Perhaps another request is asking the backend already.
-        may_wait = self._waits < WAITS_MAX and demands.max_age > 0 and hash(self.url) not in self.store.unshared
-        if may_wait and (fetch := self._shared_fetch(varies_by)) is not None:
+        accepts_shared = demands.max_age > 0 and hash(self.url) not in self.store.unshared
+        may_wait = accepts_shared and self._waits < WAITS_MAX
+        fetch = self._shared_fetch(varies_by) if may_wait else None
+        if fetch is not None:
             self._wait_for(fetch)
         else:
             self._begin_fetch(entry, leader=self)
 
     def _find(self) -> Entry | None:
+        """Return the stored response that this request may get, fresh or not, or None."""
         entry = self.store.find(self.url, self.scope, self.lines)
         return entry if entry is not None and self._may_get(entry) else None
 
     def _may_get(self, entry: Entry) -> bool:
+        """Return False if the lifetime of `entry` is only a guess and this request names its user."""
         return not (entry.freshness.is_heuristic and self.is_personal())
 
     def _age(self, entry: Entry) -> float:
@@ -131,13 +139,21 @@ class CachedRequest:
     def _begin_fetch(self, stored: Entry | None, leader: CachedRequest | None) -> None:
         """Ask a backend, with the validators of `stored` in place of the client's."""
         exchange = self.exchange
-        stored = None if self.demands.no_store else stored
+        if self.demands.no_store:
+            stored = None
         conditions = () if stored is None else validation.conditions_for(stored.head)
-        replaced = NARROWING if leader is None else validation.CONDITIONS if conditions else frozenset()
+        if leader is None:  # a refresh in the background needs the whole response
+            replaced = NARROWING
+        elif conditions:
+            replaced = validation.CONDITIONS
+        else:
+            replaced = frozenset()
         exchange.fields = without(exchange.fields, replaced) + conditions
-        gets_whole = not self.is_head and (NARROWING - replaced).isdisjoint(self._values)
-        is_wanted = leader is None or (not self.demands.no_store and hash(self.url) not in self.store.unshared)
-        fetch = Fetch(self, stored, validates=bool(conditions), is_shared=gets_whole and is_wanted)
+
+        # Other requests may wait only for a whole response that is likely to be stored.
+        gets_whole = not self.is_head and (NARROWING - replaced).isdisjoint(self._steering)
+        may_share = leader is None or (not self.demands.no_store and hash(self.url) not in self.store.unshared)
+        fetch = Fetch(self, stored, validates=bool(conditions), is_shared=gets_whole and may_share)
         if leader is not None:
             self._fetch = fetch
         fetch.start(leader)
@@ -161,21 +177,22 @@ class CachedRequest:
         return not self.is_personal() and not fetch.request.is_personal()
 
     def _wait_for(self, fetch: Fetch) -> None:
+        """Wait for the response of `fetch`.  If a body of known length is arriving already, read along at once."""
         self._fetch = fetch
         self._waits += 1
         if fetch.entry is not None and fetch.entry.content.length is not None:
             self.woken(fetch.entry, has_failed=False)
         else:
             fetch.waiters[self] = None
-            self._timer = asyncio.get_running_loop().call_later(
-                COLLAPSE_TIMEOUT_SECONDS, self._check_wait_timeout, fetch
-            )
+            self._start_wait_timer(fetch)
+
+    def _start_wait_timer(self, fetch: Fetch) -> None:
+        self._timer = asyncio.get_running_loop().call_later(COLLAPSE_TIMEOUT_SECONDS, self._check_wait_timeout, fetch)
 
     def _check_wait_timeout(self, fetch: Fetch) -> None:
+        """Stop waiting for a fetch that may never end."""
         if fetch.entry is None and fetch.evidence:  # the backend is only slow, and the pool's timeouts bound the wait
-            self._timer = asyncio.get_running_loop().call_later(
-                COLLAPSE_TIMEOUT_SECONDS, self._check_wait_timeout, fetch
-            )
+            self._start_wait_timer(fetch)
         else:
             fetch.leave(self)
             self.woken(None, has_failed=False)
@@ -195,12 +212,15 @@ class CachedRequest:
             self.start_again(entry.varies_by)
             return
         if entry is not None and self._may_get(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
-            self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._why)
+            self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._miss_reason)
             return
+
+        # The fetch has brought nothing for this request, which now goes on alone.
         self._fetch = None
         self._waits = WAITS_MAX
-        if not (has_failed and self._fall_back()):
-            self.start()
+        if has_failed and self._serve_stale_on_error():
+            return
+        self.start()
 
     # What the request's own fetch has brought
 
@@ -209,7 +229,9 @@ class CachedRequest:
         assert self._fetch is not None
         self._fetch.leader = None
         self.cache.counts["revalidated" if is_validated else "misses"] += 1
-        outcome = b"fwd=%b; fwd-status=%d%b" % (self._why, status, b"; stored" * is_stored)
+        outcome = b"fwd=%b; fwd-status=%d" % (self._miss_reason, status)
+        if is_stored:
+            outcome += b"; stored"
         self._send(with_fields(head, self.cache.status(outcome)), content)
 
     def ask_without_conditions(self) -> None:
@@ -221,7 +243,7 @@ class CachedRequest:
         """Send a response that the cache does not keep."""
         self.take_over(upstream)
         self.cache.counts["misses"] += 1
-        self.exchange.answer_head(with_fields(head, self.cache.status(b"fwd=" + self._why)), body)
+        self.exchange.answer_head(with_fields(head, self.cache.status(b"fwd=" + self._miss_reason)), body)
 
     def take_over(self, upstream: Forward) -> None:
         """Let the rest of the response go from `upstream` to the client directly."""
@@ -232,22 +254,28 @@ class CachedRequest:
     def stand_in(self) -> Entry | None:
         """Return the stored response that may be sent in place of an error, or None."""
         entry = self._find()
-        return entry if entry and entry.freshness.serves_on_error(self._age(entry), self.demands) else None
+        if entry and entry.freshness.serves_on_error(self._age(entry), self.demands):
+            return entry
+        return None
 
-    def _fall_back(self) -> bool:
+    def _serve_stale_on_error(self) -> bool:
         """Send a stored response in place of an error if that is allowed, and return whether it was sent."""
-        if (entry := self.stand_in()) is not None:
-            self._serve(entry, self._age(entry), b"fwd=%b; detail=stale-if-error" % self._why)
-        return entry is not None
+        entry = self.stand_in()
+        if entry is None:
+            return False
+        self._serve(entry, self._age(entry), b"fwd=%b; detail=stale-if-error" % self._miss_reason)
+        return True
 
     def failed(self, failure: Failure) -> None:
         """Answer although the fetch has brought no response."""
         self._fetch = None
-        if not self._fall_back():
-            self.cache.counts["misses"] += 1
-            if (stale := self._find()) is not None and stale.freshness.must_revalidate:  # §5.2.2.2
-                failure = failure._replace(status=504)
-            self.exchange.answer_abort(failure)
+        if self._serve_stale_on_error():
+            return
+        self.cache.counts["misses"] += 1
+        stale = self._find()
+        if stale is not None and stale.freshness.must_revalidate:  # a failed validation gets 504 (§5.2.2.2)
+            failure = failure._replace(status=504)
+        self.exchange.answer_abort(failure)
 
     # Sending
 
@@ -255,20 +283,24 @@ class CachedRequest:
         """Send a stored response with its Age (§5.1), and with `outcome` in its Cache-Status."""
         lifetime = entry.freshness.lifetime
         content = entry.content
-        status = self.cache.status(b"%b; ttl=%d" % (outcome, floor(lifetime) - int(age)))
+        ttl = floor(lifetime) - int(age)
+        status = self.cache.status(b"%b; ttl=%d" % (outcome, ttl))
         head = with_fields(entry.head, (b"Age", b"%d" % age), status)
-        is_plain_hit = outcome == b"hit" and not self._values and len(content.data) <= PIECE_BYTES
+
+        # Let fast/repeated_hits.py give the same head to the next requests.
+        is_plain_hit = outcome == b"hit" and not self._steering and len(content.data) <= PIECE_BYTES
         if is_plain_hit and self.exchange.frontend.shared.fast_paths:
             head.block = encode_fields(head.fields)  # it has a Date and no request id, as a block must
             note_hit(entry, age, self.lines, head)
+
         self.cache.counts["hits" if age < lifetime else "stale"] += 1
         self._send(head, content)
 
     def _send(self, head: ResponseHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""
         exchange = self.exchange
-        values = self._values
-        part = None
+        values = self._steering
+        part = None  # the offsets of the bytes to send; None means all
         if values:
             wall = exchange.frontend.shared.wall_ms() / 1000
             if validation.is_not_modified(values, head, wall):
@@ -276,15 +308,21 @@ class CachedRequest:
                 part = range(0)
             elif content.length is not None and not self.is_head:
                 part = ranges.wanted_range(values, head, content.length, wall)
-                head = head if part is None else ranges.partial(head, part, content.length)
-        if self.is_head or (part is not None and not part):
+                if part is not None:
+                    head = ranges.partial(head, part, content.length)
+
+        # A small body goes out with its head.  A large one, or one that is still arriving, is streamed.
+        size = len(content.data) if part is None else len(part)
+        if self.is_head or (part is not None and size == 0):
             self._fetch = None
             exchange.answer_head(head, b"")
-        elif content.is_whole and len(content.data if part is None else part) <= PIECE_BYTES:
+        elif content.is_whole and size <= PIECE_BYTES:
             self._fetch = None
-            exchange.answer_head(head, bytes(content.data if part is None else content.data[part.start : part.stop]))
+            body = content.data if part is None else content.data[part.start : part.stop]
+            exchange.answer_head(head, bytes(body))
         else:
-            self._delivery = delivery = Delivery(exchange, self.store, content, part)
+            delivery = Delivery(exchange, self.store, content, part)
+            self._delivery = delivery
             if self._fetch is not None:
                 self._fetch.readers[self] = delivery
             exchange.answer_head(head, None)

@@ -1,4 +1,4 @@
-"""The stored responses, and the count of their memory.  If room is needed, the least recently used one is evicted.
+"""The stored responses, and the count of their memory.  If room is needed, the least recently used one is evicted (LRU).
 
 A body uses memory from the first byte that is fetched until the last byte is sent to a slow client, which may be long after
 its eviction.  So a body counts its users, and its bytes are given back only when the last one lets go.
@@ -19,8 +19,13 @@ from .variants import Names, variant_of
 if TYPE_CHECKING:
     from .fetch import Fetch
 
-ENTRY_BYTES, FIELD_BYTES, TEXT_BYTES = 1400, 260, 60
-"""What Python's objects need for an entry, a field and a text, beyond the characters.  A test measures the sum."""
+# What Python's objects need for an entry, a field and a text, beyond the characters.  A test measures the sum.
+ENTRY_BYTES = 1400
+FIELD_BYTES = 260
+TEXT_BYTES = 60
+
+HEAD_COPIES = 3
+"""The text of a head is in its `fields`, in its `values`, and in the entry's last hit."""
 VARIANTS_MAX = 32
 """The most responses that are kept for one URL, since a request is compared with each."""
 UNSHARED_MAX = 1024
@@ -60,7 +65,7 @@ class Entry:
     asked_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
     born: float  # when its age was 0, by the steady clock
     born_wall: float  # the same moment by the wall clock
-    counted: int = 0
+    counted: int = 0  # bytes of the store's size that belong to it, without its body
     hit: Hit | None = None
 
     def age(self, now: float, wall: float) -> float:
@@ -86,12 +91,13 @@ class Store:
     def __init__(self, size: int, max_object: int) -> None:
         self.size = size
         self.max_object = max_object
-        self.used = self.evictions = 0
+        self.used = 0  # bytes
+        self.evictions = 0
         self.entries: dict[bytes, list[Entry]] = {}
         self.fetches: dict[bytes, dict[Fetch, None]] = {}
         self.orphans: set[Fetch] = set()
         self.unshared: dict[int, None] = {}
-        self._by_use: OrderedDict[Entry, None] = OrderedDict()
+        self._by_use: OrderedDict[Entry, None] = OrderedDict()  # the least recently used one is first
         self._entry_bytes = 0  # the part of `used` that evictions would give back, sooner or later
 
     def __len__(self) -> int:
@@ -116,9 +122,13 @@ class Store:
             return
         for each in replaced:
             self.remove(each)
-        if len(others := self.entries.get(entry.url, [])) >= VARIANTS_MAX:
-            self.remove(others[0])
-        if self._reserve(size := _size_of(entry)):
+
+        variants = self.entries.get(entry.url, [])
+        if len(variants) >= VARIANTS_MAX:
+            self.remove(variants[0])  # the oldest
+
+        size = _size_of(entry)
+        if self._reserve(size):
             entry.counted = size
             entry.content.users += 1
             self._entry_bytes += size + entry.content.counted
@@ -146,14 +156,18 @@ class Store:
 
     def close(self) -> None:
         """Forget everything, and store nothing from now on."""
-        self.entries, self.fetches, self._by_use = {}, {}, OrderedDict()
-        self.size = self._entry_bytes = 0
+        self.entries = {}
+        self.fetches = {}
+        self._by_use = OrderedDict()
+        self.size = 0
+        self._entry_bytes = 0
 
     def stop_sharing(self, url: bytes) -> None:
         """Let no request wait for another one's fetch of `url`, until a response for it is worth waiting for."""
         self.unshared[hash(url)] = None
         if len(self.unshared) > UNSHARED_MAX:
-            del self.unshared[next(iter(self.unshared))]
+            oldest = next(iter(self.unshared))
+            del self.unshared[oldest]
 
     # Memory
 
@@ -175,9 +189,11 @@ class Store:
     def _reserve(self, size: int) -> bool:
         """Count `size` more bytes, and evict what is in their way.  Returns False if bodies in transit leave no room."""
         while self.used + size > self.size:
-            if self.used - self._entry_bytes + size > self.size:
+            in_transit = self.used - self._entry_bytes
+            if in_transit + size > self.size:
                 return False
-            self.remove(next(iter(self._by_use)))
+            least_recently_used = next(iter(self._by_use))
+            self.remove(least_recently_used)
             self.evictions += 1
         self.used += size
         return True
@@ -186,6 +202,9 @@ class Store:
 def _size_of(entry: Entry) -> int:
     """Return the memory of an entry without its body.  Clients choose the length of the URL, the scope and the variant."""
     key = [entry.url, repr(entry.scope), *entry.varies_by, *entry.variant, *entry.variant.values()]
-    head = [(b"", entry.head.reason), *entry.head.fields]  # its text is in `fields`, in `values`, and in the last hit
     key_bytes = sum(TEXT_BYTES + len(text) for text in key)
-    return ENTRY_BYTES + key_bytes + sum(FIELD_BYTES + 3 * (len(name) + len(value)) for name, value in head)
+
+    head = [(b"", entry.head.reason), *entry.head.fields]
+    head_text_bytes = sum(len(name) + len(value) for name, value in head)
+    head_bytes = FIELD_BYTES * len(head) + HEAD_COPIES * head_text_bytes
+    return ENTRY_BYTES + key_bytes + head_bytes

@@ -13,6 +13,8 @@ Directives = dict[bytes, bytes]
 """The directives of one field, by their names in lower case.  One without an argument has the value b""."""
 
 SECONDS_MAX = 2**31
+DIGITS_MAX = 11
+"""A number with this many digits is above SECONDS_MAX, so further digits need not be read."""
 MEMBER = re.compile(rb'((?:"(?:[^"\\]|\\.)*+"|[^",]++)*+)(".*)?')
 """One member of a list, in which a comma between quotes does not count.  After an open quote comes all the rest."""
 
@@ -20,6 +22,8 @@ _KEY = rb"[a-z*][a-z0-9_.*-]*+"
 _ITEM = rb'(?:-?\d++(?:\.\d++)?|"(?:[^"\\]|\\.)*+"|[A-Za-z*][\w!#$%&\'*+.^`|~:/-]*+|:[\w+/=]*+:|\?[01]|\([^()]*+\))'
 DICTIONARY_MEMBER = re.compile(rb"(%b)(?:=(%b))?(?:; *%b(?:=%b)?)*+" % (_KEY, _ITEM, _KEY, _ITEM))
 """One member of a dictionary of Structured Fields (RFC 8941 §3.2): its key, its value, and parameters."""
+FALSE = b"?0"
+"""The Boolean false of Structured Fields."""
 
 MONTHS = b"jan feb mar apr may jun jul aug sep oct nov dec".split()
 _DAY = rb"(?:mon|tue|wed|thu|fri|sat|sun)"
@@ -36,25 +40,30 @@ YEAR_SECONDS = 31_556_952
 def members(value: bytes) -> list[bytes]:
     """Return the members of a comma-separated list, without the empty ones."""
     found = _members_with_quotes(value) if b'"' in value else value.split(b",")
-    return [member for each in found if (member := each.strip())]
+    stripped = map(bytes.strip, found)
+    return [member for member in stripped if member]
 
 
 def _members_with_quotes(value: bytes) -> Iterator[bytes]:
+    """Yield the parts of `value` between the commas that are not inside quotes."""
     for start, rest in MEMBER.findall(value):
         # If a quote is never closed, no later one is.  Looking for the end of each would take quadratic time.
         end, *others = rest.split(b",")
-        yield from (start + end, *others)
+        yield start + end
+        yield from others
 
 
 def directives(value: bytes) -> Directives:
     """Read Cache-Control.  If a directive occurs twice, the first one counts, unless the second has no argument."""
     found: Directives = {}
     for member in members(value.lower()):
-        name, _, argument = member.partition(b"=")
-        if name != (name := name.rstrip()):
+        written_name, _, argument = member.partition(b"=")
+        name = written_name.rstrip()
+        if name != written_name:
             argument = b""  # no space may stand before the equals sign
-        if argument[:1] == argument[-1:] == b'"':
+        if argument.startswith(b'"') and argument.endswith(b'"'):
             argument = argument[1:-1].replace(b"\\", b"")
+
         if name in (b"private", b"no-cache") and argument and found.get(name):
             found[name] += b"," + argument  # both lists name fields that must not be shared
         elif name not in found or not argument:
@@ -66,30 +75,49 @@ def targeted_directives(value: bytes) -> Directives:
     """Read CDN-Cache-Control, whose syntax is stricter.  Returns no directives if any part of it is invalid."""
     found: Directives = {}
     for member in members(value):
-        if (match := DICTIONARY_MEMBER.fullmatch(member)) is None:
+        match = DICTIONARY_MEMBER.fullmatch(member)
+        if match is None:
             return {}
-        if match[2] != b"?0":  # the Boolean false
-            found[match[1]] = b"" if match[1] in (b"private", b"no-cache") else match[2] or b""
+        name, argument = match.groups(b"")
+        if argument == FALSE:
+            continue
+        if name in (b"private", b"no-cache"):
+            argument = b""  # here they always concern the whole response
+        found[name] = argument
     return found
 
 
 def seconds(value: bytes) -> int:
     """Read a number of seconds.  A huge one counts as 2**31, and an invalid one as 0."""
-    return min(int(value.lstrip(b"0")[:11] or b"0"), SECONDS_MAX) if value.isdigit() else 0
+    if not value.isdigit():
+        return 0
+    digits = value.lstrip(b"0") or b"0"
+    return min(int(digits[:DIGITS_MAX]), SECONDS_MAX)
 
 
 def date(value: bytes | None, wall: float) -> int | None:
     """Read a date in any of its three formats as seconds since 1970, or return None.  `wall` is the present time."""
-    match = value and next(filter(None, (pattern.fullmatch(value.lower()) for pattern in DATES)), None)
-    if not match:
+    if not value:
         return None
-    year, day, hour, minute, second = (int(match[name]) for name in ("year", "day", "hour", "minute", "second"))
+    for pattern in DATES:
+        match = pattern.fullmatch(value.lower())
+        if match:
+            return _timestamp(match, wall)
+    return None
+
+
+def _timestamp(match: re.Match[bytes], wall: float) -> int | None:
+    """Return the seconds since 1970 for a match of one of the DATES, or None if there is no such day or time."""
+    year, day, hour, minute, second = map(int, match.group("year", "day", "hour", "minute", "second"))
+    month = MONTHS.index(match["month"]) + 1
     if len(match["year"]) == 2:  # the latest year with these digits that is at most 50 years ahead
-        latest = 1970 + int(wall // YEAR_SECONDS) + 50
+        this_year = 1970 + int(wall // YEAR_SECONDS)
+        latest = this_year + 50
         year = latest - (latest - year) % 100
+    if second == 60:  # a leap second, which `datetime` refuses
+        second = 59
     try:
-        second -= second == 60  # a leap second
-        return int(datetime(year, MONTHS.index(match["month"]) + 1, day, hour, minute, second, tzinfo=UTC).timestamp())
+        return int(datetime(year, month, day, hour, minute, second, tzinfo=UTC).timestamp())
     except ValueError:
         return None
 

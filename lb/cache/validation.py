@@ -28,7 +28,10 @@ def head_with(status: int, reason: bytes, fields: Fields, length: int | None) ->
     values: dict[bytes, bytes] = {}
     for name, value in fields:
         name = name.lower()
-        values[name] = values[name] + b", " + value if name in values else value
+        if name in values:
+            values[name] += b", " + value
+        else:
+            values[name] = value
     return ResponseHead(status, reason, fields, values, length, chunked=length is None)
 
 
@@ -39,8 +42,12 @@ def with_fields(head: ResponseHead, *added: Field) -> ResponseHead:
 
 def conditions_for(stored: ResponseHead) -> Fields:
     """Return the fields that ask a backend whether a stored response is still good (§4.3.1)."""
-    validators = (b"If-None-Match", b"etag"), (b"If-Modified-Since", b"last-modified")
-    return tuple((condition, stored.values[name]) for condition, name in validators if name in stored.values)
+    conditions = []
+    if b"etag" in stored.values:
+        conditions.append((b"If-None-Match", stored.values[b"etag"]))
+    if b"last-modified" in stored.values:
+        conditions.append((b"If-Modified-Since", stored.values[b"last-modified"]))
+    return tuple(conditions)
 
 
 def confirms(new: ResponseHead, stored: ResponseHead) -> bool:
@@ -54,16 +61,20 @@ def confirms(new: ResponseHead, stored: ResponseHead) -> bool:
 
 def agrees(new: ResponseHead, stored: ResponseHead) -> bool:
     """Return whether nothing in a 304, or in a response to HEAD, contradicts the stored response (§4.3.4, §4.3.5)."""
-    theirs = new.values
-    ours = stored.values
-    if b"etag" in theirs and opaque(theirs[b"etag"]) != opaque(ours.get(b"etag", b"")):
+    if new.status not in (304, stored.status):
         return False
-    if new.status == 304:
-        names = [] if b"etag" in theirs else [b"last-modified"]
+    new_tag = new.values.get(b"etag")
+    stored_tag = stored.values.get(b"etag", b"")
+    if new_tag is not None and opaque(new_tag) != opaque(stored_tag):
+        return False
+
+    if new.status != 304:
+        compared = [b"etag", b"last-modified", b"content-length"]
+    elif new_tag is None:
+        compared = [b"last-modified"]
     else:
-        names = [b"etag", b"last-modified", b"content-length"]
-    same = all(theirs[name] == ours.get(name) for name in names if name in theirs)
-    return same and new.status in (304, stored.status)
+        return True  # the entity tag alone decides
+    return all(new.values[name] == stored.values.get(name) for name in compared if name in new.values)
 
 
 def updated(stored: ResponseHead, new: ResponseHead) -> ResponseHead:
@@ -72,12 +83,14 @@ def updated(stored: ResponseHead, new: ResponseHead) -> ResponseHead:
     Vary can only grow.  A backend may make a 304 without running the code that reads the cookie, and so leave Cookie out.
     The stored body still belongs to that cookie.
     """
-    fields = without(stored.fields, (new.values.keys() - NOT_UPDATED) | {b"date", b"cache-status"})
-    fields += without(new.fields, NOT_UPDATED)
+    outdated = (new.values.keys() - NOT_UPDATED) | {b"date", b"cache-status"}
+    fields = without(stored.fields, outdated) + without(new.fields, NOT_UPDATED)
     if b"vary" in new.values:
         vary = new.values[b"vary"]
-        left_out = sorted(names_in(stored.values.get(b"vary", b"")) - names_in(vary))
-        fields = (*without(fields, {b"vary"}), (b"Vary", b", ".join([vary, *left_out])))
+        stored_names = names_in(stored.values.get(b"vary", b""))
+        left_out = sorted(stored_names - names_in(vary))
+        whole_vary = b", ".join([vary, *left_out])
+        fields = (*without(fields, {b"vary"}), (b"Vary", whole_vary))
     return head_with(stored.status, stored.reason, fields, stored.length)
 
 
@@ -85,9 +98,15 @@ def is_not_modified(request: dict[bytes, bytes], head: ResponseHead, wall: float
     """Return whether the conditions of a request show that its client has this response already (§4.3.2)."""
     if not 200 <= head.status < 300:
         return False
-    if (tags := request.get(b"if-none-match")) is not None:
-        own = head.values.get(b"etag")
-        return tags == b"*" or (own is not None and opaque(own) in map(opaque, syntax.members(tags)))
+
+    # If the request has entity tags, its date does not count.
+    tags = request.get(b"if-none-match")
+    if tags == b"*":
+        return True
+    if tags is not None:
+        own_tag = head.values.get(b"etag")
+        return own_tag is not None and opaque(own_tag) in map(opaque, syntax.members(tags))
+
     since = syntax.date(request.get(b"if-modified-since"), wall)
     if since is None:
         return False

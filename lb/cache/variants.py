@@ -58,9 +58,14 @@ def named(*names: bytes) -> re.Pattern[bytes]:
 def picked(lines: bytes, names: Names) -> dict[bytes, bytes]:
     """Return the values of the fields with one of the `names`, by their names in lower case, with repeated ones joined."""
     found: dict[bytes, bytes] = {}
-    for name, value in named(*names).findall(lines) if names else ():
+    if not names:
+        return found
+    for name, value in named(*names).findall(lines):
         name = name.lower()
-        found[name] = found[name] + (b"; " if name == b"cookie" else b", ") + value if name in found else value
+        if name in found:
+            separator = b"; " if name == b"cookie" else b", "
+            value = found[name] + separator + value
+        found[name] = value
     return found
 
 
@@ -77,7 +82,11 @@ def names_in(vary: bytes) -> set[bytes]:
 def varying_names(vary: bytes) -> Names:
     """Return patterns for the names in Vary.  They also match with underscores, which WSGI and CGI take for dashes."""
     names = names_in(vary.replace(b"_", b"-"))
-    return tuple(b"[-_]".join(map(re.escape, name.split(b"-"))) for name in sorted(names))
+    patterns = []
+    for name in sorted(names):
+        words = map(re.escape, name.split(b"-"))
+        patterns.append(b"[-_]".join(words))
+    return tuple(patterns)
 
 
 def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
@@ -86,9 +95,11 @@ def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
     for name, value in found.items():
         if name in CASELESS:
             plain = value.lower().replace(b" ", b"")
-            found[name] = b",".join(sorted(plain.split(b","))) if name in UNORDERED else plain
+            if name in UNORDERED:
+                plain = b",".join(sorted(plain.split(b",")))
+            found[name] = plain
         elif name != b"cookie" and b"," in value:
-            found[name] = b",".join(members(value))
+            found[name] = b",".join(members(value))  # without the spaces around the commas
     return found
 
 

@@ -33,10 +33,10 @@ def under(
 BUGS = [
     # Stale responses
     Bug("age-ignored", "A response from another cache starts its life again.",
-        Change(freshness.initial_age, "max(int(wall) - date, reported + delay)", "delay"),
+        Change(freshness.initial_age, "max(apparent_age, reported_age + delay)", "delay"),
         verdict="a stale response|claims the Age", needs=under("long", "kill cache", tiers=2), seed=2),
     Bug("delay-ignored", "The time that a response has spent on its way does not count as age.",
-        Change(freshness.initial_age, "max(int(wall) - date, reported + delay)", "reported"),
+        Change(freshness.initial_age, "max(apparent_age, reported_age + delay)", "reported_age"),
         verdict="a stale response|claims the Age", needs=under("strict", "slow"), seed=1),
     Bug("wall-clock-only", "The age follows the wall clock, also if that is set back.",
         Change(Entry.age, "steady if steady > by_wall else by_wall", "max(0, by_wall)"),
@@ -70,7 +70,7 @@ BUGS = [
 
     # The response of another user
     Bug("private-stored", "A private response is stored.",
-        Change(freshness.may_store, ' or said.get(b"private") == b""', ""),
+        Change(freshness.may_store, " or is_private", ""),
         verdict="the private page of", needs=under("private", "reload"), seed=1),
     Bug("set-cookie-stored", "A response that sets a cookie is stored.",
         Change(freshness.may_store, ' or b"set-cookie" in values', ""),
@@ -82,7 +82,7 @@ BUGS = [
         Change(CachedRequest.is_personal, 'b"cookie"', 'b"cake"'),
         verdict="the private page of", needs=under("careless", "purge", guesses=True), seed=1),
     Bug("guess-unasked", "A page behind an API key gets a guessed lifetime, although no setting asks for that.",
-        Change(freshness.freshness_of, " or not guesses", ""),
+        Change(freshness.freshness_of, " if guesses else 0.0", ""),
         verdict="the private page of", needs=under("keyed", "reload"), seed=1),
     Bug("304-shortens-vary", "A 304 that leaves Cookie out of Vary makes one user's page everybody's.",
         Change(validation.updated, 'b"vary" in new.values', "False"),
@@ -125,7 +125,7 @@ BUGS = [
         Change(Freshness.serves_on_error, "window > 0", "False"),
         verdict="no progress during an outage", needs=under("robust", "kill site"), seed=1),
     Bug("nobody-waits", "Each miss has a fetch of its own.",
-        Change(CachedRequest.start, "if may_wait and", "if False and"),
+        Change(CachedRequest.start, "self._shared_fetch(varies_by) if may_wait else None", "None"),
         verdict="a crowd has caused", needs=under("long", "reload"), seed=1),
 ]
 # fmt: on
