@@ -6,14 +6,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from textwrap import fill
 
+from ratelimit.matching.client_address import Network
+
 from ..balancing import ALGORITHMS
 from ..pool import algorithm_of
 from .configuration import Configuration
 from .consistency import pools_used
-from .declaring import ANY_MODE, REQUIRED, keys_of
+from .declaring import ANY_MODE, REQUIRED, Key, keys_of
 from .listeners import CacheSettings, ForwardProxy, Handling, ListenerSettings, Route
 from .pools import BackendSettings, BackendTls, PoolSettings, Timeouts
 from .values import UnixAddress
+
+WIDTH = 100
+DOC_COLUMN = 30
+"""In the list of all keys, the meaning of a key begins in this column."""
 
 
 def explain(configuration: Configuration) -> Iterator[str]:
@@ -21,23 +27,26 @@ def explain(configuration: Configuration) -> Iterator[str]:
     used: set[str] = set()
     for listener in (each.settings for each in configuration.listeners):
         used |= pools_used(listener, configuration.pools)
-        yield f"{listener.listen} accepts {listener.mode.upper()}{' inside TLS' if listener.tls else ''}."
+        inside_tls = " inside TLS" if listener.tls else ""
+        yield f"{listener.listen} accepts {listener.mode.upper()}{inside_tls}."
         yield from (f"  {line}" for line in _listener(listener))
+
     for name, pool in configuration.pools.items():
         backends = (*pool.backends, *configuration.discovered.get(name, ()))
-        yield f"The pool {name} has {', '.join(map(_backend, backends)) or 'no backends of its own'}."
+        names = ", ".join(map(_backend, backends)) or "no backends of its own"
+        yield f"The pool {name} has {names}."
         yield from (f"  {line}" for line in _pool(pool, backends))
         if name not in used:
             yield "  No listener uses this pool."
 
 
 def _listener(listener: ListenerSettings) -> Iterator[str]:
+    """Yield the sentences about a listener and its routes."""
+    # Who may connect, and how.
     if isinstance(listener.listen, UnixAddress):
-        mode = (
-            f"Its permissions are {listener.socket_mode}"
-            if listener.socket_mode
-            else "The umask decides who may connect"
-        )
+        mode = "The umask decides who may connect"
+        if listener.socket_mode:
+            mode = f"Its permissions are {listener.socket_mode}"
         yield f"Its clients count as 127.0.0.1.  {mode}."
     yield from _restrictions(listener, listener)
     if listener.http2:
@@ -46,22 +55,29 @@ def _listener(listener: ListenerSettings) -> Iterator[str]:
         if tls.alpn:
             yield f"With the certificate in {tls.certificate}, clients may choose {' or '.join(tls.alpn)} by ALPN."
     if listener.accept_proxy:
-        yield f"Only {', '.join(each.text for each in listener.accept_proxy)} may connect, with a PROXY header."
+        yield f"Only {_networks(listener.accept_proxy)} may connect, with a PROXY header."
     if listener.client_authorities:
         yield f"Clients need a certificate from an authority in {listener.client_authorities}."
     if listener.trusted_proxies:
-        yield f"The forwarding fields of {', '.join(each.text for each in listener.trusted_proxies)} are believed."
+        yield f"The forwarding fields of {_networks(listener.trusted_proxies)} are believed."
     if listener.limit:
         yield f"Each client address may send {' and '.join(listener.limit)}."
     if listener.limit_rules:
         yield f"Requests are limited by the rules in {listener.limit_rules}."
+
+    # Where the traffic goes.
     if listener.forward_proxy:
         yield from _forward_proxy(listener.forward_proxy, listener)
         return
     for route in listener.routes:
         yield f"Traffic with {_conditions(route)} {_handling(route, listener)}."
         yield from (f"  {line}" for line in (*_restrictions(route, listener), *_changes(route)))
-    yield f"All {'other ' if listener.routes else ''}traffic {_handling(listener, listener)}."
+    rest = "All other traffic" if listener.routes else "All traffic"
+    yield f"{rest} {_handling(listener, listener)}."
+
+
+def _networks(networks: Sequence[Network]) -> str:
+    return ", ".join(network.text for network in networks)
 
 
 def _forward_proxy(proxy: ForwardProxy, listener: ListenerSettings) -> Iterator[str]:
@@ -74,16 +90,18 @@ def _forward_proxy(proxy: ForwardProxy, listener: ListenerSettings) -> Iterator[
 
 
 def _restrictions(handling: Handling, listener: ListenerSettings) -> Iterator[str]:
+    """Yield the sentences about what a listener or a route refuses."""
     refusal = {"http": "get 403", "tcp": "are disconnected", "udp": "are ignored"}[listener.mode]
     if handling.allow:
-        yield f"Clients outside {', '.join(each.text for each in handling.allow)} {refusal}."
+        yield f"Clients outside {_networks(handling.allow)} {refusal}."
     if handling.deny:
-        yield f"Clients in {', '.join(each.text for each in handling.deny)} {refusal}."
+        yield f"Clients in {_networks(handling.deny)} {refusal}."
     if handling.max_body:
         yield f"A request with a body of more than {handling.max_body:,} bytes gets 413."
 
 
 def _changes(route: Route) -> Iterator[str]:
+    """Yield the sentences about a route's own prefixes and timeouts."""
     if route.strip_prefix or route.add_prefix:
         asked = route.strip_prefix or ""
         sent = route.add_prefix or ""
@@ -95,11 +113,14 @@ def _changes(route: Route) -> Iterator[str]:
 
 
 def _timeouts(seconds_by_name: Mapping[str, float]) -> str:
-    words = (f"{name} {seconds:g} s".replace("inf s", "never") for name, seconds in seconds_by_name.items())
+    words = []
+    for name, seconds in seconds_by_name.items():
+        words.append(f"{name} never" if seconds == inf else f"{name} {seconds:g} s")
     return f"Timeouts: {', '.join(words)}."
 
 
 def _conditions(route: Route) -> str:
+    """Return what a route matches, such as "the host example.org and the method GET or PUT"."""
     lists = {"host": route.host, "path": [_path(each) for each in route.path], "method": route.method}
     conditions = [f"the {name} {' or '.join(values)}" for name, values in lists.items() if values]
     conditions += [f"{source} = {value.decode()}" for source, value in route.wanted]
@@ -108,18 +129,24 @@ def _conditions(route: Route) -> str:
 
 def _path(pattern: str) -> str:
     """Return a pattern of a path with the words that say how much it matches."""
-    notes = ["** is any number of segments"] * ("**" in pattern)
-    notes += [f"{each} is one segment" for each in dict.fromkeys(re.findall(r"\*|\{\w+\}", pattern.replace("**", "")))]
+    notes = []
+    if "**" in pattern:
+        notes.append("** is any number of segments")
+    wildcards = re.findall(r"\*|\{\w+\}", pattern.replace("**", ""))
+    for wildcard in dict.fromkeys(wildcards):  # each only once
+        notes.append(f"{wildcard} is one segment")
     return f"{pattern} ({', '.join(notes) or 'exactly'})"
 
 
 def _handling(handling: Handling, listener: ListenerSettings) -> str:
+    """Return what happens to the traffic of a listener or a route, such as "goes to the pool web"."""
     if handling.redirect is not None:
         return f"is redirected to {handling.redirect.decode()} with {handling.redirect_status}"
     if handling.answer is not None:
         return f"is answered with {handling.answer.status}"
     if handling.pool is None:
         return "is refused"
+
     words = f"goes to the pool {handling.pool}"
     if split := handling.split:
         words += f", but {split.percent:g} % by {split.by} to the pool {split.pool}"
@@ -136,11 +163,16 @@ def _handling(handling: Handling, listener: ListenerSettings) -> str:
 
 
 def _backend(backend: BackendSettings) -> str:
-    notes = [f"weight {backend.weight}"] * (backend.weight != 1) + ["standby"] * backend.standby
+    notes = []
+    if backend.weight != 1:
+        notes.append(f"weight {backend.weight}")
+    if backend.standby:
+        notes.append("standby")
     return f"{backend.address} ({', '.join(notes)})" if notes else str(backend.address)
 
 
 def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[str]:
+    """Yield the sentences about a pool."""
     # How a backend is chosen.
     if pool.backends_file:
         yield f"Changes of {pool.backends_file} are followed."
@@ -148,17 +180,21 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield f"It gets the backends that register at {pool.registry}."
     weights = {backend.weight for backend in backends if backend.weight}
     algorithm = ALGORITHMS[algorithm_of(pool, weights)]
-    yield f"{algorithm.__doc__}" + (f"  The key is {pool.hash_by}." if algorithm.keyed else "")
+    about_key = f"  The key is {pool.hash_by}." if algorithm.keyed else ""
+    yield f"{algorithm.__doc__}{about_key}"
     if len(weights) > 1 and not algorithm.weighted:
         yield f"The weights have no effect with {pool.algorithm}."
     if sticky := pool.sticky:
-        yield f"A client keeps its backend by {sticky.by}{'' if sticky.secret else ', until the balancer restarts'}."
+        until = "" if sticky.secret else ", until the balancer restarts"
+        yield f"A client keeps its backend by {sticky.by}{until}."
         if sticky.by.kind == "cookie":
             yield "The balancer sets that cookie itself, and backends never see a cookie of that name."
 
     # How a failure is noticed.
     timeouts = {name: getattr(pool.timeouts, name) for name in keys_of(Timeouts)}
-    if changed := {name: seconds for name, seconds in timeouts.items() if seconds != getattr(Timeouts(), name)}:
+    defaults = Timeouts()
+    changed = {name: seconds for name, seconds in timeouts.items() if seconds != getattr(defaults, name)}
+    if changed:
         yield _timeouts(changed)
     if pool.http2:
         yield "Backends are asked in HTTP/2.  Only the timeouts that the file names end an open gRPC call."
@@ -179,7 +215,8 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
         yield f"Health is ignored if fewer than {pool.panic_below:g} % of the backends are healthy."
 
     # The connections, and what follows a failure.
-    if limits := [limit for limit in (pool.max_requests, pool.max_connections) if limit]:
+    limits = [limit for limit in (pool.max_requests, pool.max_connections) if limit]
+    if limits:
         yield f"A backend serves {min(limits)} at a time; {pool.queue} more may wait for {pool.timeouts.queue:g} s."
     if pool.send_proxy:
         yield f"Each connection to a backend begins with a PROXY header ({pool.send_proxy})."
@@ -196,8 +233,12 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
 
 
 def _cache(cache: CacheSettings) -> str:
-    words = f"cache of {cache.size / 2**20:g} MB" + " that guesses lifetimes" * cache.guess_lifetimes
-    return words + f" (but not with the cookie {' or '.join(cache.bypass_cookies)})" * bool(cache.bypass_cookies)
+    words = f"cache of {cache.size / 2**20:g} MB"
+    if cache.guess_lifetimes:
+        words += " that guesses lifetimes"
+    if cache.bypass_cookies:
+        words += f" (but not with the cookie {' or '.join(cache.bypass_cookies)})"
+    return words
 
 
 def _tls(tls: BackendTls) -> Iterator[str]:
@@ -217,20 +258,31 @@ def reference() -> Iterator[str]:
 
 
 def _table(title: str, table: type, doc: str, many: bool) -> Iterator[str]:
+    """Yield the heading and the plain keys of a table, and then the tables inside it."""
     yield f"[[{title}]]  # {doc}" if many else f"[{title}]  # {doc}"
     keys = keys_of(table)
     if table is Route:
         keys = {name: key for name, key in keys.items() if name not in keys_of(Handling)}
-        yield fill(
-            f"As in a listener: {', '.join(keys_of(Handling))}.", 100, initial_indent="  ", subsequent_indent="  "
-        )
+        shared_keys = ", ".join(keys_of(Handling))
+        yield fill(f"As in a listener: {shared_keys}.", WIDTH, initial_indent="  ", subsequent_indent="  ")
+
     for name, key in keys.items():
         if key.table is None:
-            default = " (required)" if key.default is REQUIRED else f" = {json.dumps(key.default)}"
-            modes = "" if key.modes == ANY_MODE else f"  ({', '.join(key.modes)})"
-            start = f"  {name}{'' if key.default is None else default}  "
-            yield fill(key.doc + modes, 100, initial_indent=start.ljust(30), subsequent_indent=" " * 30)
+            yield _key(name, key)
     yield ""
+
     for name, key in keys.items():
         if key.table is not None:
             yield from _table(f"{title}.{name}", key.table, key.doc, key.many)
+
+
+def _key(name: str, key: Key) -> str:
+    """Return the entry of one key: its name and default on the left, and its meaning on the right."""
+    if key.default is REQUIRED:
+        left = f"  {name} (required)  "
+    elif key.default is None:
+        left = f"  {name}  "
+    else:
+        left = f"  {name} = {json.dumps(key.default)}  "
+    modes = "" if key.modes == ANY_MODE else f"  ({', '.join(key.modes)})"
+    return fill(key.doc + modes, WIDTH, initial_indent=left.ljust(DOC_COLUMN), subsequent_indent=" " * DOC_COLUMN)

@@ -162,7 +162,9 @@ class Handling:
         if self.allow is None and self.deny is None:
             return True
         packed = pack(address)
-        if packed is None or any(packed in network for network in self.deny or ()):
+        if packed is None:  # it is no IP address
+            return False
+        if self.deny and any(packed in network for network in self.deny):
             return False
         return self.allow is None or any(packed in network for network in self.allow)
 
@@ -231,15 +233,20 @@ class ListenerSettings(Handling):
         """The routes by host and path, as in "example.org /api".  No host, or one with a wildcard, is listed as "*"."""
 
         def prefixes(route: Route) -> list[str]:
-            hosts = ["*" if host[0] == "*" else host for host in route.host] or ["*"]
+            hosts = ["*" if host.startswith("*") else host for host in route.host] or ["*"]
             return [f"{host} {path}" for path in route.where.prefixes() for host in hosts]
 
         return PrefixIndex(map(prefixes, self.routes))
 
     def cache_of(self, handling: Handling) -> CacheSettings | None:
         """Return the settings of the cache that this listener or one of its routes uses, or None if it uses none."""
-        return (self.cache if handling.cache is None else handling.cache) or None
+        if handling.cache is False:
+            return None
+        return handling.cache or self.cache or None
 
     def certificate_for(self, host: str) -> int:
         """Return the index in `tls` of the certificate for `host`, which is in lower case."""
-        return next((index for index, each in enumerate(self.tls) if host_matches(each.host, host)), 0)
+        for index, certificate in enumerate(self.tls):
+            if host_matches(certificate.host, host):
+                return index
+        return 0  # all other hosts get the first one

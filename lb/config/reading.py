@@ -38,6 +38,7 @@ HOMES: dict[str, Mapping[str, object]] = {
     "[pools.NAME.timeouts]": keys_of(Timeouts),
     "[server]": SERVER_KEYS,
 }
+"""The keys of the main tables, by the tables' titles.  A user who writes a key in the wrong table is told its home."""
 
 
 def read_configuration(content: str, files: Files, name: str = "lb.toml") -> Configuration:
@@ -54,35 +55,38 @@ def configuration_of(document: Mapping[str, Any], files: Files, name: str) -> Co
     return _ConfigReader(name, {}, files=files).configuration(document)
 
 
+def _homes_of(key: str) -> list[str]:
+    """Return the titles of the tables in which `key` may stand."""
+    return [title for title, keys in HOMES.items() if key in keys]
+
+
 @dataclass(kw_only=True)
 class _ConfigReader(Reading):
     """One document on its way to a Configuration."""
 
     files: Files
-    doubts: list[tuple[Place, str]] = field(default_factory=list)
+    doubts: list[tuple[Place, str]] = field(default_factory=list)  # the key path and the text of each warning
 
     def section(self, place: Place, value: Any, keys: Mapping[str, Reader]) -> dict[str, Any]:
         """Read a table.  A key that is known elsewhere gets its own advice, in place of a guess at a misspelling."""
         if isinstance(value, dict):
-            known = {
-                name
-                for name in value
-                if name in UNSUPPORTED or any(name in section_name for section_name in HOMES.values())
-            }
-            misplaced = [name for name in value if name in known and name not in keys]
+            unknown = [name for name in value if name not in keys]
+            misplaced = [name for name in unknown if name in UNSUPPORTED or _homes_of(name)]
             for name in misplaced:
                 self.error((*place, name), UNSUPPORTED.get(name) or f"unknown{self.hint(name)}")
             value = {name: each for name, each in value.items() if name not in misplaced}
         return super().section(place, value, keys)
 
     def hint(self, key: str) -> str:
-        section_names = [title for title, keys in HOMES.items() if key in keys]
-        return (
-            f"; it belongs in {' or '.join(section_names)}" if section_names else "; `mini lb settings` lists all keys"
-        )
+        """Return the advice that follows the word "unknown" for `key`."""
+        homes = _homes_of(key)
+        if homes:
+            return f"; it belongs in {' or '.join(homes)}"
+        return "; `mini lb settings` lists all keys"
 
     def configuration(self, document: Mapping[str, Any]) -> Configuration:
         """Run the three passes.  Raises ConfigError."""
+        # Read each table against its declaration.
         sections = self.section((), document, dict.fromkeys(("listeners", "pools", "server"), anything))
         self.section(("server",), sections.get("server", {}), SERVER_KEYS)
         raw_listeners = self.tables(("listeners",), sections.get("listeners", []))
@@ -112,10 +116,12 @@ class _ConfigReader(Reading):
             if pool.tls is not None and self.files.backend_tls is not None:
                 with self.loading(("pools", name, "tls"), ""):
                     tls = replace(pool.tls, alpn="h2") if pool.http2 else pool.tls
-                    pools[name] = replace(pool, tls=replace(tls, context=self.files.backend_tls(tls)))
+                    context = self.files.backend_tls(tls)
+                    pools[name] = replace(pool, tls=replace(tls, context=context))
+
         if self.errors:
             raise ConfigError("\n".join(self.messages()))
-        warnings = Reading(self.name, self.lines)
+        warnings = Reading(self.name, self.lines)  # it gives each warning its line, as this one does for mistakes
         for key_path, reason in self.doubts:
             warnings.error(key_path, reason)
         return Configuration(loaded, pools, discovered, tuple(warnings.messages()))
@@ -125,10 +131,14 @@ class _ConfigReader(Reading):
         keys = keys_of(kind)
         if kind is BackendSettings and not isinstance(raw, dict):
             raw = {"address": raw}
-        found = self.section(place, raw, {name: self.reader((*place, name), key) for name, key in keys.items()})
+        readers = {name: self.reader((*place, name), key) for name, key in keys.items()}
+        found = self.section(place, raw, readers)
+
         for name, key in keys.items():
-            if name in found and key.read in TIME_READERS and (doubt := of_time(raw[name])):
-                self.doubts.append(((*place, name), doubt))
+            if name in found and key.read in TIME_READERS:
+                warning = of_time(raw[name])
+                if warning:
+                    self.doubts.append(((*place, name), warning))
             if key.default is REQUIRED and name not in found:
                 found[name] = None
                 if isinstance(raw, dict) and name not in raw:
@@ -154,9 +164,11 @@ class _ConfigReader(Reading):
         def read(raw: Any) -> Any:
             if kind is CacheSettings and raw is False:
                 return False
-            if key.many and isinstance(raw, list):
+            if not key.many:
+                return self.table(place, raw, kind)
+            if isinstance(raw, list):
                 return tuple(self.table((*place, index), each, kind) for index, each in enumerate(raw))
-            return (self.table(place, raw, kind),) if key.many else self.table(place, raw, kind)
+            return (self.table(place, raw, kind),)  # one table may stand for a list of one
 
         return read
 
@@ -177,19 +189,24 @@ class _ConfigReader(Reading):
             if tls.certificate is not None:
                 with self.loading((*place, "tls", index), tls.certificate):
                     key = tls.private_key or tls.certificate
-                    contexts.append(self.files.tls_context(tls.certificate, key, settings.client_authorities))
+                    context = self.files.tls_context(tls.certificate, key, settings.client_authorities)
+                    contexts.append(context)
                     if settings.mode == "http":
-                        contexts[-1].set_alpn_protocols(["h2", "http/1.1"] if settings.http2 else ["http/1.1"])
+                        context.set_alpn_protocols(["h2", "http/1.1"] if settings.http2 else ["http/1.1"])
                     elif tls.alpn:
-                        contexts[-1].set_alpn_protocols(tls.alpn)
+                        context.set_alpn_protocols(tls.alpn)
+
         authorities = b""
         if contexts and settings.client_authorities is not None:
             with self.loading((*place, "client_authorities"), settings.client_authorities):
                 authorities = self.files.read(settings.client_authorities)
+
         pages = {}
         for status, name in settings.error_pages:
-            with self.loading((*place, "error_pages", status), path := name.decode()):
-                kind = (mimetypes.guess_type(path)[0] or "text/html").encode()
+            path = name.decode()
+            with self.loading((*place, "error_pages", status), path):
+                guessed_type, _ = mimetypes.guess_type(path)
+                kind = (guessed_type or "text/html").encode()
                 pages[int(status)] = FixedResponse(status=int(status), body=self.files.read(path), content_type=kind)
         return ListenerConfig(settings, tuple(contexts), self.load_rules(place, settings), pages, authorities)
 
@@ -198,9 +215,8 @@ class _ConfigReader(Reading):
         if settings.limit_rules is not None:
             with self.loading((*place, "limit_rules"), settings.limit_rules):
                 warnings: list[str] = []
-                rules = read_rules(
-                    decode_utf8(self.files.read(settings.limit_rules)), settings.limit_rules, warnings.append
-                )
+                content = decode_utf8(self.files.read(settings.limit_rules))
+                rules = read_rules(content, settings.limit_rules, warnings.append)
                 if not rules.rules:
                     raise ValueError("there are no [[rules]] in it, so nobody would be limited")
                 warnings += outside_the_service(rules, knows_users=False)
@@ -209,6 +225,7 @@ class _ConfigReader(Reading):
                 self.doubts += [((*place, "limit_rules"), warning) for warning in warnings]
                 return rules
         elif settings.limit and settings.listen:
+            # The key `limit` is short for a rules file with one rule.
             with self.loading((*place, "limit"), "limit"):
                 limits = json.dumps(settings.limit)
                 host, port = settings.listen

@@ -14,12 +14,14 @@ from ..wire.http1 import AUTHORITY
 
 TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
 LABELS = r"[\w-]{1,63}(?:\.[\w-]{1,63})*"
+HOST_AND_PORT = re.compile(rf"(?:(?P<name>{LABELS}\.?|\*?):|\[(?P<ipv6>.+)\]:)?(?P<port>\d{{1,5}})", re.ASCII)
+PORT_MAX = 65535
 SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 BYTES = {"": 1, "b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
 SOCKET_PATH_BYTES = 103
 """The longest path of a Unix socket on macOS.  Linux allows 107."""
 VARIABLES = ("client", "scheme", "host", "port", "method", "target", "request_id")
-VARIABLE = re.compile(rb"\{([\w.:-]+)\}")
+VARIABLE = re.compile(rb"\{(?P<name>[\w.:-]+)\}")
 ADVICE = {
     b"host": "; use host to match it, and backend_host to change it",
     b"connection": "; timeouts.keep_alive = 0 in a pool gives each request a new connection",
@@ -67,7 +69,8 @@ class RegistryUrl(NamedTuple):
     is_kv: bool
 
     def __str__(self) -> str:
-        return f"{'kv' if self.is_kv else 'redis'}://{','.join(map(str, self.nodes))}"
+        scheme = "kv" if self.is_kv else "redis"
+        return f"{scheme}://{','.join(map(str, self.nodes))}"
 
 
 class KeySource(NamedTuple):
@@ -106,7 +109,7 @@ def duration(value: Any) -> float:
     """Read "250ms", "2s", "1m30s", "1h" or a number of seconds, and return seconds."""
     part = r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)"
     words = str(value)
-    if re.fullmatch(r"[\d.]+ ?", words):
+    if re.fullmatch(r"[\d.]+ ?", words):  # a number without a unit
         words += "s"
     parts = re.findall(part, words) if re.fullmatch(f"(?:{part})+", words) else []
     seconds = sum(float(number) * SECONDS[unit] for number, unit in parts)
@@ -130,19 +133,30 @@ def size(value: Any) -> int:
     match = re.fullmatch(r"([1-9]\d{0,14}) ?([kmg]?b|)", str(value).lower())
     if match is None:
         raise ValueError(f'expected a size such as 4096, "64KB" or "1MB", not {value!r}')
-    return int(match[1]) * BYTES[match[2]]
+    digits, unit = match.groups()
+    return int(digits) * BYTES[unit]
 
 
 def listen_address(value: Any) -> Address:
     """Read "host:port", "[::1]:port", or a port alone, which is on loopback.  "*:port" and ":port" are every address."""
-    if re.match(r"unix[:@]|/", str(value)) and not re.fullmatch(r"unix:\d+", str(value)):
-        return _unix_address(str(value))
-    match = re.fullmatch(rf"(?:({LABELS}\.?|\*?):|\[(.+)\]:)?(\d{{1,5}})", str(value), re.ASCII)
-    if match is None or int(match[3]) > 65535 or (match[2] and pack(match[2]) is None):
-        raise ValueError(f'expected a port or an address such as "127.0.0.1:8080", not {value!r}')
-    if match[1] in ("*", ""):
-        return EveryAddress("0.0.0.0", int(match[3]))
-    return Address((match[1] or match[2] or "127.0.0.1").lower(), int(match[3]))
+    written = str(value)
+    is_host_called_unix = re.fullmatch(r"unix:\d+", written)
+    if written.startswith(("unix:", "unix@", "/")) and not is_host_called_unix:
+        return _unix_address(written)
+
+    mistake = f'expected a port or an address such as "127.0.0.1:8080", not {value!r}'
+    match = HOST_AND_PORT.fullmatch(written)
+    if match is None:
+        raise ValueError(mistake)
+    name, ipv6, digits = match.groups()
+    port = int(digits)
+    if port > PORT_MAX or (ipv6 and pack(ipv6) is None):
+        raise ValueError(mistake)
+
+    if name in ("*", ""):
+        return EveryAddress("0.0.0.0", port)
+    host = name or ipv6 or "127.0.0.1"
+    return Address(host.lower(), port)
 
 
 def _unix_address(value: str) -> UnixAddress:
@@ -184,30 +198,42 @@ def key_source(*kinds: str) -> Reader:
 
     def read(value: Any) -> KeySource:
         kind, _, name = read_text(value).partition(":")
-        return KeySource(kind, (name.lower() if kind == "header" else name).encode())
+        if kind == "header":
+            name = name.lower()
+        return KeySource(kind, name.encode())
 
     return read
 
 
 def statuses(value: Any) -> frozenset[int]:
     """Read a status, a class of them such as "5xx", or a list of those."""
+    read_status = matching(r"[2-5](\d\d|xx)", 'a status such as 503 or "5xx"')
     found: set[int] = set()
     for word in one_or_more(str)(value):
-        first = int(matching(r"[2-5](\d\d|xx)", 'a status such as 503 or "5xx"')(word).replace("xx", "00"))
-        found.update(range(first, first + (100 if word.endswith("xx") else 1)))
+        status = read_status(word)
+        first = int(status.replace("xx", "00"))
+        last = int(status.replace("xx", "99"))
+        found.update(range(first, last + 1))
     return frozenset(found)
 
 
 def host_pattern(value: Any) -> str:
     """Read "example.org" or "*.example.org"."""
     expected = 'a name such as "example.org" or "*.example.org", without a port'
-    return str(matching(rf"(\*\.)?{LABELS}|\[[0-9A-Fa-f:]+\]", expected)(value)).lower()
+    read = matching(rf"(\*\.)?{LABELS}|\[[0-9A-Fa-f:]+\]", expected)
+    return str(read(value)).lower()
 
 
 def host_matches(patterns: tuple[str, ...], host: str) -> bool:
     """Return whether one of the `patterns` that `host_pattern` has read matches `host`, which is in lower case."""
     host = host.removesuffix(".")
-    return any(host.endswith(pattern[1:]) if pattern[0] == "*" else host == pattern for pattern in patterns)
+    for pattern in patterns:
+        if pattern[0] == "*":
+            if host.endswith(pattern[1:]):
+                return True
+        elif host == pattern:
+            return True
+    return False
 
 
 def authority(value: Any) -> bytes:
@@ -247,9 +273,11 @@ def pairs(read_name: Reader) -> Reader:
 def filled_fields(value: Any) -> Fields:
     """Read a table of header fields whose values may hold variables such as {client}."""
     fields: Fields = pairs(editable_name)(value)
-    for name in (found.decode() for _, each in fields for found in VARIABLE.findall(each)):
-        if name not in VARIABLES:
-            raise ValueError(f"there is no variable {{{name}}}; there are {', '.join(VARIABLES)}")
+    for _, template in fields:
+        for variable in VARIABLE.findall(template):
+            name = variable.decode()
+            if name not in VARIABLES:
+                raise ValueError(f"there is no variable {{{name}}}; there are {', '.join(VARIABLES)}")
     return fields
 
 
@@ -258,7 +286,10 @@ def path_prefix(value: Any) -> str:
     expected = (
         'a path such as "/api", without patterns or dot segments, and with escapes such as %C3%BC for other letters'
     )
-    return str(matching(r"(?=/)(/(?!\.\.?(/|$))[\w.~%!$&'()+,;=:@-]+)*/?", expected)(value)).removesuffix("/")
+    not_only_dots = r"(?!\.\.?(/|$))"
+    segment = rf"/{not_only_dots}[\w.~%!$&'()+,;=:@-]+"
+    read = matching(rf"(?=/)({segment})*/?", expected)
+    return str(read(value)).removesuffix("/")
 
 
 def networks(value: Any) -> tuple[Network, ...]:
