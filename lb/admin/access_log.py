@@ -13,6 +13,7 @@ import logging
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
+from typing import Final
 
 from ..backend import Backend
 
@@ -25,7 +26,12 @@ UNSAFE = re.compile(rb"[^ !#-\[\]-~]")
 SAFE = UNSAFE.sub(b"", bytes(range(256)))
 
 Entry = tuple[bytes, bytes, int, int, float, float, tuple[Backend, ...], bytes, str]
-"""The client, what it asked, the status, the bytes sent, the start, the end, the backends tried, the id, the error."""
+"""The client, its request line, the status, the bytes sent, the start, the end, the backends tried, the id, the error."""
+
+# Positions in an Entry.  It is a plain tuple, since every request makes one.
+REQUEST_LINE: Final = 1
+ENDED: Final = 5
+COMMON_FIELDS: Final = 4  # the Common Log Format shows the first four
 
 
 class AccessLog:
@@ -81,8 +87,10 @@ class AccessLog:
         self._grpc_statuses = {}
         if not entries or self._write is None:
             return
+
+        wall_offset = self._wall_ms() / 1000 - self._now()  # turns the time of an entry into a time of day
         try:
-            self._write(self._lines(entries, self._wall_ms() / 1000 - self._now(), grpc_statuses))
+            self._write(self._lines(entries, wall_offset, grpc_statuses))
             self._failing = False
         except OSError as error:
             if not self._failing:
@@ -93,27 +101,38 @@ class AccessLog:
 
 def _common_lines(entries: list[Entry], wall_offset: float, grpc_statuses: dict[int, int]) -> bytes:
     """Return lines of the Common Log Format.  It has whole seconds only, so a batch shares the time of its last entry."""
-    stamp = datetime.fromtimestamp(entries[-1][5] + wall_offset, UTC).strftime("%d/%b/%Y:%H:%M:%S +0000")
-    line = b"%b - - [" + stamp.encode() + b'] "%b" %d %d\n'
-    if b"".join([entry[1] for entry in entries]).translate(None, SAFE):  # this is quicker than a search
-        entries = [(entry[0], UNSAFE.sub(_escape, entry[1]), *entry[2:]) for entry in entries]
-    lines = [line % entry[:4] for entry in entries]
+    ended = datetime.fromtimestamp(entries[-1][ENDED] + wall_offset, UTC)
+    stamp = ended.strftime("%d/%b/%Y:%H:%M:%S +0000")
+    template = b"%b - - [" + stamp.encode() + b'] "%b" %d %d\n'
+
+    request_lines = b"".join([entry[REQUEST_LINE] for entry in entries])
+    unsafe_bytes = request_lines.translate(None, delete=SAFE)  # this is quicker than a search
+    if unsafe_bytes:
+        lines = [
+            template % (client, UNSAFE.sub(_escape, request_line), status, sent)
+            for client, request_line, status, sent, *_ in entries
+        ]
+    else:
+        lines = [template % entry[:COMMON_FIELDS] for entry in entries]
+
     for index, status in grpc_statuses.items():
         lines[index] = b"%b grpc-status=%d\n" % (lines[index].rstrip(), status)
     return b"".join(lines)
 
 
 def _escape(match: re.Match[bytes]) -> bytes:
-    return b"\\x%02X" % match[0][0]
+    return b"\\x%02X" % ord(match.group())
 
 
 def _json_lines(entries: list[Entry], wall_offset: float, grpc_statuses: dict[int, int]) -> bytes:
+    """Return a line of JSON for each entry."""
     lines: list[str] = []
-    for client, asked, status, sent, began, ended, tried, request_id, error in entries:
+    for index, entry in enumerate(entries):
+        client, request_line, status, sent, began, ended, tried, request_id, error = entry
         line = {
             "time": datetime.fromtimestamp(ended + wall_offset, UTC).isoformat(timespec="milliseconds"),
             "client": client.decode(),
-            "request": asked.decode(errors="backslashreplace"),
+            "request": request_line.decode(errors="backslashreplace"),
             "status": status,
             "bytes": sent,
             "ms": round((ended - began) * 1000, 3),
@@ -121,7 +140,7 @@ def _json_lines(entries: list[Entry], wall_offset: float, grpc_statuses: dict[in
             "id": request_id.decode(errors="backslashreplace") or None,
             "error": error or None,
         }
-        if len(lines) in grpc_statuses:
-            line["grpc-status"] = grpc_statuses[len(lines)]
+        if index in grpc_statuses:
+            line["grpc-status"] = grpc_statuses[index]
         lines.append(json.dumps(line) + "\n")
     return "".join(lines).encode()

@@ -19,12 +19,16 @@ def metrics_of(server: Server) -> list[Metric]:
 
     # The kinds of rows.
     def counted(name: str, label: str, doc: str, read: Callable[[], Iterable[tuple[object, int]]]) -> Metric:
-        return Metric(name, "counter", doc, lambda: {(str(key),): count for key, count in read() if count}, (label,))
+        def read_all() -> dict[Labels, Figure]:
+            return {(str(key),): count for key, count in read() if count}
+
+        return Metric(name, "counter", doc, read_all, (label,))
 
     def of_pools(name: str, kind: Kind, doc: str, read: Callable[[Pool], Figure]) -> Metric:
-        return Metric(
-            f"pool_{name}", kind, doc, lambda: {(each.name,): read(each) for each in server.pools.values()}, ("pool",)
-        )
+        def read_all() -> dict[Labels, Figure]:
+            return {(pool.name,): read(pool) for pool in server.pools.values()}
+
+        return Metric(f"pool_{name}", kind, doc, read_all, ("pool",))
 
     def of_backends(name: str, kind: Kind, doc: str, read: Callable[[Backend], Figure]) -> Metric:
         def read_all() -> dict[Labels, Figure]:
@@ -34,7 +38,11 @@ def metrics_of(server: Server) -> list[Metric]:
         return Metric(f"backend_{name}", kind, doc, read_all, ("pool", "backend"))
 
     def of_caches(name: str, kind: Kind, doc: str) -> Metric:
-        return Metric(f"cache_{name}", kind, doc, lambda: (shared.caches.totals() or {}).get(name, 0))
+        def read() -> Figure:
+            totals = shared.caches.totals()
+            return totals[name] if totals else 0
+
+        return Metric(f"cache_{name}", kind, doc, read)
 
     def times(backend: Backend) -> Histogram:
         return Histogram(BOUNDS, backend.times.counts, backend.times.total)

@@ -89,13 +89,14 @@ class AdminSite:
             return
         if is_from_another_site(request):
             raise web.HTTPForbidden(text="Requests from other sites are refused.")
-        if not password and without_port(request.host) not in LOOPBACK and not self._browsers.allows(host_of(request)):
+
+        if password:
+            if not hmac.compare_digest(_password_in(request), password.encode()):
+                challenge = {"WWW-Authenticate": 'Basic realm="lb"'}
+                raise web.HTTPUnauthorized(text="The admin password is needed.", headers=challenge)
+        elif without_port(request.host) not in LOOPBACK and not self._browsers.allows(host_of(request)):
             raise web.HTTPForbidden(
                 text="Without admin-password, this port answers only as localhost, 127.0.0.1 or a name in allowed-hosts."
-            )
-        if password and not hmac.compare_digest(_password_in(request), password.encode()):
-            raise web.HTTPUnauthorized(
-                text="The admin password is needed.", headers={"WWW-Authenticate": 'Basic realm="lb"'}
             )
 
     async def _get_page(self, request: web.Request) -> web.Response:
@@ -107,13 +108,15 @@ class AdminSite:
         return web.json_response({"source": self._source, **status_of(self._server)})
 
     def _pool(self, request: web.Request) -> Pool:
-        if (pool := self._server.pools.get(request.match_info["pool"])) is None:
+        pool = self._server.pools.get(request.match_info["pool"])
+        if pool is None:
             raise web.HTTPNotFound(text=f"There is no such pool; there are {', '.join(self._server.pools)}.")
         return pool
 
     async def _post_backend(self, request: web.Request) -> web.Response:
         pool = self._pool(request)
-        if (backend := pool.backends.get(request.match_info["address"])) is None:
+        backend = pool.backends.get(request.match_info["address"])
+        if backend is None:
             raise web.HTTPNotFound(text=f"There is no such backend; {pool.name} has {', '.join(pool.backends)}.")
         pool.set_mode(backend, MODES[request.match_info["command"]], self._server.shared.now())
         return await self._get_status(request)
@@ -122,10 +125,10 @@ class AdminSite:
         pool = self._pool(request)
         now = self._server.shared.now()
         to_standbys = request.match_info["command"] == "failover"
-        if not any(each.standby == to_standbys and each.state(now) == "up" for each in pool.backends.values()):
-            raise web.HTTPConflict(
-                text=f"The pool {pool.name} has no {'standby' if to_standbys else 'primary'} that is up."
-            )
+        successors = [backend for backend in pool.backends.values() if backend.standby == to_standbys]
+        if not any(backend.state(now) == "up" for backend in successors):
+            role = "standby" if to_standbys else "primary"
+            raise web.HTTPConflict(text=f"The pool {pool.name} has no {role} that is up.")
         pool.fail_over(to_standbys, now)
         return await self._get_status(request)
 
@@ -135,22 +138,27 @@ class AdminSite:
         if caches.totals() is None:
             raise web.HTTPConflict(text="No listener or route has a cache.")
         try:
-            for count in caches.purge(request.query.get("url", "").encode(errors="surrogateescape")):
+            pattern = request.query.get("url", "").encode(errors="surrogateescape")
+            for count in caches.purge(pattern):
                 purged += count
-                await asyncio.sleep(0)
+                await asyncio.sleep(0)  # clients are served between the steps
         except ValueError as error:
             raise web.HTTPBadRequest(text=f"The url cannot be purged: {error}.") from None
         return web.json_response({"source": self._source, "purged": purged, **status_of(self._server)})
 
     async def _post_reload(self, request: web.Request) -> web.Response:
-        if (reason := await self._server.reloaded()) is not None:
+        reason = await self._server.reloaded()
+        if reason is not None:
             raise web.HTTPUnprocessableEntity(text=f"The old configuration stays.\n{reason}")
         return await self._get_status(request)
 
 
 def _password_in(request: web.Request) -> bytes:
     """Return the password of Basic authentication, whatever the user's name is."""
+    _scheme, _, encoded = request.headers.get("Authorization", "").partition(" ")
     try:
-        return base64.b64decode(request.headers.get("Authorization", "").partition(" ")[2]).partition(b":")[2]
+        credentials = base64.b64decode(encoded)
     except ValueError:
         return b""
+    _user, _, password = credentials.partition(b":")
+    return password

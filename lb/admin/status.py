@@ -4,6 +4,7 @@ from math import inf
 from typing import Any
 
 from ..backend import Backend
+from ..listening import Listening
 from ..pool import Pool
 from ..server import Server
 
@@ -12,9 +13,8 @@ def status_of(server: Server) -> dict[str, Any]:
     """Return the listeners, pools and counters of `server` as they are now."""
     shared = server.shared
     now = server.shared.now()
-    listeners = [(each.address, each.port.frontend.settings) for each in server.listeners]
     return {
-        "listeners": [{"address": str(address), "mode": its.mode, "tls": bool(its.tls)} for address, its in listeners],
+        "listeners": [_listener(listening) for listening in server.listeners],
         "connections": len(shared.clients),
         "answers": {str(status): count for status, count in enumerate(shared.statuses) if count},
         "refusals": dict(shared.refusals),
@@ -24,6 +24,11 @@ def status_of(server: Server) -> dict[str, Any]:
         "warnings": list(server.warnings),
         "pools": [_pool(pool, server.discovery.troubles.get(name), now) for name, pool in server.pools.items()],
     }
+
+
+def _listener(listening: Listening) -> dict[str, Any]:
+    settings = listening.port.frontend.settings
+    return {"address": str(listening.address), "mode": settings.mode, "tls": bool(settings.tls)}
 
 
 def _pool(pool: Pool, registry_error: str | None, now: float) -> dict[str, Any]:

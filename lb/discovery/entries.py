@@ -15,7 +15,9 @@ from .file import read_backend
 LEASE_SECONDS = 10
 LEASE_SECONDS_MIN = 3
 LEASE_SECONDS_MAX = 3600
-ENTRY = re.compile(r"counter=(\d{1,18}) lease=(\d{1,4})((?: [a-z0-9=]{1,20}){0,2})", re.ASCII)
+ENTRY = re.compile(
+    r"counter=(?P<counter>\d{1,18}) lease=(?P<lease>\d{1,4})(?P<options>(?: [a-z0-9=]{1,20}){0,2})", re.ASCII
+)
 
 
 class Entry(NamedTuple):
@@ -26,26 +28,26 @@ class Entry(NamedTuple):
     lease_seconds: int
 
     def __str__(self) -> str:
-        standby = " standby" * self.backend.standby
+        standby = " standby" if self.backend.standby else ""
         return f"counter={self.counter} lease={self.lease_seconds} weight={self.backend.weight}{standby}"
 
 
 def read_entry(address: str, text: str) -> Entry:
     """Return the entry that a registry holds under `address`.  Raises ValueError."""
-    if (found := ENTRY.fullmatch(text)) is None:
+    found = ENTRY.fullmatch(text)
+    if found is None:
         raise ValueError("expected counter=NUMBER lease=SECONDS, and perhaps weight=NUMBER and standby")
-    counter = int(found[1])
-    lease_seconds = int(found[2])
+    lease_seconds = int(found["lease"])
     if lease_seconds and not LEASE_SECONDS_MIN <= lease_seconds <= LEASE_SECONDS_MAX:
         raise ValueError(f"a lease has {LEASE_SECONDS_MIN} to {LEASE_SECONDS_MAX} seconds")
-    return Entry(registered_backend(address, *found[3].split()), counter, lease_seconds)
+    backend = registered_backend(address, *found["options"].split())
+    return Entry(backend, int(found["counter"]), lease_seconds)
 
 
 @lru_cache(2 * BACKENDS_MAX)
 def registered_backend(address: str, *options: str) -> BackendSettings:
     """Return a backend that may be listed in a registry.  Raises ValueError."""
-    if address.startswith(
-        "unix:"
-    ):  # whoever writes to the registry must not reach the sockets of the balancer's machine
+    # Whoever writes to the registry must not reach the sockets of the balancer's machine.
+    if address.startswith("unix:"):
         raise ValueError("a registry lists no Unix sockets")
     return read_backend(address, *options)

@@ -29,11 +29,16 @@ def read_backends(data: bytes) -> Backends:
     """Return the backends in the content of a file.  Raises ValueError, which names the line."""
     backends = []
     for number, line in enumerate(decode_utf8(data).splitlines(), 1):
-        if words := line.partition("#")[0].split():
-            try:
-                backends.append(read_backend(*words))
-            except ValueError as error:
-                raise ValueError(f"line {number}: {FENCE if is_fence(line) else reason_in(error)}") from None
+        content, _, _comment = line.partition("#")
+        words = content.split()
+        if not words:
+            continue
+        try:
+            backends.append(read_backend(*words))
+        except ValueError as error:
+            reason = FENCE if is_fence(line) else reason_in(error)
+            raise ValueError(f"line {number}: {reason}") from None
+
     if not 1 <= len(backends) <= BACKENDS_MAX:
         raise ValueError(f"expected 1 to {BACKENDS_MAX} backends, not {len(backends)}")
     return tuple(backends)
@@ -61,6 +66,7 @@ class BackendsFile(WatchedFile):
         self._unread = True  # the file may have changed since the configuration was read
 
     def reload(self) -> bool:
+        """Read the file, and return whether it is good.  A mistake is logged once for each version."""
         changed = self.note_version()
         try:
             backends = read_backends(self._files.read(self.path))

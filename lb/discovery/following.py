@@ -51,20 +51,26 @@ class Discovery:
         """Follow the lists of exactly these pools from now on, as their settings say."""
         for task in self._tasks:
             task.cancel()
+        self._tasks = []
+
         start = self._shared.background.start
-        self._tasks, with_registry = [], set()
+        with_registry = set()
         for pool in pools:
-            if (url := pool.settings.registry) is not None:
+            url = pool.settings.registry
+            path = pool.settings.backends_file
+            if url is not None:
                 self._tasks.append(start(self._follow_registry(pool, url), f"following {url}"))
                 with_registry.add(pool.name)
-            elif (path := pool.settings.backends_file) is not None:
+            elif path is not None:
                 self._tasks.append(start(self._follow_file(pool, path), f"following {path}"))
+
         for name in self._leases.keys() - with_registry:
             del self._leases[name]
             self.troubles.pop(name, None)
 
     async def _follow_file(self, pool: Pool, path: str) -> None:
-        versions: list[Backends] = []
+        """Report each good version of a pool's file, until this task is cancelled."""
+        versions: list[Backends] = []  # the file's callback cannot await, so it leaves its result here
         file = BackendsFile(path, self._files, lambda: int(self._shared.now() * 1000), versions.append)
         while True:
             await asyncio.sleep(max(file.wait_ms, SETTLE_MS) / 1000)
@@ -73,12 +79,15 @@ class Discovery:
                 await self._found(pool, versions.pop())
 
     async def _follow_registry(self, pool: Pool, url: RegistryUrl) -> None:
+        """Poll a pool's registry and report each change of its backends, until this task is cancelled."""
         reported: Backends | None = None
         async with aclosing(registry_at(url, pool.name, self._random)) as registry:
             while True:
                 await self._poll(pool.name, registry)
-                if (backends := self._leases[pool.name].backends()) != reported:
-                    await self._found(pool, reported := backends)
+                backends = self._leases[pool.name].backends()
+                if backends != reported:
+                    reported = backends
+                    await self._found(pool, backends)
                 await asyncio.sleep(POLL_SECONDS)
 
     async def _poll(self, name: str, registry: Registry) -> None:
@@ -96,8 +105,9 @@ class Discovery:
                 logger.warning(text, name, error, extra={"event": "registry"})
             self.troubles[name] = str(error)
             return
+
         if self.troubles.pop(name, None) is not None:
             logger.info("The registry of %s is back", name, extra={"event": "registry"})
-        if registry.has_reconnected():
+        if registry.has_reconnected():  # it may have restarted between two polls
             leases.registry_failed()
         leases.update(entries, asked_at, self._clock.read())

@@ -19,11 +19,12 @@ async def keep_listed(registry: Registry, backend: BackendSettings, lease_second
     """Send heartbeats until `stop` is set, and then a last one that ends the lease.  A registry that is down is awaited."""
     address = str(backend.address)
     counter: int | None = None
-    is_listed: bool | None = None
+    is_listed: bool | None = None  # None before the first attempt; only a change is logged
     while not stop.is_set():
         try:
             if counter is None:  # go on from the counter of an earlier run, since the higher one wins a merge
-                earlier = (await registry.read()).get(address)
+                entries = await registry.read()
+                earlier = entries.get(address)
                 counter = earlier.counter if earlier else 0
             counter += 1
             await registry.put(address, Entry(backend, counter, lease_seconds))
@@ -35,12 +36,14 @@ async def keep_listed(registry: Registry, backend: BackendSettings, lease_second
             if not is_listed:
                 logger.info("%s is listed in %s at %s", address, registry.key, registry.url)
             is_listed = True
+
+        pause_seconds = lease_seconds / BEATS_PER_LEASE if is_listed else RETRY_SECONDS
         with suppress(TimeoutError):
-            async with asyncio.timeout(lease_seconds / BEATS_PER_LEASE if is_listed else RETRY_SECONDS):
+            async with asyncio.timeout(pause_seconds):
                 await stop.wait()
 
     if counter is not None:
-        await _deregister(registry, address, Entry(backend, counter + 1, 0))
+        await _deregister(registry, address, Entry(backend, counter + 1, lease_seconds=0))
 
 
 async def _deregister(registry: Registry, address: str, entry: Entry) -> None:

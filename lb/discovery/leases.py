@@ -25,8 +25,11 @@ from .entries import Entry
 from .file import Backends
 
 GRACE_LEASES = 2
+"""After the registry has returned, no backend is removed for this many of its leases."""
 KEEP_SECONDS = 60.0
 """The entry of a removed backend stays in the registry for this time, so that other balancers see its last heartbeat."""
+FORGET_SECONDS = 2 * KEEP_SECONDS
+"""The balancer remembers a removed backend for longer, since a sibling in the key-value store may bring its entry back."""
 
 
 @dataclass(slots=True)
@@ -36,7 +39,7 @@ class Lease:
     entry: Entry  # as it was last seen
     seconds: int  # the last lease that was not 0
     ends_at: float
-    listed: bool = True
+    listed: bool = True  # whether the backend belongs in the pool
 
 
 class Leases:
@@ -45,7 +48,7 @@ class Leases:
     def __init__(self) -> None:
         self._leases: dict[str, Lease] = {}
         self._is_down = False
-        self._back_at = -inf
+        self._back_at = -inf  # when the registry last returned from an outage
 
     def backends(self) -> Backends:
         """Return the backends that belong in the pool, the oldest first."""
@@ -65,26 +68,31 @@ class Leases:
 
         # The balancer may have been frozen since it asked, so `now` could make every lease look expired.
         for address, lease in list(self._leases.items()):
-            if asked_at >= max(lease.ends_at, self._back_at + GRACE_LEASES * lease.seconds):
+            grace_ends_at = self._back_at + GRACE_LEASES * lease.seconds
+            if asked_at >= max(lease.ends_at, grace_ends_at):
                 lease.listed = False
-            if not lease.listed and address not in entries and now > lease.ends_at + 2 * KEEP_SECONDS:
+            is_deleted = not lease.listed and address not in entries
+            if is_deleted and now > lease.ends_at + FORGET_SECONDS:
                 del self._leases[address]
 
     def _renew(self, address: str, entry: Entry, now: float) -> None:
         """Begin a new lease if `entry` is a new heartbeat, or end the lease if it says that the backend leaves."""
+        seconds = entry.lease_seconds
+        is_leaving = seconds == 0
         lease = self._leases.get(address)
         if lease is None:
-            self._leases[address] = Lease(
-                entry, entry.lease_seconds, now + entry.lease_seconds, entry.lease_seconds > 0
-            )
-        elif not lease.entry.lease_seconds and 1 < entry.counter < lease.entry.counter:
-            lease.entry = (
-                entry  # the registry has lost the deregistration; a backend that runs again will change the counter
-            )
-        elif entry.lease_seconds and entry.counter != lease.entry.counter:  # it is lower if the registry has lost data
-            self._leases[address] = Lease(entry, entry.lease_seconds, now + entry.lease_seconds)
-        elif not entry.lease_seconds and entry.counter > lease.entry.counter:
-            lease.entry, lease.ends_at = entry, min(lease.ends_at, now)
+            self._leases[address] = Lease(entry, seconds, ends_at=now + seconds, listed=not is_leaving)
+            return
+
+        has_left = lease.entry.lease_seconds == 0
+        if has_left and 1 < entry.counter < lease.entry.counter:
+            # The registry has lost the deregistration.  A backend that runs again changes the counter, or begins at 1.
+            lease.entry = entry
+        elif not is_leaving and entry.counter != lease.entry.counter:  # it is lower if the registry has lost data
+            self._leases[address] = Lease(entry, seconds, ends_at=now + seconds)
+        elif is_leaving and entry.counter > lease.entry.counter:
+            lease.entry = entry
+            lease.ends_at = min(lease.ends_at, now)
             lease.listed = False
 
     def obsolete(self, entries: Mapping[str, Entry], now: float) -> list[str]:

@@ -44,8 +44,8 @@ class Registry(ABC):
         self._links = deque(
             RedisLink(node, timeout_ms=TIMEOUT_MS, random=random, dial=create_connection) for node in url.nodes
         )
-        self._dials = 0
-        self._mistakes: dict[bytes, str] = {}
+        self._dials = 0  # how often all links had connected at the last `has_reconnected`
+        self._mistakes: dict[bytes, str] = {}  # what was wrong with each invalid entry at the last read
 
     @abstractmethod
     async def read(self) -> dict[str, Entry]:
@@ -71,6 +71,7 @@ class Registry(ABC):
             await link.close()
 
     async def _call(self, *words: str | bytes) -> Any:
+        """Send a command to the current node, and return its reply.  Raises RegistryDown, and then moves to the next."""
         link = self._links[0]
         try:
             return await link.call(*words)
@@ -94,7 +95,9 @@ class Registry(ABC):
                 continue
             if address not in entries or entry.counter > entries[address].counter:
                 entries[address] = entry
-        for field in islice(self._mistakes.keys() - logged.keys(), MISTAKES_LOGGED_MAX):
+
+        new_mistakes = self._mistakes.keys() - logged.keys()
+        for field in islice(new_mistakes, MISTAKES_LOGGED_MAX):
             logger.warning("The entry %.80r of %s is left out: %.200r", field, self.key, self._mistakes[field])
         return entries
 
@@ -104,7 +107,9 @@ class InRedis(Registry):
 
     async def read(self) -> dict[str, Entry]:
         words = await self._call("HGETALL", self.key)
-        return self._merged(zip(words[::2], words[1::2], strict=True))
+        addresses = words[::2]  # fields and values alternate
+        texts = words[1::2]
+        return self._merged(zip(addresses, texts, strict=True))
 
     async def put(self, address: str, entry: Entry) -> None:
         await self._call("HSET", self.key, address, str(entry))
@@ -123,7 +128,8 @@ class InKeyValueStore(Registry):
     """
 
     async def read(self) -> dict[str, Entry]:
-        return (await self._get())[1]
+        _, entries = await self._get()
+        return entries
 
     async def put(self, address: str, entry: Entry) -> None:
         context, entries = await self._get()
@@ -134,6 +140,7 @@ class InKeyValueStore(Registry):
         await self._replace(context, {address: entries[address] for address in entries if address not in addresses})
 
     async def _get(self) -> tuple[bytes, dict[str, Entry]]:
+        """Return the causal context of the key, and the merged entries of all its siblings."""
         context, siblings = await self._call("KV.GET", self.key, "PR", "quorum")
         lines = (line.partition(b" ") for sibling in siblings for line in sibling.splitlines())
         return context, self._merged((address, text) for address, _, text in lines)
@@ -146,4 +153,5 @@ class InKeyValueStore(Registry):
 
 def registry_at(url: RegistryUrl, pool: str, random: Random) -> Registry:
     """Return the registry of `pool`.  It connects at its first use."""
-    return (InKeyValueStore if url.is_kv else InRedis)(url, pool, random)
+    registry_type = InKeyValueStore if url.is_kv else InRedis
+    return registry_type(url, pool, random)

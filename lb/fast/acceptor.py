@@ -28,10 +28,13 @@ from serving.system import MSG_MORE, new_epoll
 SOCKETS_PER_TURN = 64
 PIECES_MAX = 1024
 """Linux takes at most this many pieces in one write."""
-READABLE, WRITABLE = select.POLLIN, select.POLLOUT  # epoll uses the same numbers
-KIND, NO_WAIT = int(socket.SOCK_STREAM), int(socket.MSG_DONTWAIT)
+READABLE = select.POLLIN  # epoll uses the same numbers as poll
+WRITABLE = select.POLLOUT
+KIND = int(socket.SOCK_STREAM)
+NO_WAIT = int(socket.MSG_DONTWAIT)
 """An accepted socket stays a blocking one, which saves a system call.  So every read and write must say NO_WAIT."""
 LAST = NO_WAIT | MSG_MORE
+"""The flags of a connection's last write.  The kernel holds its bytes back, so that they share a packet with the FIN."""
 
 
 def take_over(listener: Listener) -> list[Acceptor]:
@@ -41,7 +44,8 @@ def take_over(listener: Listener) -> list[Acceptor]:
     acceptors: list[Acceptor] = []
     try:
         for sock in listener.sockets:
-            acceptors.append(Acceptor(socket.socket(fileno=os.dup(sock.fileno())), listener.make_connection))
+            duplicate = socket.socket(fileno=os.dup(sock.fileno()))
+            acceptors.append(Acceptor(duplicate, listener.make_connection))
     except OSError:  # too many open files: the loop goes on accepting
         return acceptors
     listener.stop_accepting()
@@ -59,10 +63,15 @@ class Acceptor:
         self._listening: Any = listening
         self._make_connection = make_connection
         self._family = int(listening.family)
-        self._address = None if listening.getsockname()[0] in EVERYWHERE.values() else listening.getsockname()
-        self._transports: dict[int, Accepted] = {}
+
+        # All accepted sockets have the listener's address, unless it listens on every address.
+        address = listening.getsockname()
+        host, *_ = address
+        self._address = None if host in EVERYWHERE.values() else address
+
+        self._transports: dict[int, Accepted] = {}  # by their file descriptors
         self._buffer = memoryview(bytearray(READ_BYTES))
-        self._spare_file = socket.socket(self._family)
+        self._spare_file = socket.socket(self._family)  # see `_reject_one_connection`
         listening.setblocking(False)
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # the accepted sockets inherit it
         self.loop.add_reader(listening.fileno(), self._accept)
@@ -77,19 +86,23 @@ class Acceptor:
         self.loop.call_soon(self.close_ended)
 
     def _accept(self) -> None:
+        """Accept the waiting clients, and then give each its transport and its protocol."""
         new = []
         for _ in range(SOCKETS_PER_TURN):
             try:
                 fd, peer = self._listening._accept()  # `accept` and the class `socket` would double the cost
                 sock = socket.SocketType(self._family, KIND, 0, fd)
                 self.epoll.register(fd, READABLE)
-                new.append((fd, {"socket": sock, "peername": peer, "sockname": self._address or sock.getsockname()}))
+                extra = {"socket": sock, "peername": peer, "sockname": self._address or sock.getsockname()}
+                new.append((fd, extra))
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     self._reject_one_connection()
                 break
+
         for fd, extra in new:
-            self._transports[fd] = transport = Accepted(self, extra, self._make_connection())
+            transport = Accepted(self, extra, self._make_connection())
+            self._transports[fd] = transport
             try:
                 transport.protocol.connection_made(transport)
             except Exception as error:
@@ -100,7 +113,8 @@ class Acceptor:
         """Close a waiting connection although no file can be opened.  Otherwise the loop would report it without end."""
         self._spare_file.close()
         with suppress(OSError):
-            self._listening.accept()[0].close()
+            sock, _ = self._listening.accept()
+            sock.close()
         with suppress(OSError):
             self._spare_file = socket.socket(self._family)
 
@@ -110,17 +124,20 @@ class Acceptor:
         buffer = self._buffer
         received = []
         for fd, events in self.epoll.poll(0, SOCKETS_PER_TURN):
-            if (transport := transports.get(fd)) is None:  # a child process may keep a closed socket for a moment
+            transport = transports.get(fd)
+            if transport is None:  # a child process may keep a closed socket for a moment
                 continue
             try:
                 if transport.unsent and events != READABLE:
                     transport.write_unsent()
                 if transport.reading and events != WRITABLE:
-                    received.append((transport, buffer[: transport.sock.recv_into(buffer, 0, NO_WAIT)].tobytes()))
+                    size = transport.sock.recv_into(buffer, READ_BYTES, NO_WAIT)
+                    received.append((transport, buffer[:size].tobytes()))
             except BlockingIOError:
                 pass
             except Exception as error:
                 transport.fail(error)
+
         for transport, data in received:
             try:
                 if not data:
@@ -139,11 +156,14 @@ class Acceptor:
                 transport.protocol.connection_lost(error)
             except Exception as bug:
                 transport.fail(bug)
-            del self._transports[transport.sock.fileno()], transport.protocol
+            del self._transports[transport.sock.fileno()]
+            del transport.protocol
+
         for transport, _ in ended:
             if transport.flags == LAST:  # if input is unread, a close drops the bytes that are held back
                 transport.shut_down()
             transport.sock.close()
+
         if self._listening is None and not self._transports and not self.epoll.closed:
             self.loop.remove_reader(self.epoll.fileno())
             self.epoll.close()
@@ -153,8 +173,11 @@ class Accepted(asyncio.Transport):
     """The transport of one accepted socket.  asyncio.Transport describes its methods."""
 
     _events = READABLE  # what the epoll reports
-    _high = _low = 0
-    _eof_wanted = _input_ended = _protocol_paused = False
+    _high_water = 0
+    _low_water = 0
+    _eof_wanted = False  # the FIN is to follow the unsent bytes
+    _input_ended = False
+    _protocol_paused = False
 
     def __init__(self, acceptor: Acceptor, extra: dict[str, Any], protocol: asyncio.Protocol) -> None:
         self._acceptor = acceptor
@@ -164,7 +187,8 @@ class Accepted(asyncio.Transport):
         self.unsent = bytearray()  # what the kernel has not taken yet
         self.reading = True
         self.flags = NO_WAIT
-        self.closing = self._ended = False
+        self.closing = False
+        self._ended = False
 
     def get_protocol(self) -> asyncio.Protocol:
         return self.protocol
@@ -175,14 +199,22 @@ class Accepted(asyncio.Transport):
 
     def _watch(self) -> None:
         """Tell the epoll what to report.  A socket that waits for nothing leaves it, since a hang-up is always reported."""
+        events = 0
+        if self.reading:
+            events |= READABLE
+        if self.unsent:
+            events |= WRITABLE
+        if events == self._events or self._ended:
+            return
+
         epoll = self._acceptor.epoll
-        events = READABLE * self.reading | WRITABLE * bool(self.unsent)
-        if events != self._events and not self._ended:
-            if not events:
-                epoll.unregister(self.sock)
-            else:
-                (epoll.modify if self._events else epoll.register)(self.sock, events)
-            self._events = events
+        if not events:
+            epoll.unregister(self.sock)
+        elif self._events:
+            epoll.modify(self.sock, events)
+        else:
+            epoll.register(self.sock, events)
+        self._events = events
 
     # Reading
 
@@ -218,29 +250,33 @@ class Accepted(asyncio.Transport):
         if not self.unsent and not self.closing:
             with suppress(OSError):
                 sent = self.sock.sendmsg(pieces[:PIECES_MAX], (), NO_WAIT)
+
+        # Keep all that follows the first `sent` bytes.
         for piece in pieces:
             if sent < len(piece):
                 self._keep(memoryview(piece)[max(sent, 0) :])
             sent -= len(piece)
 
     def _keep(self, data: memoryview) -> None:
+        """Buffer bytes that the kernel has not taken, and pause the protocol above the high-water mark."""
         if not self.closing:
             self.unsent += data
             self._watch()
-            if len(self.unsent) > self._high and not self._protocol_paused:
+            if len(self.unsent) > self._high_water and not self._protocol_paused:
                 self._protocol_paused = True
                 self.protocol.pause_writing()
 
     def write_unsent(self) -> None:
         """Go on writing, now that the kernel has room.  Raises OSError."""
-        del self.unsent[: self.sock.send(self.unsent, NO_WAIT)]
+        sent = self.sock.send(self.unsent, NO_WAIT)
+        del self.unsent[:sent]
         if not self.unsent:
             self._watch()
             if self.closing:
                 self._end(None)
             elif self._eof_wanted:
                 self.shut_down()
-        if self._protocol_paused and len(self.unsent) <= self._low:
+        if self._protocol_paused and len(self.unsent) <= self._low_water:
             self._protocol_paused = False
             self.protocol.resume_writing()
 
@@ -248,7 +284,8 @@ class Accepted(asyncio.Transport):
         return len(self.unsent)
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        self._high, self._low = high or 0, low or 0
+        self._high_water = high or 0
+        self._low_water = low or 0
 
     # The end
 
@@ -291,10 +328,15 @@ class Accepted(asyncio.Transport):
         self._end(error)
 
     def _end(self, error: Exception | None) -> None:
-        if not self._ended:
-            self._ended = self.closing = True
-            self.reading, acceptor = False, self._acceptor
-            self.unsent.clear()
-            if not acceptor.ended:
-                acceptor.loop.call_soon(acceptor.close_ended)
-            acceptor.ended.append((self, error))
+        """Drop the unsent bytes, and let the Acceptor close the socket at the end of the turn."""
+        if self._ended:
+            return
+        self._ended = True
+        self.closing = True
+        self.reading = False
+        self.unsent.clear()
+
+        acceptor = self._acceptor
+        if not acceptor.ended:
+            acceptor.loop.call_soon(acceptor.close_ended)
+        acceptor.ended.append((self, error))

@@ -18,7 +18,8 @@ class FastExchange(Exchange):
         if head.block is None:
             Exchange._identify(self, request_id)
         else:  # a usual head brings no id, and does not claim who the client is
-            self._id, self.client = request_id or next(self.frontend.shared.request_ids), caller.address
+            self._id = request_id or next(self.frontend.shared.request_ids)
+            self.client = caller.address
             self.block = b"".join((head.block, caller.block(head, self.frontend), b"X-Request-Id: ", self._id, b"\r\n"))
 
     @property
@@ -34,16 +35,18 @@ class FastExchange(Exchange):
         self.block = b""
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+        """Send a usual head on as its block of lines, unless edits or a sticky cookie may change its fields."""
         edits = self.frontend.settings.response_headers or self.handling.response_headers
         forward = self._forward
-        if head.block is None or edits or (forward is not None and forward.pool.sessions is not None):
+        is_sticky = forward is not None and forward.pool.sessions is not None
+        if head.block is None or edits or is_sticky:
             Exchange.answer_head(self, head, body)
             return
+
         self._status = head.status
         if body is not None:
             self._sent = len(body)
             self._finish("")
         # A usual head has a Date and no id, so nothing but `added` is left of `_fields_of`.
-        self._downstream.send_head(
-            head, self._added, body, b"".join((head.block, b"X-Request-Id: ", self._id, b"\r\n"))
-        )
+        block = b"".join((head.block, b"X-Request-Id: ", self._id, b"\r\n"))
+        self._downstream.send_head(head, self._added, body, block)

@@ -27,6 +27,8 @@ END_HEADERS = 0x04
 CONNECTED = (ConnectionState.CLIENT_OPEN, ConnectionState.SERVER_OPEN)
 RECEIVING = (StreamState.OPEN, StreamState.HALF_CLOSED_LOCAL)
 SENDING = (StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE)
+ODD = 1
+"""The remainder of the ids of streams that a client opens."""
 SWEEP_IDS = 64
 """Closed streams are swept out once in so many ids.  `h2` looks through all streams for each new one."""
 
@@ -37,12 +39,15 @@ class FastCodec(Codec):
     _swept_at = 0
 
     def _feed(self, size: int) -> list[Event]:
+        """Hand a usual HEADERS or DATA frame straight to its stream, and any other frame to `h2`.  Raises Violation."""
         if self.state_machine.state not in CONNECTED or self.incoming_buffer._headers_buffer:
             return super()._feed(size)
+
         length, kind, flags, stream_id = HEADER.unpack_from(self.buffer)
-        is_head = kind == HEADERS and flags & ~END_STREAM == END_HEADERS
-        is_data = kind == DATA and flags & ~END_STREAM == 0
-        is_new = stream_id % 2 == 1 and self.highest_inbound_stream_id < stream_id <= self.HIGHEST_ALLOWED_STREAM_ID
+        other_flags = flags & ~END_STREAM  # a usual frame has no padding, no priority and no continuation
+        is_head = kind == HEADERS and other_flags == END_HEADERS
+        is_data = kind == DATA and other_flags == 0
+        is_new = stream_id % 2 == ODD and self.highest_inbound_stream_id < stream_id <= self.HIGHEST_ALLOWED_STREAM_ID
         stream = self.streams.get(stream_id)
         if is_head and is_new and not self.is_client:
             stream = self._new_stream(stream_id)
@@ -66,7 +71,7 @@ class FastCodec(Codec):
     def _new_stream(self, stream_id: int) -> H2Stream:
         if stream_id >= self._swept_at + SWEEP_IDS:
             self._swept_at = stream_id
-            self._open_streams(1)
+            self._open_streams(ODD)  # `h2` drops the closed streams while it counts the open ones
         return self._begin_new_stream(stream_id, AllowedStreamIDs.ODD)
 
     def send_headers(

@@ -26,8 +26,9 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
     """Note that a GET with these `lines`, and without conditions or directives, has got `head` and a small body."""
     names = named(*STEERING, *entry.varies_by)
     sample = names.findall(lines)
-    is_small = sum(len(name) + len(value) for name, value in sample) <= SAMPLE_BYTES_MAX
-    if is_small and int(age) + 1 <= entry.freshness.lifetime and not entry.freshness.is_heuristic:
+    sample_bytes = sum(len(name) + len(value) for name, value in sample)
+    stays_fresh = int(age) + 1 <= entry.freshness.lifetime  # to the end of this second of its age
+    if sample_bytes <= SAMPLE_BYTES_MAX and stays_fresh and not entry.freshness.is_heuristic:
         entry.hit = Hit(int(age), names, sample, head)
 
 
@@ -37,12 +38,17 @@ def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     shared = exchange.frontend.shared
     if request.method != b"GET" or request.length != 0 or request.upgrade:
         return False
+
     url, scope, lines = key_of(exchange, cache)
     for entry in cache.store.entries.get(url, ()):
-        if (hit := entry.hit) is not None and entry.scope == scope:
-            age, names, sample, head = hit
-            if age <= entry.age(uptime_s(), shared.wall_ms() / 1000) < age + 1 and names.findall(lines) == sample:
-                cache.counts["hits"] += 1
-                exchange.answer_head(head, bytes(entry.content.data))
-                return True
+        hit = entry.hit
+        if hit is None or entry.scope != scope:
+            continue
+        noted_age, names, sample, head = hit
+        age = entry.age(uptime_s(), shared.wall_ms() / 1000)
+        is_same_second = noted_age <= age < noted_age + 1
+        if is_same_second and names.findall(lines) == sample:
+            cache.counts["hits"] += 1
+            exchange.answer_head(head, bytes(entry.content.data))
+            return True
     return False

@@ -35,19 +35,28 @@ class FastClientConnection(ClientConnection):
         if head is None or size - head.size != head.length or len(head.target) > settings.max_target:
             ClientConnection.received(self, data)
             return
-        self._head, self.deadline, self._request_state, body = head, inf, REQUEST_DONE, data[head.size :]
+
+        self._head = head
+        self.deadline = inf
+        self._request_state = REQUEST_DONE
+        body = data[head.size :]
         if frontend.is_simple and (settings.max_body is None or len(body) <= settings.max_body):
-            self._exchange = shortcut = Shortcut(self, frontend, self._caller, head, now := self.now(), body)
+            now = self.now()
+            shortcut = Shortcut(self, frontend, self._caller, head, now, body)
+            self._exchange = shortcut
             shortcut.seek(now)
         else:
-            self._exchange = exchange = FastExchange(self, frontend, self._caller, head, body)
+            exchange = FastExchange(self, frontend, self._caller, head, body)
+            self._exchange = exchange
             exchange.start()
 
     def send_head(self, head: ResponseHead, fields: Fields, body: Body | None, block: bytes = b"") -> None:
         """Do in fewer steps what the plain method does, if a usual request gets a whole, usual response."""
-        if fields or type(body) is not bytes or self._head.block is None or self._sent_early or self.tls is not None:
+        is_unusual_request = self._head.block is None or self._sent_early or self.tls is not None
+        if is_unusual_request or fields or type(body) is not bytes:
             ClientConnection.send_head(self, head, fields, body, block)
             return
+
         start = STATUS_STARTS[head.status]
         if self._connection_state is MUST_CLOSE or not self._head.keep_alive:
             self._connection_state = MUST_CLOSE
@@ -57,6 +66,7 @@ class FastClientConnection(ClientConnection):
         self._response_sent()
 
     def _leave_shortcut(self) -> None:
+        """Replace a Shortcut by the Exchange that the plain methods expect."""
         if isinstance(self._exchange, Shortcut):
             self._exchange = self._exchange.exchange()
 

@@ -20,12 +20,18 @@ class FastBackendConnection(BackendConnection):
         """Do in fewer steps what the plain method does, if `data` is exactly one small, usual response."""
         forward = self._forward
         reader = self._reader
-        if forward is not None and not reader.buffer and reader.trailers is not None and not self.giving_way:
-            head = usual_response(data) if len(data) < VIEW_BYTES else None
-            if head is not None and head.length == len(data) - head.size and self._head.method != b"HEAD":
-                self._may_be_stale, now = False, self.now()
-                self.reusable &= head.keep_alive and head.status < 500
-                self._response_read(forward, now)
-                forward.answer_head(head, data[head.size :], now)
-                return
-        BackendConnection.data_received(self, data)
+        awaits_head = not reader.buffer and reader.trailers is not None and not self.giving_way
+        if forward is None or not awaits_head or len(data) >= VIEW_BYTES:
+            BackendConnection.data_received(self, data)
+            return
+        head = usual_response(data)
+        if head is None or head.length != len(data) - head.size or self._head.method == b"HEAD":
+            BackendConnection.data_received(self, data)
+            return
+
+        now = self.now()
+        self._may_be_stale = False
+        if not head.keep_alive or head.status >= 500:
+            self.reusable = False
+        self._response_read(forward, now)
+        forward.answer_head(head, data[head.size :], now)

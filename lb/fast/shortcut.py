@@ -29,7 +29,7 @@ from .exchange import FastExchange
 class Shortcut(Forward):
     """The attempts of a usual request that has arrived whole, whose Exchange is made only if it is needed."""
 
-    __slots__ = ("_arrived", "_body", "_caller", "_face", "_head", "_id", "_is_alone")
+    __slots__ = ("_arrived", "_body", "_caller", "_downstream", "_head", "_id", "_is_alone")
 
     def __init__(
         self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes = b""
@@ -41,7 +41,7 @@ class Shortcut(Forward):
         self._connection = None
         self._kept = b""
         self._trailers = None
-        self._face = face
+        self._downstream = face
         self._caller = caller
         self._head = head
         self._body = body
@@ -53,7 +53,9 @@ class Shortcut(Forward):
         """Return the request's Exchange.  The first call makes it."""
         if self._is_alone:
             self._is_alone = False
-            self._exchange = FastExchange(self._face, self.frontend, self._caller, self._head, self._body, self._id)
+            self._exchange = FastExchange(
+                self._downstream, self.frontend, self._caller, self._head, self._body, self._id
+            )
             self._exchange.adopt(self, self._arrived)
             self.asker = self._exchange
         return self._exchange
@@ -61,38 +63,49 @@ class Shortcut(Forward):
     # The usual course
 
     def use(self, backend: Backend, now: float) -> None:
-        head = self._head
-        caller = self._caller
-        used_since = -inf if self.repeatable else now - RECENT_SECONDS
+        """Send the request on an idle connection.  Sticky sessions, a PROXY header and a connect need the Exchange."""
         if not self._is_alone or self.pool.sessions is not None or self.settings.send_proxy is not None:
             self.exchange()
             Forward.use(self, backend, now)
-        elif (connection := take_idle(backend, used_since, caller)) is None:
+            return
+
+        head = self._head
+        caller = self._caller
+        used_since = -inf if self.repeatable else now - RECENT_SECONDS
+        connection = take_idle(backend, used_since, caller)
+        if connection is None:
             self.exchange()
             self.dial(backend)
-        else:
-            self._connection = connection
-            self.sent = True
-            lines = (head.block or b"", caller.block(head, self.frontend), b"X-Request-Id: ", self._id, b"\r\n")
-            connection.request_head(self, head, (), self._body, now, b"".join(lines))
+            return
+
+        self._connection = connection
+        self.sent = True
+        lines = (head.block or b"", caller.block(head, self.frontend), b"X-Request-Id: ", self._id, b"\r\n")
+        connection.request_head(self, head, (), self._body, now, b"".join(lines))
 
     def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+        """Pass a whole, usual response to the client.  Any other one, or one that may be retried, needs the Exchange."""
         status = head.status
         backend = self.backend
         if not self._is_alone or body is None or head.block is None or status in self.settings.retry.status:
             self.exchange()
             Forward.answer_head(self, head, body, now)
             return
+
+        # End the attempt, as a Forward does.
         assert backend is not None
         self.answered(now, status)
         backend.ejection.failures = 0
         self.release()
+
+        # Log the request and send the response, as an Exchange does.
         shared = self.frontend.shared
         shared.statuses[status] += 1
         shared.log.add(
             (self._caller.address, self._head.line, status, len(body), self._arrived, now, self.tried, self._id, "")
         )
-        self._face.send_head(head, (), body, b"".join((head.block, b"X-Request-Id: ", self._id, b"\r\n")))
+        block = b"".join((head.block, b"X-Request-Id: ", self._id, b"\r\n"))
+        self._downstream.send_head(head, (), body, block)
 
     # All else is left to the plain path
 

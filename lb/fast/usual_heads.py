@@ -37,7 +37,10 @@ SPECIAL = [
 def _first_letter_pattern() -> bytes:
     """Return a pattern for the first letter of a name that is not special.  Most names need no further comparison."""
     initials = bytes(sorted({name[0] for name in SPECIAL}))
-    choices = [b"[%b]" % ascii_letters.encode().translate(None, initials + initials.upper())]
+    other_letters = ascii_letters.encode().translate(None, delete=initials + initials.upper())
+    choices = [b"[%b]" % other_letters]
+
+    # The initial of a special name matches only if the rest of that name does not follow.
     for initial in initials:
         rests = b"|".join(name[1:] for name in SPECIAL if name[0] == initial)
         for letter in bytes([initial]), bytes([initial]).upper():  # `re` skips a wrong letter quicker than a wrong set
@@ -45,14 +48,21 @@ def _first_letter_pattern() -> bytes:
     return b"(?:%b)" % b"|".join(choices)
 
 
-# The groups of FIELDS are: lines, their length, "close", "chunked", further lines, their length.
-# `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
+# In these patterns, `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
+
 ORDINARY = rb"(?:%b[-0-9A-Za-z]*+: [!-~][ -~]*+(?<! )\r\n){0,64}" % _first_letter_pattern()
+"""Lines whose names are not special, and whose values are printable and have no space at either end."""
+
 LINES = rb"(%b(?:(?i:content-length): ([0-9]{1,18}+)\r\n%b|))" % (ORDINARY, ORDINARY)
+"""Ordinary lines, with at most one Content-Length among them.  The groups are all these lines, and the length."""
+
 KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"
 HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b|)" % (KEEP_ALIVE, KEEP_ALIVE)
+"""The hop-by-hop lines, which are not passed on.  The groups are "close" and "chunked"."""
+
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
 FIELDS = rb"%b(?:\r\n|(?=(?i:connection|keep-alive|transfer-encoding):)%b(?:\r\n|%b\r\n))" % (LINES, HOPS, LINES)
+"""LINES, perhaps followed by HOPS and further LINES, and then the empty line."""
 
 USUAL_REQUEST = re.compile(
     rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*+) HTTP/1\.1)\r\n'
@@ -72,7 +82,10 @@ def _values_of(head: RequestHead | ResponseHead) -> dict[bytes, bytes]:
     values: dict[bytes, bytes] = {}
     for name, value in head.fields:
         key = name.lower()
-        values[key] = values[key] + (b"; " if key == b"cookie" else b", ") + value if key in values else value
+        if key in values:  # the values of a repeated field are joined
+            separator = b"; " if key == b"cookie" else b", "
+            value = values[key] + separator + value
+        values[key] = value
     return values
 
 
@@ -96,15 +109,21 @@ def usual_request(data: bytes) -> RequestHead | None:
     match = USUAL_REQUEST.match(data)
     if match is None:
         return None
-    head = _uninitialised(_UsualRequest)
-    head.line, head.method, head.target, head.authority, before, length, close, chunked, after, late_length = (
-        match.groups(b"")
-    )
-    if chunked or (length and late_length):
+    line, method, target, authority, before, early_length, close, chunked, after, late_length = match.groups(b"")
+    if chunked or (early_length and late_length):
         return None
-    head.block, head.size = before + after, match.end()
-    head.length = int(length or late_length) if length or late_length else 0
-    head.version, head.keep_alive = b"1.1", not close
+    length = early_length or late_length  # it may stand before the hop-by-hop lines, or after them
+
+    head = _uninitialised(_UsualRequest)
+    head.line = line
+    head.method = method
+    head.target = target
+    head.authority = authority
+    head.block = before + after
+    head.size = match.end()
+    head.length = int(length) if length else 0
+    head.version = b"1.1"
+    head.keep_alive = not close
     head.upgrade = b""
     head.takes_trailers = False
     return head
@@ -115,21 +134,30 @@ def usual_response(data: bytes) -> ResponseHead | None:
     match = USUAL_RESPONSE.match(data)
     if match is None:
         return None
+    digits, reason, before, early_length, close, chunked, after, late_length = match.groups(b"")
+    if early_length and late_length:
+        return None
+    length = early_length or late_length
+    status = STATUSES[digits]
     head = _uninitialised(_UsualResponse)
-    digits, head.reason, before, length, close, chunked, after, late_length = match.groups(b"")
-    head.status = status = STATUSES[digits]
 
-    # The end of a body must be given in exactly one way: by the status, by chunks, or by one length.
-    if chunked or status == 304 or status == 204:
-        if length or late_length or (chunked and status in (204, 304)):
+    # The end of a body must be given in exactly one way: by the status, by a length, or by chunks.
+    if status == 204 or status == 304:
+        if length or chunked:
             return None
-        head.length, head.chunked = (None, True) if chunked else (0, False)
-    elif (not length) is not (not late_length):
-        head.length = int(length or late_length)
-        head.chunked = False
+        head.length = 0
+    elif length and not chunked:
+        head.length = int(length)
+    elif chunked and not length:
+        head.length = None
     else:
         return None
-    head.block, head.size = before + after, match.end()
+
+    head.status = status
+    head.reason = reason
+    head.chunked = head.length is None
+    head.block = before + after
+    head.size = match.end()
     head.keep_alive = not close
     head.upgrade = b""
     return head

@@ -35,8 +35,10 @@ ALL_LOOKUPS_MAX = 4 * LOOKUPS_MAX
 ADDRESSES_MAX = 4
 DIAL_SHARE_MIN = 0.1
 """An address gets at least this share of `connect_timeout`, since a pause of our own may have used up the rest."""
-DESTINATIONS_MAX, IDLE_MAX = 64, 8
-"""Unused connections are kept to this many destinations, and this many to each."""
+DESTINATIONS_MAX = 64
+"""Unused connections are kept to this many destinations."""
+IDLE_MAX = 8
+"""The most unused connections to one destination."""
 
 
 class NoConnection(Exception):
@@ -81,21 +83,23 @@ class ProxyFrontend(Frontend):
 
     async def connect(self, destination: Address, new_leg: Callable[[], AnyLeg], client: bytes = b"") -> AnyLeg:
         """Return a leg that is connected to a listed `destination`.  Raises NoConnection."""
-        (host, port), deadline = destination, self.now() + self.proxy.connect_timeout
+        host, port = destination
+        deadline = self.now() + self.proxy.connect_timeout
         try:
             with PauseAwareTimeout(self.proxy.connect_timeout):
                 found = [host] if pack(host) else await self._look_up(host, client)
             allowed = [address for address in found if may_dial(self.proxy.destinations, address, port)][:ADDRESSES_MAX]
             if not allowed:
-                raise NoConnection(
-                    403, f"the name has a {kind_of(found[0])} address, which is not among the destinations"
-                )
+                kind = kind_of(found[0])
+                raise NoConnection(403, f"the name has a {kind} address, which is not among the destinations")
 
             # The addresses share the time, so that a silent one does not use it all up.
-            for index, address in enumerate(allowed[:-1]):
+            *others, last = allowed
+            for index, address in enumerate(others):
+                untried = len(allowed) - index
                 with suppress(OSError):
-                    return await self._dial(new_leg(), address, port, (deadline - self.now()) / (len(allowed) - index))
-            return await self._dial(new_leg(), allowed[-1], port, deadline - self.now())
+                    return await self._dial(new_leg(), address, port, seconds=(deadline - self.now()) / untried)
+            return await self._dial(new_leg(), last, port, seconds=deadline - self.now())
         except OSError as error:
             status = 504 if isinstance(error, TimeoutError) else 502
             raise NoConnection(status, f"cannot connect: {reason_of(error)}") from None
@@ -116,11 +120,14 @@ class ProxyFrontend(Frontend):
             self._lookups[name] = asyncio.get_running_loop().create_future()
             self._lookup_clients[name] = client
             self.shared.background.start(self._resolve(name), "looking a name up")
-        if not (found := await asyncio.shield(self._lookups[name])):
+
+        found = await asyncio.shield(self._lookups[name])  # a request that is cancelled must not cancel it for others
+        if not found:
             raise NoConnection(502, "the name has no address")
         return found
 
     async def _resolve(self, name: str) -> None:
+        """Look `name` up, and give its addresses to all requests that wait for it.  After a failure they get none."""
         found = []
         try:
             with suppress(OSError):
@@ -138,8 +145,11 @@ class ProxyFrontend(Frontend):
         if leg.closing or not peer or not own:
             leg.close()
             raise ConnectionError("the server has closed the connection at once")
+
         # A machine has many addresses.  Only a connection shows whether an address is one of them: both its ends have it.
-        if peer[1] in self.shared.own_ports and (peer[0] == own[0] or kind_of(peer[0]) == "loopback"):
+        peer_host, peer_port, *_ = peer
+        own_host, *_ = own
+        if peer_port in self.shared.own_ports and (peer_host == own_host or kind_of(peer_host) == "loopback"):
             leg.close()
             raise NoConnection(403, "the destination is the balancer itself")
         return leg

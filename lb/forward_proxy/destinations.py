@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from ratelimit.config.toml_reading import text
 from ratelimit.matching.client_address import Network, pack, unpack
 
-from ..config.values import LABELS, Address, host_matches
+from ..config.values import LABELS, PORT_MAX, Address, host_matches
 
 KINDS = {
     "loopback": "127.0.0.0/8 ::1",
@@ -36,7 +36,9 @@ NAT64 = Network("64:ff9b::/96")
 
 WEB_PORTS = (80, 443)
 NAME_BYTES_MAX = 253
-HOST_AND_PORT = re.compile(r"(?:\[([0-9a-f.]*:[0-9a-f:.]*(?:/\d+)?)\]|([^:\[\]]+))(?::(\d{0,5}|\*))?", re.ASCII)
+HOST_AND_PORT = re.compile(
+    r"(?:\[(?P<ipv6>[0-9a-f.]*:[0-9a-f:.]*(?:/\d+)?)\]|(?P<host>[^:\[\]]+))(?::(?P<port>\d{0,5}|\*))?", re.ASCII
+)
 ENDS_IN_A_NUMBER = re.compile(r"(.*\.)?(\d+|0x[0-9a-f]*)")
 """Resolvers read 2130706433, 127.1, 0177.0.0.1 and 0x7f.1 as 127.0.0.1, but not all in the same way."""
 
@@ -49,18 +51,33 @@ class Rule(NamedTuple):
 
     def __str__(self) -> str:
         hosts = self.hosts.text if isinstance(self.hosts, Network) else self.hosts
-        return f"{hosts} on {'port ' + ' and '.join(map(str, self.ports)) if self.ports else 'every port'}"
+        if not self.ports:
+            return f"{hosts} on every port"
+        ports = " and ".join(map(str, self.ports))
+        return f"{hosts} on port {ports}"
 
 
 def read_rule(value: Any) -> Rule:
     """Read an entry such as "example.org", "*.example.org:443" or "10.0.0.0/8:*".  Raises ValueError."""
+    mistake = f'expected "example.org", "*.example.org:443", "10.0.0.0/8:*" or "[::1]:8080", not {value!r}'
     match = HOST_AND_PORT.fullmatch(text(value).lower())
-    if match is None or "://" in value or (match[3] not in (None, "*") and not 0 < int(match[3] or 0) < 65536):
-        raise ValueError(f'expected "example.org", "*.example.org:443", "10.0.0.0/8:*" or "[::1]:8080", not {value!r}')
-    host = (match[1] or match[2]).removesuffix(".")
+    if match is None or "://" in value:
+        raise ValueError(mistake)
+
+    port = match["port"]
+    ports: tuple[int, ...]
+    if port is None:
+        ports = WEB_PORTS
+    elif port == "*":
+        ports = ()
+    elif port and 0 < int(port) <= PORT_MAX:
+        ports = (int(port),)
+    else:
+        raise ValueError(mistake)
+
+    host = _host_in(match)
     if host.startswith(".") and _is_name(host[1:]):
         raise ValueError(f'write "*{value}" for the names below {host[1:]}, and "{value[1:]}" for that name itself')
-    ports = WEB_PORTS if match[3] is None else () if match[3] == "*" else (int(match[3]),)
     is_pattern = host == "*" or _is_name(host.removeprefix("*."))
     return Rule(host if is_pattern else Network(host), ports)
 
@@ -68,15 +85,27 @@ def read_rule(value: Any) -> Rule:
 def destination_of(authority: bytes) -> Address | None:
     """Return the host and the port that a request names, in their one spelling, or None if they are malformed."""
     match = HOST_AND_PORT.fullmatch(authority.decode("latin-1").lower())
-    if match is None or match[3] == "*" or not 0 < (port := int(match[3] or 80)) < 65536:
+    if match is None or match["port"] == "*":
         return None
-    host = (match[1] or match[2]).removesuffix(".")
-    if (packed := pack(host)) is not None:
+    port = int(match["port"] or 80)
+    if not 0 < port <= PORT_MAX:
+        return None
+
+    host = _host_in(match)
+    packed = pack(host)
+    if packed is not None:  # an IP address
         return Address(unpack(packed), port)
     return Address(host, port) if _is_name(host) else None
 
 
+def _host_in(match: re.Match[str]) -> str:
+    """Return the host in a match of HOST_AND_PORT, without brackets and without a dot at its end."""
+    host = match["ipv6"] or match["host"]
+    return host.removesuffix(".")
+
+
 def _is_name(host: str) -> bool:
+    """Return whether `host` is a name that no resolver takes for an IP address."""
     is_well_formed = len(host) <= NAME_BYTES_MAX and re.fullmatch(LABELS, host, re.ASCII) is not None
     return is_well_formed and not ENDS_IN_A_NUMBER.fullmatch(host)
 
@@ -85,8 +114,11 @@ def kind_of(address: str) -> str:
     """Return which of the KINDS an address is.  An IPv4 address inside an IPv6 address counts as itself."""
     packed = pack(address) or b""
     if packed in NAT64:
-        packed = packed[12:]
-    return next((kind for network, kind in NETWORKS if packed in network), "reserved")
+        packed = packed[-4:]
+    for network, kind in NETWORKS:
+        if packed in network:
+            return kind
+    return "reserved"
 
 
 def is_listed(rules: Sequence[Rule], destination: Address) -> bool:
@@ -104,7 +136,10 @@ def may_dial(rules: Sequence[Rule], address: str, port: int) -> bool:
 
 
 def _has_address(rules: Sequence[Rule], address: str, port: int) -> bool:
-    return any(isinstance(hosts, Network) and (pack(address) or b"") in hosts for hosts in _hosts_on(rules, port))
+    """Return whether a rule for `port` has a network that holds `address`."""
+    packed = pack(address) or b""
+    networks = [hosts for hosts in _hosts_on(rules, port) if isinstance(hosts, Network)]
+    return any(packed in network for network in networks)
 
 
 def _hosts_on(rules: Sequence[Rule], port: int) -> list[Network | str]:

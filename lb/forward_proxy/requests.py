@@ -29,14 +29,11 @@ CONNECT = re.compile(rb"CONNECT ([^\s/?]+:\d+)( HTTP/\d\.\d\r\n)")
 
 def parse_proxy_request(data: bytes) -> RequestHead:
     """Parse the head of a request that names its destination in the request line.  Raises BadMessage."""
-    if connect := CONNECT.match(data):  # its fields have the same rules as those of any request
-        host = b"" if b"\nhost:" in data.lower() else b"Host: %b\r\n" % connect[1]  # simple clients leave it out
-        head = parse_request(b"GET http://%b/%b%b%b" % (connect[1], connect[2], host, data[connect.end() :]))
-        if head.length != 0:
-            raise BadMessage(400, "a CONNECT request has no body")
-        # After a refusal, what the client has sent for the tunnel must not be read as a further request.
-        return replace(head, method=b"CONNECT", line=connect[0].rstrip(), keep_alive=False)
-    scheme = data.partition(b" ")[2][:8].lower()
+    if connect := CONNECT.match(data):
+        return _parse_connect(data, connect)
+
+    _method, _, after_method = data.partition(b" ")
+    scheme = after_method[: len(b"https://")].lower()
     if scheme == b"https://":
         raise BadMessage(
             400, "this forward proxy does not begin TLS itself; for https://, send CONNECT with a host and a port"
@@ -46,10 +43,24 @@ def parse_proxy_request(data: bytes) -> RequestHead:
     return parse_request(data)
 
 
+def _parse_connect(data: bytes, request_line: re.Match[bytes]) -> RequestHead:
+    """Parse a CONNECT request.  Its fields have the rules of any request, so it is parsed as a GET.  Raises BadMessage."""
+    authority, end_of_line = request_line.groups()
+    field_lines = data[request_line.end() :]
+    if b"\nhost:" not in data.lower():  # simple clients leave it out
+        field_lines = b"Host: %b\r\n%b" % (authority, field_lines)
+    head = parse_request(b"GET http://%b/%b%b" % (authority, end_of_line, field_lines))
+    if head.length != 0:
+        raise BadMessage(400, "a CONNECT request has no body")
+
+    # After a refusal, what the client has sent for the tunnel must not be read as a further request.
+    return replace(head, method=b"CONNECT", line=request_line.group().rstrip(), keep_alive=False)
+
+
 def _without_client_fields(fields: Fields) -> Fields:
     """Return `fields` without those that name the client or are meant for a proxy."""
     kept = without_names(fields, [b"proxy-authorization"])
-    return tuple(field for field in kept if not CLAIMS.match(b"\n" + field[0].lower()))
+    return tuple((name, value) for name, value in kept if not CLAIMS.match(b"\n" + name.lower()))
 
 
 class ProxyExchange(Exchange):
@@ -59,6 +70,7 @@ class ProxyExchange(Exchange):
     frontend: ProxyFrontend
 
     def admitted(self) -> None:
+        """Check the request's destination.  Then open a tunnel for a CONNECT, and forward any other request."""
         head = self.head
         destination = destination_of(self.head.authority)
         if destination is None:
@@ -97,11 +109,11 @@ class ProxyConnection(ClientConnection):
         self._reader = Reader(parse_proxy_request, parse_proxy_request)
 
     def opened(self) -> None:
-        self._caller = Caller(
-            self.endpoints, secure=False
-        )  # its URLs have http://, even if it reaches the proxy by TLS
+        # The client's URLs have http://, even if it reaches the proxy by TLS.
+        self._caller = Caller(self.endpoints, secure=False)
 
     def send_upgrade(self, head: ResponseHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
+        """Begin a tunnel.  The response to a CONNECT has no Upgrade field, unlike that for a WebSocket."""
         if head is ESTABLISHED:
             self.post(self._encode(head, fields))
             self.early = self._reader.buffer

@@ -30,12 +30,14 @@ class ProxyForward(Forward):
         self._destination = destination
 
     def seek(self, now: float) -> None:
+        """Begin the one attempt.  There is no backend to choose."""
         self._begin_attempt(self.frontend.backend_for(self._destination), now)
 
     def dial(self, backend: Backend) -> None:
         self._pending = self.frontend.shared.background.start(self._connect(backend), "connecting to a destination")
 
     async def _connect(self, backend: Backend) -> None:
+        """Connect to the destination and send the request, or tell the client why that has failed."""
         frontend = self.frontend
         try:
             connection = await frontend.connect(

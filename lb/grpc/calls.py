@@ -91,6 +91,7 @@ class CallExchange(Exchange):
     _grpc_status: int = Status.CANCELLED  # unless the call ends in another way
 
     def _send_upstream(self) -> None:
+        """Hand the call to a CallForward, past the cache, or refuse it if its route cannot carry gRPC."""
         _, settings = self.frontend.pools[self.chosen_pool()]
         idempotency = self.handling.idempotency or self.frontend.settings.idempotency
         if not settings.http2:
@@ -116,7 +117,7 @@ class CallExchange(Exchange):
         self._downstream.send_head(ResponseHead(200, b"", (), {}), (CONTENT_TYPE, *fields, *trailers), b"")
 
     def answer_head(self, head: ResponseHead, body: Body | None) -> None:
-        if body is not None:
+        if body is not None:  # a response of trailers only has the status in its head
             self._grpc_status = status_in(head.fields)
         super().answer_head(head, body)
 
@@ -172,6 +173,7 @@ class CallForward(Http2Forward):
         return head
 
     def connected(self, connection: Carrier, now: float) -> None:
+        """Send the call.  If it is the trial of a half-open breaker, start the trial's timer."""
         if self._ticket is not None and self._trial is None:
             breaker, _ = self._ticket
             if breaker.state is State.HALF_OPEN:
@@ -184,7 +186,8 @@ class CallForward(Http2Forward):
     def _end_trial(self) -> None:
         """Let a call that may never end pass its trial, unless a timeout will decide."""
         stream = self._connection
-        if stream is None or (stream.awaits_head and min(self.timeouts.first_byte, self.deadline) < inf):
+        has_timeout = min(self.timeouts.first_byte, self.deadline) < inf
+        if stream is None or (stream.awaits_head and has_timeout):
             self._time_trial()
         else:
             self._judge(Status.OK)
@@ -192,10 +195,11 @@ class CallForward(Http2Forward):
     def _judge(self, status: int) -> None:
         """Tell the breaker the outcome of the call, unless it has been told."""
         assert self.backend is not None
-        self._report_to_breaker(self.backend, status != Status.UNAVAILABLE)
+        succeeded = status != Status.UNAVAILABLE
+        self._report_to_breaker(self.backend, succeeded)
 
     def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
-        if body is not None and head.status == 200:
+        if body is not None and head.status == 200:  # trailers only
             status = status_in(head.fields)
             self._is_unavailable = status == Status.UNAVAILABLE
             self._judge(status)

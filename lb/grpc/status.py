@@ -14,6 +14,7 @@ from h2.errors import ErrorCodes
 from ..wire.heads import Fields
 
 CONTENT_TYPE = (b"content-type", b"application/grpc")
+STATUS_DIGITS_MAX = 9
 
 
 class Status(IntEnum):
@@ -58,10 +59,13 @@ RESET_STATUSES: dict[int, Status] = {
 def own_trailers(http_status: int, reason: str) -> Fields:
     """Return the trailers with which the balancer ends a call, where a request would get `http_status`."""
     status = OWN_STATUSES.get(http_status, Status.UNKNOWN)
-    return (b"grpc-status", b"%d" % status), (b"grpc-message", quote(reason, safe=' ,:;="/').encode())
+    message = quote(reason, safe=' ,:;="/')
+    return (b"grpc-status", b"%d" % status), (b"grpc-message", message.encode())
 
 
 def status_in(trailers: Fields) -> int:
     """Return the status in `trailers`, or UNKNOWN if it is missing or malformed."""
     digits = dict(trailers).get(b"grpc-status", b"")
-    return int(digits) if digits.isdigit() and len(digits) <= 9 else Status.UNKNOWN
+    if digits.isdigit() and len(digits) <= STATUS_DIGITS_MAX:
+        return int(digits)
+    return Status.UNKNOWN

@@ -76,7 +76,7 @@ class BackendSession(Leg):
         self.is_open = False
         self._settled = asyncio.Event()  # it is set when connecting has ended, in whichever way
         self._error: OSError | None = None  # why it has never carried a request
-        self._waiters = 0
+        self._waiters = 0  # the requests that wait for the connect
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
         self._was_rejected = False  # a GOAWAY has said that the backend does not accept something that we sent
         self._pings = Pings()
@@ -103,7 +103,7 @@ class BackendSession(Leg):
         except OSError as error:
             self._error = error
             self._fail(reason_of(error), Fault.BACKEND)
-        if port and not is_ip_address(host):
+        if port and not is_ip_address(host):  # a Unix socket has the port 0
             self._resolve_at = self.now() + RESOLVE_INTERVAL_S
 
     async def wait_until_connected(self) -> None:
@@ -123,9 +123,10 @@ class BackendSession(Leg):
         return len(self._streams) + reserved < self.streams_max
 
     def _settings_received(self) -> None:
+        """Take the backend's limit on streams.  Its first SETTINGS open the connection."""
         self.streams_max = min(self.codec.remote_settings.max_concurrent_streams, STREAMS_MAX)
         self._backend.streams_max = self.streams_max
-        if not self.streams_max:
+        if not self.streams_max:  # a connection that allows no stream is treated as if the backend were closing it
             self._goaway_received(LAST_STREAM_ID)
         elif not self._settled.is_set():
             self.is_open = not self._is_draining
@@ -145,6 +146,7 @@ class BackendSession(Leg):
         """Offer the connection to all clients if it has had no reset.  Close it if the backend has too many unused ones."""
         if not self.is_open:
             return
+        # Each connection that is in use carries at least one active request.
         unused_at_least = len(self._backend.sessions) - self._backend.active
         if unused_at_least >= IDLE_MAX:
             self.drain()
@@ -234,6 +236,7 @@ class BackendSession(Leg):
         return found is not None
 
     def _dispatch(self, event: events.Event) -> None:
+        """Hand an event to its stream, or act on it if it concerns the whole connection."""
         stream = self._streams.get(getattr(event, "stream_id", 0))
         if stream is not None:
             stream.event_received(event)
@@ -248,7 +251,7 @@ class BackendSession(Leg):
 
     def _goaway_received(self, last_stream_id: int) -> None:
         """Open no more streams, and hand back the requests that the backend has not executed."""
-        if not self.codec.highest_outbound_stream_id:
+        if not self.codec.highest_outbound_stream_id:  # the connection has never carried a request
             self._fail("the backend takes no requests", Fault.BACKEND)
             return
         self.drain()
@@ -268,6 +271,7 @@ class BackendSession(Leg):
         self._streams[stream.id] = self._streams.pop(stream.id)
 
     def _offer_all(self) -> None:
+        """Give each stream with output a turn, since a flow-control window may have grown."""
         for stream in self._streams.values():
             if stream.has_output:
                 self.offer(stream)
@@ -279,6 +283,7 @@ class BackendSession(Leg):
             self.loop.call_soon(self._flush_frames)
 
     def _flush_frames(self) -> None:
+        """Let the streams send one frame each in turn, write all frames, and close a connection that is drained."""
         if self.closing:
             return
         for _ in range(FRAMES_PER_TURN):
@@ -288,12 +293,14 @@ class BackendSession(Leg):
             del self._turns[stream]
             stream.send_frame()
         self._will_flush = False
+
         is_drained = self._settled.is_set() and not self.is_open and not self._streams
         if is_drained:
             self.codec.close_connection()
         data = self.codec.take_output()
         if data:
             self.write(data)
+
         if is_drained:
             self.close()
         elif self.is_crowded and self.unread_bytes > UNREAD_BYTES_MAX:
@@ -325,6 +332,7 @@ class BackendSession(Leg):
             self.codec.ping(bytes(8))
             self._pings.sent(now)
             self.flush_soon()
+
         for stream in list(self._streams.values()):
             if now >= stream.deadline:
                 stream.timed_out()
@@ -377,7 +385,8 @@ class BackendSession(Leg):
         """End the connection, and tell the requests that use it or wait for it."""
         self.drain()
         self._backend.sessions.pop(self, None)
-        if not self.codec.highest_outbound_stream_id and fault is not Fault.NOT_THE_BACKEND:
+        was_never_used = not self.codec.highest_outbound_stream_id
+        if was_never_used and fault is not Fault.NOT_THE_BACKEND:
             self._error = self._error or ConnectionError(reason)
         self._settled.set()
         self.codec.buffer.clear()

@@ -67,15 +67,16 @@ class BackendStream:
         self, forward: Forward, head: RequestHead, fields: Fields, body: Body | None, now: float, block: bytes = b""
     ) -> None:
         """Open the stream.  Its head gets the lines of `block`, and then `fields`."""
-        sent = request_block(head, fields_in(block) + fields, secure=forward.settings.tls is not None)
+        header_block = request_block(head, fields_in(block) + fields, secure=forward.settings.tls is not None)
         bytes_max = self._codec.remote_settings.max_header_list_size
-        if bytes_max is not None and block_size(sent) > bytes_max:  # the backend might end the whole connection
+        if bytes_max is not None and block_size(header_block) > bytes_max:  # the backend might end the whole connection
             self.fail(431, "the head is longer than the backend allows", Fault.NOT_THE_BACKEND)
             return
+
         self.id = self._session.add(self, now, self._forward.client)
         self._method = head.method
         self._sending = body is None or len(body) > 0
-        self._codec.send_headers(self.id, sent, end_stream=not self._sending)
+        self._codec.send_headers(self.id, header_block, end_stream=not self._sending)
         if body:
             self._output += body
             self.request_end(())
@@ -115,9 +116,12 @@ class BackendStream:
                 return
             piece = bytes(self._output[:size])
             del self._output[:size]
-            self._sending = self.has_output or self._trailers != ()
-            self._codec.send_data(self.id, piece, end_stream=not self._sending)
+            is_last = not self._output and self._trailers == ()  # the body has ended, and no trailers follow
+            self._sending = not is_last
+            self._codec.send_data(self.id, piece, end_stream=is_last)
             self._session.move_to_back(self)
+
+        # Go on with the rest of the output, with more of the client's body, or with the end of the request.
         if self._output:
             self._session.offer(self)
         elif self._trailers is None:
@@ -182,6 +186,7 @@ class BackendStream:
             self._end_received(())
 
     def _data_received(self, data: bytes, window_bytes: int) -> None:
+        """Take a piece of the body, which has used `window_bytes` of the window.  Raises BadMessage."""
         self._owed += window_bytes
         self._received += len(data)
         if self._head is None or (data and not self._has_body):
@@ -208,12 +213,13 @@ class BackendStream:
         self._owed = 0
 
     def _end_received(self, trailers: Fields) -> None:
+        """Close the stream, and pass the end of the response on.  Raises BadMessage."""
         assert self._head is not None
         if self._has_body and self._received < (self._head.length or 0):
             raise BadMessage(502, "the body is shorter than Content-Length")
         if self._input:  # this is at most one window, so it need not wait for a slow client
             self._forward_body()
-        if self._closed:
+        if self._closed:  # passing the body on may have ended the request
             return
         self._close(reset=self._sending)
         if self._has_body:
@@ -255,6 +261,7 @@ class BackendStream:
     def timed_out(self) -> None:
         """Fail the attempt, unless a slow client is still reading.  The backend is blamed only if it was its turn."""
         if self.deadline >= self._forward.deadline:
+            # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
             is_slow = self.awaits_head and self.deadline - self._forward.began > self._timeouts.total / 2
             self.fail(504, "the total timeout has passed", Fault.BACKEND if is_slow else Fault.NOT_THE_BACKEND)
         elif self._paused and self._forward.client_is_reading():

@@ -29,7 +29,24 @@ from ..fast.header_blocks import decode_block
 from ..wire.heads import Fields
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+# The parts of a frame's header, as the diagram shows them.
 HEADER_BYTES = 9
+LENGTH = slice(0, 3)
+TYPE_AT = 3
+FLAGS_AT = 4
+STREAM_ID = slice(5, HEADER_BYTES)
+END_HEADERS = 0x04  # a flag
+
+# The payload of a GOAWAY.
+GOAWAY_LAST_STREAM_ID = slice(0, 4)
+GOAWAY_ERROR_CODE = slice(4, 8)
+GOAWAY_BYTES_MIN = 8
+
+# Two instructions of HPACK.
+NO_DYNAMIC_TABLE = b"\x20"  # sets the table's size to 0, which fits whatever the peer has allowed
+LITERAL_FIELD = b"\0"  # a name and a value follow, and no table keeps them
+
 SETTING_BYTES = 6
 FRAME_BYTES = 16 * 1024
 """The longest payload in both directions.  Short frames let the streams take turns."""
@@ -86,9 +103,10 @@ class Codec(H2Connection):
         self.block_bytes = 0
         self.decoder.reads_responses = self.is_client
         self._has_preface = self.is_client  # a server sends none
-        self._settings = 0
+        self._settings = 0  # how many the peer has sent
         self._reset_windows: dict[int, int] = {}  # how many bytes may still come on each stream that we have reset
         self._dropped_bytes = 0  # of late DATA, by which the connection's window is still to be refilled
+
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: STREAMS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: block_bytes_max}
         if self.is_client:
             limits[SettingCodes.ENABLE_PUSH] = 0
@@ -104,7 +122,9 @@ class Codec(H2Connection):
     @property
     def in_head(self) -> bool:
         """Whether a header block has begun and not ended.  Until it ends, no other frame may come."""
-        return self.block_bytes > 0 or (len(self.buffer) > 3 and self.buffer[3] == HeadersFrame.type)
+        if self.block_bytes > 0:
+            return True
+        return len(self.buffer) > TYPE_AT and self.buffer[TYPE_AT] == HeadersFrame.type
 
     def next_events(self) -> list[Event] | None:
         """Take one frame and return its events, or return None until it is complete.  Raises Violation."""
@@ -114,18 +134,21 @@ class Codec(H2Connection):
             self._has_preface = True
         if not self._has_preface or len(buffer) < HEADER_BYTES:
             return None
-        length = int.from_bytes(buffer[:3])
-        kind = buffer[3]
+
+        length = int.from_bytes(buffer[LENGTH])
+        kind = buffer[TYPE_AT]
         if length > FRAME_BYTES:
             raise Violation(ErrorCodes.FRAME_SIZE_ERROR, f"a frame is longer than {FRAME_BYTES} bytes")
-        if len(buffer) < (size := HEADER_BYTES + length):
+        size = HEADER_BYTES + length
+        if len(buffer) < size:
             return None
 
+        # Check the limits, and take the frames that `h2` must not see.
         if kind in (HeadersFrame.type, ContinuationFrame.type):
             self.block_bytes += size
             if self.block_bytes > self.decoder.max_header_list_size:
                 raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long")
-            if buffer[4] & 0x04:  # END_HEADERS
+            if buffer[FLAGS_AT] & END_HEADERS:
                 self.block_bytes = 0
         elif kind == SettingsFrame.type:
             if self.may_repeat_settings:
@@ -133,8 +156,10 @@ class Codec(H2Connection):
             self._settings += length // SETTING_BYTES
             if self._settings > SETTINGS_MAX:
                 raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "too many settings")
-        elif kind == GoAwayFrame.type and not any(buffer[5:HEADER_BYTES]) and not self.block_bytes:
-            return [self._take_goaway(size)]
+        elif kind == GoAwayFrame.type:
+            is_in_place = int.from_bytes(buffer[STREAM_ID]) == 0 and not self.block_bytes
+            if is_in_place:  # `h2` refuses any other
+                return [self._take_goaway(size)]
         elif self._reset_windows and kind == DataFrame.type and self._drop_if_late(length):
             return [LateData()]
         return self._feed(size)
@@ -153,7 +178,7 @@ class Codec(H2Connection):
 
         A window holds thousands of small frames.  `h2` would answer each with a reset, which a peer may take for a flood.
         """
-        stream_id = int.from_bytes(self.buffer[5:HEADER_BYTES])
+        stream_id = int.from_bytes(self.buffer[STREAM_ID])
         if self.block_bytes or not 0 < length <= self._reset_windows.get(stream_id, 0):
             return False
         self._reset_windows[stream_id] -= length
@@ -173,14 +198,15 @@ class Codec(H2Connection):
         """Read a GOAWAY without `h2`, which would not let the open streams finish."""
         payload = self.buffer[HEADER_BYTES:size]
         del self.buffer[:size]
-        if self.is_client and len(payload) < 8:  # a wrong id would repeat requests that were executed
+        if self.is_client and len(payload) < GOAWAY_BYTES_MIN:  # a wrong id would repeat requests that were executed
             raise Violation(ErrorCodes.FRAME_SIZE_ERROR, "a GOAWAY is too short")
         event = ConnectionTerminated()
-        event.last_stream_id = int.from_bytes(payload[:4]) & self.HIGHEST_ALLOWED_STREAM_ID
-        event.error_code = int.from_bytes(payload[4:8])
+        event.last_stream_id = int.from_bytes(payload[GOAWAY_LAST_STREAM_ID]) & self.HIGHEST_ALLOWED_STREAM_ID
+        event.error_code = int.from_bytes(payload[GOAWAY_ERROR_CODE])
         return event
 
     def _feed(self, size: int) -> list[Event]:
+        """Give `h2` the first `size` bytes of the buffer, and return its events.  Raises Violation."""
         data = self.buffer[:size]
         del self.buffer[:size]
         try:
@@ -219,8 +245,11 @@ class _Decoder(Decoder):
         except HPACKError:
             raise Violation(ErrorCodes.COMPRESSION_ERROR, "a header block cannot be decoded") from None
         self.decoded += len(data) + FIELD_BYTES * len(self.fields)
-        if self.reads_responses and self.fields and self.fields[0][0] == b":status":
-            return [HeaderTuple(*self.fields[0])]  # `h2` must know whether the response is an interim one
+
+        if self.reads_responses and self.fields:
+            name, value = self.fields[0]
+            if name == b":status":  # `h2` must know whether the response is an interim one
+                return [HeaderTuple(name, value)]
         return ()
 
 
@@ -228,13 +257,12 @@ class _Encoder(Encoder):
     """Writes each field as it is (RFC 7541 §6.2.2).  In Python, compression would cost more than the rest of a request."""
 
     def encode(self, headers: Any, huffman: bool = False) -> bytes:
-        # The first byte sets the size of the dynamic table to 0, which fits whatever the client has allowed.
-        block = [b"\x20"]
+        block = [NO_DYNAMIC_TABLE]
         for name, value in headers:
-            block += b"\0", _encode_length(len(name)), name, _encode_length(len(value)), value
+            block += LITERAL_FIELD, _encode_length(len(name)), name, _encode_length(len(value)), value
         return b"".join(block)
 
 
 @lru_cache(maxsize=1024)
 def _encode_length(length: int) -> bytes:
-    return bytes(encode_integer(length, 7))
+    return bytes(encode_integer(length, prefix_bits=7))

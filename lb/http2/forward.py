@@ -105,6 +105,7 @@ class Http2Forward(Forward):
         if not self._body_is_kept or self._refusals >= REFUSALS_MAX:
             self.attempt_failed(Failure(503, "the backend has refused the request"), Fault.NOT_THE_BACKEND)
             return
+
         now = self.frontend.now()
         self._connection = None
         self.asker.pause_request()
@@ -116,5 +117,6 @@ class Http2Forward(Forward):
 
     def has_attempts_left(self, now: float) -> bool:
         """Return whether another attempt is allowed and possible.  Refused attempts do not count."""
-        allowed = len(self.tried) - self._refusals < self.settings.retry.attempts and now < self.deadline
+        attempts = len(self.tried) - self._refusals
+        allowed = attempts < self.settings.retry.attempts and now < self.deadline
         return allowed and bool(self.pool.tier(self.tried, now))

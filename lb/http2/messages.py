@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache
 from http.client import responses
-from itertools import chain, takewhile
+from itertools import chain
 
 from h2.errors import ErrorCodes
 
@@ -47,15 +47,21 @@ class StreamError(BadMessage):
 
 def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast_paths: bool = True) -> RequestHead:
     """Return the request in a header block.  Raises BadMessage."""
-    pseudo = dict(takewhile(lambda field: field[0] in PSEUDO_NAMES, block))
+    # The pseudo-header fields come first.  They stand for the request line and for Host.
+    pseudo = {}
+    for name, value in block:
+        if name not in PSEUDO_NAMES:
+            break
+        pseudo[name] = value
     fields = block[len(pseudo) :]  # if a pseudo-header field is repeated, one is left here, and its name is refused
     _check_lines(fields)
     method = pseudo.get(b":method")
+    scheme = pseudo.get(b":scheme")
     target = pseudo.get(b":path", b"")
     authority = pseudo.get(b":authority")
     if method == b"CONNECT":
         raise BadMessage(501, "CONNECT needs HTTP/1.1")
-    if not method or pseudo.get(b":scheme") not in (b"http", b"https") or target[:1] not in (b"/", b"*"):
+    if not method or scheme not in (b"http", b"https") or not target.startswith((b"/", b"*")):
         raise StreamError(":method, :scheme or :path is missing or malformed")
     if LINE_END.search(b"".join(pseudo.values())):
         raise StreamError("a pseudo-header field holds CR or LF")
@@ -66,26 +72,32 @@ def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast
     lines = [] if authority is None else [(b"host", authority)]
     cookies = []
     for name, value in fields:
+        repeats_authority = name == b"host" and authority is not None and value.lower() == authority.lower()
         if name == b"cookie":
             cookies.append(value)
-        elif name != b"host" or authority is None or value.lower() != authority.lower():
+        elif not repeats_authority:
             lines.append((name, value))
     if cookies:  # they were split for better compression
         lines.append((b"cookie", b"; ".join(cookies)))
     if has_body and all(name != b"content-length" for name, _ in fields):
         lines.append(CHUNKED)
-    text = b"\r\n".join([b"%b %b HTTP/1.1" % (method, target), *map(b": ".join, lines), b"\r\n"])
+    request_line = b"%b %b HTTP/1.1" % (method, target)
+    text = b"\r\n".join([request_line, *map(b": ".join, lines), b"\r\n"])
 
+    # Read it as that of an HTTP/1 client.
     if len(target) > settings.max_target:
         raise BadMessage(414, f"the target is longer than {settings.max_target} bytes")
     if len(text) > settings.max_head:
         raise BadMessage(431, f"the head is longer than {settings.max_head} bytes")
-    head = (usual_request(text) if fast_paths else None) or parse_request(text)
+    head = usual_request(text) if fast_paths else None
+    if head is None:
+        head = parse_request(text)
     if head.length and not has_body:
         raise StreamError("the body is shorter than Content-Length")
 
     # This head is not cached, so it may be changed.
-    head.version, head.line = b"2", b"%b %b HTTP/2.0" % (method, target)
+    head.version = b"2"
+    head.line = b"%b %b HTTP/2.0" % (method, target)
     return head
 
 
@@ -113,14 +125,19 @@ def is_grpc(block: Fields) -> bool:
 def request_trailers(block: Fields) -> Fields:
     """Return the trailers in a header block.  Raises BadMessage."""
     _check_lines(block)
-    body = ChunkedBody()
+    body = ChunkedBody()  # in HTTP/1, trailers follow the last chunk
     body.decode(encode_last_chunk(block))
     return body.trailers or ()
 
 
 def response_fields(fields: Fields) -> list[Field]:
     """Return the fields of a response as HTTP/2 demands them: in lower case, and none about the connection."""
-    return [(lower, value.strip()) for name, value in fields if (lower := name.lower()) not in HOP_BY_HOP]
+    kept = []
+    for name, value in fields:
+        name = name.lower()
+        if name not in HOP_BY_HOP:
+            kept.append((name, value.strip()))
+    return kept
 
 
 def request_block(head: RequestHead, fields: Fields, secure: bool) -> list[Field]:
@@ -134,7 +151,8 @@ def request_block(head: RequestHead, fields: Fields, secure: bool) -> list[Field
 
 def block_size(block: Sequence[Field]) -> int:
     """Return the size of a header block as SETTINGS_MAX_HEADER_LIST_SIZE counts it."""
-    return FIELD_BYTES * len(block) + sum(map(len, chain.from_iterable(block)))
+    names_and_values = chain.from_iterable(block)
+    return FIELD_BYTES * len(block) + sum(map(len, names_and_values))
 
 
 def response_head(block: Fields) -> ResponseHead:
@@ -148,7 +166,8 @@ def response_trailers(block: Fields) -> Fields:
 
 
 def _parse_head(block: Fields) -> ResponseHead:
-    status = dict(block[:1]).get(b":status", b"")
+    """Write a response's header block as HTTP/1.1, and parse that.  Raises BadMessage."""
+    status = dict(block[:1]).get(b":status", b"")  # it must be the first field
     if len(status) != 3 or not status.isdigit():
         raise BadMessage(502, ":status is missing or malformed")
     fields = block[1:]
@@ -169,7 +188,10 @@ def _check_lines(fields: Fields) -> None:
     if not fields:
         return
     names, values = zip(*fields, strict=True)
-    if not all(names) or not NAME.fullmatch(b"".join(names)) or LINE_END.search(b"".join(values)):
+    names_are_valid = all(names) and NAME.fullmatch(b"".join(names))  # one match checks them all
+    if not names_are_valid or LINE_END.search(b"".join(values)):
         raise StreamError("a field is malformed or out of place")
-    if any((name, value.lower()) != (b"te", b"trailers") for name, value in fields if name in HOP_BY_HOP):
-        raise StreamError("HTTP/2 has no fields about the connection")
+
+    for name, value in fields:
+        if name in HOP_BY_HOP and (name, value.lower()) != (b"te", b"trailers"):
+            raise StreamError("HTTP/2 has no fields about the connection")

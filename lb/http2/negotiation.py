@@ -33,8 +33,10 @@ class EitherConnection(ClientConnection):
                 self._session = Session(self)
 
     def received(self, data: bytes) -> None:
+        """Choose the version as soon as the first bytes show it, and hand the bytes to that version."""
         if self._first_bytes is not None and not self.eof_written:
-            self._first_bytes = data = self._first_bytes + data
+            data = self._first_bytes + data
+            self._first_bytes = data
             if data.startswith(PREFACE):
                 self._session = Session(self)
             elif PREFACE.startswith(data):

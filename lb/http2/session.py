@@ -54,6 +54,7 @@ CREDIT_MAX = 1000
 CREDIT_PER_SECOND = 100
 RESET_COST = 4
 """A reset costs this much credit, and a complete response earns as much.  A frame that carries no request costs 1."""
+FREE_FRAMES_MIN = 2
 BYTES_PER_FREE_FRAME = 1024
 BLAMELESS = (ErrorCodes.NO_ERROR, ErrorCodes.INTERNAL_ERROR)
 """The codes with which we reset a stream whose response has ended early, or has broken off."""
@@ -81,14 +82,22 @@ class Session:
         self.streams: dict[int, Stream] = {}  # the one that has sent DATA most recently is last
         self.expiries = Expiries()
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
+
+        # The defence against floods.
         self._credit = float(CREDIT_MAX)
         self._credit_at = leg.now()
+        self._free_frames = 0
+
         self._idle_deadline = leg.deadline
         self._head_deadline = inf
         self.read_at = leg.now()  # when bytes last came from the socket
-        self._delivery_progress = self._free_frames = 0
-        self._draining = self._stopped = self._will_flush = False
-        self.writing_paused = self._reading_paused = False
+        self._delivery_progress = 0
+
+        self._draining = False
+        self._stopped = False
+        self._will_flush = False
+        self.writing_paused = False
+        self._reading_paused = False
         self.flush_soon()
 
     # Reading
@@ -107,25 +116,31 @@ class Session:
         self.flush_soon()
 
     def _read_frames(self) -> None:
+        """Act on the frames in the buffer until this turn's share is used up.  Raises Violation."""
         codec = self.codec
         leg = self.leg
         frames = 0
-        decoded = self.codec.decoder.decoded
+        decoded_max = codec.decoder.decoded + BLOCK_BYTES_PER_TURN
         while not self._stopped and not leg.giving_way:
             if self.writing_paused and leg.unread_bytes >= UNREAD_BYTES_MAX:
                 self._pause_reading()
                 break
-            if (found := codec.next_events()) is None:
+            found = codec.next_events()
+            if found is None:
                 break
             if not codec.block_bytes:
                 self._head_deadline = inf
-            if not self._dispatch(found):
+
+            was_useful = self._dispatch(found)
+            if not was_useful:
                 self._pay_for_frame()
             if self._credit < 0:
                 raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "too many resets, or frames that carry no request")
+
             frames += 1
-            if frames >= FRAMES_PER_TURN or codec.decoder.decoded - decoded >= BLOCK_BYTES_PER_TURN:
+            if frames >= FRAMES_PER_TURN or codec.decoder.decoded >= decoded_max:
                 leg.give_way()  # the other connections come first, and the next turn of the loop goes on here
+
         if self._head_deadline == inf and codec.in_head:
             self._head_deadline = self.deadline_in(leg.port.frontend.settings.head_timeout)
 
@@ -152,7 +167,8 @@ class Session:
             case LateData():
                 pass  # the client could not avoid it
             case events.WindowUpdated() | events.RemoteSettingsChanged():
-                for each in self.streams.values() if stream is None else (stream,):
+                affected = self.streams.values() if stream is None else (stream,)  # their windows may have grown
+                for each in affected:
                     if each.has_output:
                         self._turns[each] = None
                 return isinstance(event, events.WindowUpdated)
@@ -164,14 +180,18 @@ class Session:
         return True
 
     def _open(self, stream_id: int, has_body: bool) -> None:
+        """Begin a stream for the header block that has just come, or refuse it."""
         if self._draining or len(self.streams) >= STREAMS_MAX:
             self._spend_credit(RESET_COST)
             self.codec.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
             return
-        self._shared.extra_streams += bool(self.streams)
+
+        if self.streams:
+            self._shared.extra_streams += 1
         is_call = self.leg.port.frontend.has_http2_pool and is_grpc(self.codec.decoder.fields)
         stream_type = CallStream if is_call else Stream
-        self.streams[stream_id] = stream = stream_type(self, stream_id, has_body)
+        stream = stream_type(self, stream_id, has_body)
+        self.streams[stream_id] = stream
         self._idle_deadline = inf
         stream.begin(self.codec.decoder.fields)
 
@@ -179,18 +199,21 @@ class Session:
         """Raise BadMessage if a request must not be served on this connection."""
         leg = self.leg
         shared = self._shared
-        if len(self.streams) > 1 and len(shared.clients) + shared.extra_streams > shared.clients_max:
-            raise BadMessage(503, "too many connections")  # a stream needs memory and a backend, as a connection does
+        if len(self.streams) > 1:  # a further stream needs memory and a backend, as a connection does
+            connections = len(shared.clients) + shared.extra_streams
+            if connections > shared.clients_max:
+                raise BadMessage(503, "too many connections")
         if leg.server_name:  # a browser uses one connection for all hosts that its certificate covers
             certificate_for = leg.port.frontend.settings.certificate_for
-            if certificate_for(host_of(head).decode().lower()) != certificate_for(leg.server_name):
+            host = host_of(head).decode().lower()
+            if certificate_for(host) != certificate_for(leg.server_name):
                 raise BadMessage(421, "this host has another certificate, so it needs another connection")
         if head.block is None and logs_in_on_connection(head.values):
             raise StreamError("a login of the whole connection needs HTTP/1.1", ErrorCodes.HTTP_1_1_REQUIRED, 505)
 
     def expect_frames(self, size: int) -> None:
         """Let the client send, for free, the frames that `size` bytes of a body may cause."""
-        self._free_frames += 2 + size // BYTES_PER_FREE_FRAME
+        self._free_frames += FREE_FRAMES_MIN + size // BYTES_PER_FREE_FRAME
 
     def _pay_for_frame(self) -> None:
         if self._free_frames:
@@ -199,6 +222,7 @@ class Session:
             self._spend_credit(1)
 
     def _pay_for_reset(self, stream: Stream) -> None:
+        """Take credit for a rapid reset, unless the deadline of a gRPC call explains it."""
         if not stream.is_rapid_reset():
             self.expect_frames(0)  # a reset may come with a PING
         elif isinstance(stream, CallStream) and stream.has_short_deadline:
@@ -209,7 +233,8 @@ class Session:
 
     def _spend_credit(self, amount: int) -> None:
         now = self.leg.now()
-        self._credit = min(CREDIT_MAX, self._credit + (now - self._credit_at) * CREDIT_PER_SECOND) - amount
+        earned = (now - self._credit_at) * CREDIT_PER_SECOND
+        self._credit = min(CREDIT_MAX, self._credit + earned) - amount
         self._credit_at = now
 
     def refill_window(self, stream_id: int, size: int) -> None:
@@ -236,15 +261,19 @@ class Session:
             self.leg.loop.call_soon(self._flush)
 
     def _flush(self) -> None:
+        """Let the streams send one frame each in turn, write all frames, and end a connection that is drained."""
         turns = self._turns
         for _ in range(FRAMES_PER_TURN):
             if not turns or self.writing_paused:
                 break
-            del turns[stream := next(iter(turns))]
-            if stream.send_frame():
+            stream = next(iter(turns))
+            del turns[stream]
+            wants_another_turn = stream.send_frame()
+            if wants_another_turn:
                 turns[stream] = None
         self._will_flush = False
         self._write()
+
         if turns and not self.writing_paused:
             self.flush_soon()
         elif self._draining and not self.streams and not self._stopped:
@@ -253,7 +282,8 @@ class Session:
             self._linger()
 
     def _write(self) -> None:
-        if (data := self.codec.take_output()) and not self._stopped:
+        data = self.codec.take_output()
+        if data and not self._stopped:
             self.leg.post(data)
 
     # Backpressure
@@ -280,7 +310,8 @@ class Session:
 
     def deliveries(self) -> int:
         """Return a number that grows while the client takes output.  Unlike `is_delivering`, every stream may ask it."""
-        self._delivery_progress += self.leg.is_delivering()
+        if self.leg.is_delivering():
+            self._delivery_progress += 1
         return self._delivery_progress
 
     # Deadlines
@@ -299,9 +330,12 @@ class Session:
         if self._stopped:
             if leg.is_delivering() and leg.undelivered:
                 self._linger()
+            elif leg.undelivered:
+                leg.abort("")
             else:
-                (leg.abort if leg.undelivered else leg.close)("")
+                leg.close("")
             return
+
         if now >= self._head_deadline:
             self._fail(Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block came too slowly"))
             return
@@ -334,6 +368,7 @@ class Session:
             self._forget(stream)
 
     def _forget(self, stream: Stream, failure: Failure | None = None) -> None:
+        """Remove a stream, if it is still there.  After the last one, the connection is idle."""
         if self.streams.pop(stream.id, None) is None:
             return
         self._turns.pop(stream, None)
@@ -360,7 +395,8 @@ class Session:
         leg.is_delivering()  # this measures `undelivered`
         if self._reading_paused:
             self._resume_reading()
-        leg.expire_at(leg.now() + (leg.port.frontend.settings.idle_timeout if leg.undelivered else LAST_FRAMES_SECONDS))
+        seconds = leg.port.frontend.settings.idle_timeout if leg.undelivered else LAST_FRAMES_SECONDS
+        leg.expire_at(leg.now() + seconds)
 
     def input_ended(self) -> None:
         """End the connection.  A client that sends nothing more cannot refill a window, so it has left."""
@@ -369,6 +405,7 @@ class Session:
         self.leg.close("")
 
     def _fail(self, violation: Violation) -> None:
+        """End the connection with a GOAWAY that names the client's `violation`."""
         if violation.__cause__ is None:  # otherwise `h2` has found the fault, and has made the GOAWAY
             self.codec.close_connection(violation.code)
         self._write()

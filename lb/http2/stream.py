@@ -52,9 +52,14 @@ from .messages import (
 if TYPE_CHECKING:
     from .session import Session
 
-HIGH_WATER_BYTES, HIGH_WATER_PIECES = 64 * 1024, 64
-"""The backend is paused when this much of its response waits in the stream, and resumed when all of that is sent."""
+# The backend is paused when this much of its response waits in the stream, and resumed when all of that is sent.
+HIGH_WATER_BYTES = 64 * 1024
+HIGH_WATER_PIECES = 64
+
 MEASURING_SECONDS = 1.0
+"""For how long a request without a Content-Length is held back."""
+LAST_WINDOW_BYTES = 2**30
+"""The window for the rest of a body that nobody needs."""
 
 
 class Stream:
@@ -67,25 +72,30 @@ class Stream:
         self._frontend = session.leg.port.frontend
         self._exchange: Exchange | None = None  # until it has given us the end of the response
         self._head = UNREADABLE
-        self.body_deadline = self.output_deadline = inf
+        self.body_deadline = inf
+        self.output_deadline = inf
         self._body_timeout = self._frontend.settings.body_timeout
         self._output_timeout = self._frontend.settings.idle_timeout
 
         # The request.
         self._input = bytearray()  # what has come of the body while the exchange was paused
         self._owed = 0  # bytes by which the client's window is still to be refilled
-        self._received = self._progress = 0  # bytes of the body: in all, and since the deadline was last moved
+        self._received = 0  # bytes of the body
+        self._progress = 0  # bytes of the body since the deadline was last moved
         self._trailers: Fields | None = None if has_body else ()  # None until the client has ended its direction
-        self._paused = self._forwarding = has_body  # the second: the exchange waits for the end of the body
+        self._paused = has_body
+        self._forwarding = has_body  # the exchange waits for the end of the body
         self._measuring = False  # the request is held back, and its exchange is only there to log an early end
 
         # The response.
         self._output: deque[memoryview] = deque()
-        self._queued = self._sent = 0  # bytes of the body
+        self._queued = 0  # bytes of the body that have been put into `_output`
+        self._sent = 0  # those of them that have left it
         self._ending: Fields | None = None  # the trailers, once the whole response is in `_output` or has been sent
         self.response_began = False  # the final head has been sent
         self._response_ended = False  # the last frame has been sent
-        self._told = self._checked = 0  # `_delivery_progress` at the last `is_delivering`, and at the last deadline
+        self._delivered_at_last_call = 0  # `_delivery_progress` at the last `is_delivering`
+        self._delivered_at_last_deadline = 0
 
     # From frames to calls
 
@@ -123,7 +133,9 @@ class Stream:
 
     def _new_exchange(self, body: bytes | None) -> Exchange:
         """Make and return the exchange of the request.  `body` is None if it is streamed."""
-        self._paused = self._forwarding = body is None
+        is_streamed = body is None
+        self._paused = is_streamed
+        self._forwarding = is_streamed
         exchange_type = self._exchange_type()
         self._exchange = exchange_type(self, self._frontend, self._session.caller, self._head, body)
         return self._exchange
@@ -137,7 +149,8 @@ class Stream:
         self.body_deadline = inf
         body = None
         if self._trailers == ():
-            self._head, body = with_length(self._head, len(self._input)), bytes(self._input)
+            body = bytes(self._input)
+            self._head = with_length(self._head, len(body))
             self._refill_window()
         self._new_exchange(body).start()
 
@@ -155,7 +168,7 @@ class Stream:
     def end_received(self, block: Fields) -> None:
         """Take the end of the request, and the header block of its trailers, which is mostly empty."""
         try:
-            self._trailers = block and request_trailers(block)
+            self._trailers = request_trailers(block) if block else ()
             if self._exchange is not None and self._received < (self._head.length or 0):
                 raise StreamError("the body is shorter than Content-Length")
         except BadMessage as error:
@@ -171,9 +184,11 @@ class Stream:
         """Give the exchange what has come of the body, unless it is paused.  Without an exchange, the body is dropped."""
         exchange = self._exchange
         if exchange is not None and self._paused:
-            if self._measuring and (self._trailers is not None or self._owed >= WINDOW_BYTES):
+            can_wait_longer = self._trailers is None and self._owed < WINDOW_BYTES
+            if self._measuring and not can_wait_longer:
                 self._start_buffered_request()
             return
+
         data = bytes(self._input)
         self._refill_window()
         if exchange is None:
@@ -187,14 +202,17 @@ class Stream:
             exchange.request_end(self._trailers)
 
     def _refill_window(self) -> None:
+        """Drop the input that waits here, and let the client send as much again."""
         self._input.clear()
         if self._owed:
             self._session.refill_window(self.id, self._owed)
             self._owed = 0
 
     def _expect_body(self, seconds: float) -> None:
+        """Give the client `seconds` for more of its body, unless that has ended."""
         if self._trailers is None:
-            self._progress, self.body_deadline = 0, self._session.deadline_in(seconds)
+            self._progress = 0
+            self.body_deadline = self._session.deadline_in(seconds)
 
     def pause_request(self) -> None:
         self._paused = True
@@ -210,7 +228,7 @@ class Stream:
 
     def send_interim(self, head: ResponseHead) -> None:
         if head.status != 100 or self._head.expects_continue:
-            self._send_head(head.status, head.fields, False)
+            self._send_head(head.status, head.fields, last=False)
             self._schedule_send()
 
     def send_upgrade(self, head: ResponseHead, fields: Fields, upstream: Leg, timeouts: Timeouts) -> None:
@@ -219,7 +237,8 @@ class Stream:
     def send_head(self, head: ResponseHead, fields: Fields, body: Body | None, block: bytes = b"") -> None:
         if self._exchange is None:  # the stream has been reset, and the response was only made for the log
             return
-        self.response_began, self._response_ended = True, body is not None and not body
+        self.response_began = True
+        self._response_ended = body is not None and not body  # an empty body needs no DATA frame
         self._session.expect_frames(0)  # a reset may cross the end of the stream, or come with a PING
         self._send_head(head.status, fields_in(block) + fields, self._response_ended)
         if body:
@@ -238,7 +257,7 @@ class Stream:
         self._refill_window()
         if self._trailers is None:  # a client that has its response may stop reading, and would miss further refills
             with suppress(StreamClosedError):  # the frame that we are refusing may be the last one
-                self._codec.increment_flow_control_window(2**30, self.id)
+                self._codec.increment_flow_control_window(LAST_WINDOW_BYTES, self.id)
         if self._response_ended:
             self._close_if_done()
         else:
@@ -276,10 +295,11 @@ class Stream:
             piece = output.popleft()
             if len(piece) > size:
                 output.appendleft(piece[size:])
-            self._response_ended = not output and self._ending == ()
-            codec.send_data(self.id, piece[:size], self._response_ended)
-            self._sent += (size := min(size, len(piece)))
-            self._session.expect_frames(size)
+                piece = piece[:size]
+            self._response_ended = not output and self._ending == ()  # the body has ended, and no trailers follow
+            codec.send_data(self.id, piece, self._response_ended)
+            self._sent += len(piece)
+            self._session.expect_frames(len(piece))
             self._session.move_to_back(self)
             if output:
                 return True
@@ -303,9 +323,10 @@ class Stream:
         return bool(self._output)
 
     def is_delivering(self) -> bool:
-        before = self._told
-        self._told = self._delivery_progress()
-        return self._told != before
+        """Return whether the client has taken some of the response since the last call."""
+        before = self._delivered_at_last_call
+        self._delivered_at_last_call = self._delivery_progress()
+        return self._delivered_at_last_call != before
 
     def _delivery_progress(self) -> int:
         """Return a number that grows while the client takes the response, be it from here or from the socket's buffers."""
@@ -327,15 +348,15 @@ class Stream:
     def check_deadlines(self, now: float) -> None:
         """Act on the deadlines that have passed."""
         if now >= self.output_deadline:
-            before = self._checked
-            self._checked = self._delivery_progress()
-            if self._checked != before:
+            before = self._delivered_at_last_deadline
+            self._delivered_at_last_deadline = self._delivery_progress()
+            if self._delivered_at_last_deadline != before:
                 self.output_deadline = now + self._output_timeout
             else:
                 self._refuse(StreamError("the client does not read the answer", ErrorCodes.CANCEL, 408))
         elif now >= self.body_deadline:
             self.body_deadline = inf
-            if self._exchange is None:
+            if self._exchange is None:  # nobody needs the rest of the body
                 self._session.reset(self, ErrorCodes.NO_ERROR)
             elif self._measuring:
                 self._start_buffered_request()

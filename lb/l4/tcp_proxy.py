@@ -23,26 +23,32 @@ class TcpClient(ClientLeg):
     dispatch: TcpDispatch | None = None
 
     def opened(self) -> None:
+        """Find the route of a new connection, and seek a backend for it unless its client is refused."""
         settings = self.port.frontend.settings
         routes = (route for route in settings.routes if not route.host or host_matches(route.host, self.server_name))
-        route, address = next(routes, None), self.endpoints[0][0]
+        route = next(routes, None)
         handling = route or settings
+
+        (address, _), _ = self.endpoints
         if not (settings.admits(address) and handling.admits(address)):
             self.refuse_connection("address not allowed")
             return
         if handling.pool is None:
             self.refuse_connection("no route", self.server_name)
             return
+
         self.expire_at(inf)  # the dispatch has timeouts of its own
         self.dispatch = TcpDispatch(self, handling.pool, route.timeouts if route else None)
         self.dispatch.seek(self.now())
 
     def lost(self, why: Exception | str | None) -> None:
+        """Release the backend and log the connection, since the client's socket has closed."""
         super().lost(why)
         dispatch = self.dispatch
         self.dispatch = None
         if dispatch is not None:
-            dispatch.finish(reason_of(why) if isinstance(why, Exception) else why or "")
+            reason = reason_of(why) if isinstance(why, Exception) else why
+            dispatch.finish(reason or "")
 
 
 class TcpDispatch(Dispatch[Leg]):
@@ -57,9 +63,12 @@ class TcpDispatch(Dispatch[Leg]):
         self._upstream: Leg | None = None
 
     def value_of(self, source: KeySource) -> bytes | None:
-        return self._client.endpoints[0][0].encode() if source.kind == "source" else None
+        """Return the client's address, which is all that layer 4 knows of it, or None for any other `source`."""
+        (address, _), _ = self._client.endpoints
+        return address.encode() if source.kind == "source" else None
 
     async def open(self, backend: Backend) -> Leg:
+        """Return a new connection to `backend`, after its PROXY header and TLS if the pool has them.  Raises OSError."""
         leg = Leg(self.frontend.shared.upstreams, self.frontend.now)
         version = self.settings.send_proxy
         preface = proxy_protocol.encode(version, self._client.endpoints) if version else b""
@@ -67,6 +76,7 @@ class TcpDispatch(Dispatch[Leg]):
         return leg
 
     def connected(self, connection: Leg, now: float) -> None:
+        """Join the client's connection and the backend's into a tunnel.  At layer 4, the connect counts as a success."""
         assert self.backend is not None
         self.answered(now)
         self.backend.ejection.failures = 0

@@ -34,8 +34,13 @@ logger = logging.getLogger("lb")
 REPLY_SECONDS = 1.0
 """A session that waits for a reply is not evicted for this long, even if the table is full."""
 WARNING_SECONDS = 60.0
-EARLY_BYTES_MAX, EARLY_DATAGRAMS_MAX = 64 * 1024, 128
-"""The most that is kept while a session has no backend yet."""
+
+# The most that is kept while a session has no backend yet.
+EARLY_BYTES_MAX = 64 * 1024
+EARLY_DATAGRAMS_MAX = 128
+
+TIMER_SLACK_SECONDS = 0.001
+TIMER_SECONDS_MAX = 3600
 UNSENT_BYTES_MAX = 256 * 1024
 RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024
 """The kernel's default holds some 256 datagrams, which is less than one burst."""
@@ -57,6 +62,7 @@ class UdpListener(asyncio.DatagramProtocol):
         _allow_large_datagrams(transport)
 
     def datagram_received(self, data: bytes, source: Any) -> None:
+        """Hand a client's datagram to the session of its address `source`, or begin one."""
         frontend = self.port.frontend
         session = self.sessions.get(source)
         if frontend.restricts and not frontend.settings.admits(source[0]):
@@ -65,13 +71,15 @@ class UdpListener(asyncio.DatagramProtocol):
         if session is not None and session.stranded:
             session.end("its backend is out of service")
             session = None
+
         if session is not None:
             self.sessions.move_to_end(source)
             session.send(data)
         elif len(self.sessions) >= frontend.shared.clients_max and not self._make_room(frontend.now()):
             frontend.shared.refusals["too many UDP sessions"] += 1
         else:
-            session = self.sessions[source] = Session(self, source, data)
+            session = Session(self, source, data)
+            self.sessions[source] = session
             session.seek(frontend.now())
 
     def _make_room(self, now: float) -> bool:
@@ -102,8 +110,10 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         super().__init__(frontend, frontend.settings.pool)
         self._listener = listener
         self._source = source
-        self._early = [first]
-        self._started_at = self._active_at = frontend.now()
+        self._client_host, *_ = source
+        self._early = [first]  # the datagrams that wait for a backend
+        self._started_at = frontend.now()
+        self._active_at = self._started_at
         self._upstream: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._replied_bytes = 0
@@ -119,16 +129,19 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         backend = self.backend
         if backend is None or backend.in_service or backend.mode == "draining" or not backend.weight:
             return False
-        return (backend.mode == "disabled" or not backend.health.up) and backend not in self.pool.tier(
-            (), self.frontend.now()
-        )
+        is_out = backend.mode == "disabled" or not backend.health.up
+        return is_out and backend not in self.pool.tier((), self.frontend.now())  # a pool in panic still uses it
 
     def value_of(self, source: KeySource) -> bytes | None:
-        return str(self._source[0]).encode() if source.kind == "source" else None
+        return str(self._client_host).encode() if source.kind == "source" else None
 
     async def open(self, backend: Backend) -> asyncio.DatagramTransport:
-        address = (await addresses_of(backend.address.host))[0], backend.address.port
-        return (await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, remote_addr=address))[0]
+        """Return a new socket that sends to the first address of `backend`.  Raises OSError."""
+        host, port = backend.address
+        addresses = await addresses_of(host)
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.create_datagram_endpoint(lambda: self, remote_addr=(addresses[0], port))
+        return transport
 
     def connected(self, connection: asyncio.DatagramTransport, now: float) -> None:
         self._upstream = connection
@@ -149,11 +162,14 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         self._awaits_reply = True
         if self._upstream is not None:
             _send(self._upstream, data, None)
-        elif len(self._early) < EARLY_DATAGRAMS_MAX and sum(map(len, self._early)) < EARLY_BYTES_MAX:
-            self._early.append(data)
+        elif len(self._early) < EARLY_DATAGRAMS_MAX:
+            early_bytes = sum(map(len, self._early))
+            if early_bytes < EARLY_BYTES_MAX:
+                self._early.append(data)
 
     def datagram_received(self, data: bytes, source: Any) -> None:
-        if self._listener.sessions.get(self._source) is not self:
+        """Pass a reply of the backend to the client.  The first one shows that the backend works."""
+        if self._listener.sessions.get(self._source) is not self:  # the session has ended
             return
         self._active_at = self.frontend.now()
         self._awaits_reply = False
@@ -166,14 +182,17 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
 
     def error_received(self, error: Exception) -> None:
         """Take an ICMP error such as "port unreachable", the only sign of a dead backend that UDP gives."""
-        if self.backend is not None and getattr(error, "errno", None) not in (errno.EMSGSIZE, *OUT_OF_RESOURCES):
+        is_our_own = getattr(error, "errno", None) in (errno.EMSGSIZE, *OUT_OF_RESOURCES)
+        if self.backend is not None and not is_our_own:
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
     def _check_idle(self) -> None:
+        """End the session if it has been silent for `timeouts.idle`, and otherwise look again when it could have been."""
         left = self._active_at + self.settings.timeouts.idle - self.frontend.now()
         if left > 0:
-            self._timer = asyncio.get_running_loop().call_later(min(left + 0.001, 3600), self._check_idle)
+            seconds = min(left + TIMER_SLACK_SECONDS, TIMER_SECONDS_MAX)
+            self._timer = asyncio.get_running_loop().call_later(seconds, self._check_idle)
         else:
             self.end("")
 
@@ -186,7 +205,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         if self._upstream is not None:
             self._upstream.close()
         self.frontend.shared.log.record(
-            client=self._source[0],
+            client=self._client_host,
             asked=b"UDP %d" % self.frontend.settings.listen.port,
             status=503 if trouble else 200,
             sent=self._replied_bytes,
@@ -201,5 +220,6 @@ def _allow_large_datagrams(transport: asyncio.BaseTransport) -> None:
 
 
 def _send(transport: Any, data: bytes, address: Any) -> None:
+    """Send a datagram, or drop it if too much output waits."""
     if not transport.is_closing() and transport.get_write_buffer_size() < UNSENT_BYTES_MAX:
         transport.sendto(data, address)

@@ -56,7 +56,7 @@ def take_idle(backend: Backend, used_since: float, caller: Caller | None = None)
     if backend.private and caller in backend.private:
         backend.idle[backend.private.pop(caller)] = None  # the loop below takes it out again at once
     while backend.idle:
-        connection = backend.idle.popitem()[0]
+        connection, _ = backend.idle.popitem()
         assert isinstance(connection, BackendConnection)
         if connection.used_at < used_since:
             connection.retire()  # the caller opens a new one in its place
@@ -70,10 +70,18 @@ async def has_moved(leg: Leg, backend: Backend, resolve: Callable[[str], Awaitab
     """Return whether the name of `backend` no longer has the address to which `leg` is connected."""
     try:
         peer = leg.transport.get_extra_info("peername")
-        found = [address.partition("%")[0] for address in await resolve(backend.address.host)]
+        addresses = await resolve(backend.address.host)
     except OSError:
         return False
-    return bool(peer and found) and peer[0].partition("%")[0] not in found
+    if not peer or not addresses:
+        return False
+    peer_address, *_ = peer
+    return _without_zone(peer_address) not in map(_without_zone, addresses)
+
+
+def _without_zone(address: str) -> str:
+    """Return an address without the interface that IPv6 may name after it, as in fe80::1%eth0."""
+    return address.partition("%")[0]
 
 
 class BackendConnection(Leg):
@@ -154,6 +162,7 @@ class BackendConnection(Leg):
         self._progressed(self._forward, self.now())
 
     def relieved(self) -> None:
+        """Let the client go on with its body, since the backpressure from the backend has ended."""
         if self._forward is not None:
             self._progressed(self._forward, self.now())
             self._forward.resume_request()
@@ -199,7 +208,7 @@ class BackendConnection(Leg):
         now = self.now()
         interims = 0
         while reader.buffer and self._forward is forward and not self.giving_way:
-            if reader.trailers is None:
+            if reader.trailers is None:  # a body is under way
                 self._read_body(forward, now)
                 continue
             head = reader.next_head(HEAD_BYTES_MAX)
@@ -236,22 +245,26 @@ class BackendConnection(Leg):
             self.data_received(b"")
 
     def _read_interim(self, forward: Forward, head: ResponseHead, now: float) -> None:
+        """Hand on a response with a status 1xx.  After 101 Switching Protocols, the connection becomes a tunnel."""
         self._reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
         if head.status != 101:
             forward.answer_interim(head)
         elif self._head.upgrade and head.upgrade:
-            self._forward, self.early, self._reader.buffer = None, self._reader.buffer, b""
+            self._forward = None
+            self.early = self._reader.buffer  # these bytes belong to the new protocol
+            self._reader.buffer = b""
             forward.answer_upgrade(head, self, now)
         else:
             self._fail(502, "the answer is malformed: nobody has asked to switch protocols", Fault.UNKNOWN)
 
     def _read_body(self, forward: Forward, now: float) -> None:
+        """Hand on the next piece of a streamed body, and its end if that has come."""
         costly = len(self._reader.buffer) > EARLY_BYTES_MAX and self._reader.reads_chunks  # the chunks may be tiny
         piece = self._reader.next_piece()
         trailers = self._reader.trailers
         if piece:
             forward.asker.answer_data(piece)
-        if self._forward is not forward:
+        if self._forward is not forward:  # that call has ended the request
             return
         if trailers is None:
             self._progressed(forward, now)
@@ -265,29 +278,32 @@ class BackendConnection(Leg):
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
         self._forward = None
         backend = self._backend
-        clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
-        if clean and backend.mode != "disabled" and len(backend.idle) < IDLE_MAX:
-            if self.owner is None:
-                backend.idle[self] = None
-                if now >= self._resolve_at:
-                    self._resolve_at = inf
-                    self._background.start(self._drain_if_moved(), "resolving a backend's name")
-            else:
-                older = backend.private.get(self.owner)
-                if older is not None:
-                    older.retire()
-                backend.private[self.owner] = self
-            self._may_be_stale = True
-            self.used_at = now
-            self.expire_at(now + forward.settings.timeouts.keep_alive)
-            if self.held:
-                self.resume(NOT_YET)
-        else:
+        is_clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
+        if not is_clean or backend.mode == "disabled" or len(backend.idle) >= IDLE_MAX:
             self.retire()
+            return
+
+        if self.owner is None:
+            backend.idle[self] = None
+            if now >= self._resolve_at:
+                self._resolve_at = inf
+                self._background.start(self._drain_if_moved(), "resolving a backend's name")
+        else:  # a client has logged in on it, and keeps one such connection
+            older = backend.private.get(self.owner)
+            if older is not None:
+                older.retire()
+            backend.private[self.owner] = self
+
+        self._may_be_stale = True
+        self.used_at = now
+        self.expire_at(now + forward.settings.timeouts.keep_alive)
+        if self.held:
+            self.resume(NOT_YET)
 
     # The ends
 
     def input_ended(self) -> None:
+        """Take the backend's FIN.  It completes a body without a length, and fails any other response."""
         forward = self._forward
         if forward is not None and self._reader.reads_until_close:
             self.reusable = False
@@ -297,33 +313,49 @@ class BackendConnection(Leg):
             self._ended("the backend has closed the connection")
 
     def lost(self, why: Exception | str | None) -> None:
+        """Fail the current request, if there is one, since the socket has closed."""
         super().lost(why)
         if isinstance(why, OSError):
             # A backend may refuse an upload and close.  Our next write then fails, perhaps before its response was read.
-            if self._forward is not None and (data := self.last_input()):
-                self.reusable = self.giving_way = False
+            data = b"" if self._forward is None else self.last_input()
+            if data:
+                self.reusable = False
+                self.giving_way = False
                 self.data_received(data)
             self._ended(reason_of(why))
         else:
             self._fail(502, f"the connection was closed: {why}", Fault.NOT_THE_BACKEND)
 
     def _ended(self, reason: str) -> None:
+        """Decide whose fault it is that the backend has ended the connection, and fail the request."""
         if self._may_be_stale:
             self._fail(502, reason, Fault.STALE_CONNECTION)
-        else:  # a backend may hang up on a long or slow upload; that must not let a client get it ejected
-            self._fail(502, reason, Fault.UNKNOWN if self._sending or self.held else Fault.BACKEND)
+        elif self._sending or self.held:
+            # A backend may hang up on a long or slow upload.  That must not let a client get it ejected.
+            self._fail(502, reason, Fault.UNKNOWN)
+        else:
+            self._fail(502, reason, Fault.BACKEND)
 
     def timed_out(self) -> None:
+        """Fail the request, unless its bytes still move.  The backend is blamed only if it was its turn."""
         forward = self._forward
-        paused = self.held and not self.giving_way
-        in_time = forward is not None and self.deadline < forward.deadline
-        if forward is not None and in_time and (forward.client_is_reading() if paused else self.is_delivering()):
-            self._progressed(forward, self.now())
-        elif paused:
+        if forward is None:  # the connection has been unused for too long
+            self.retire()
+            return
+
+        paused = self.held and not self.giving_way  # by backpressure from the client
+        in_time = self.deadline < forward.deadline
+        if in_time:
+            is_moving = forward.client_is_reading() if paused else self.is_delivering()
+            if is_moving:
+                self._progressed(forward, self.now())
+                return
+
+        if paused:
             self._fail(408, "the client does not read the answer", Fault.NOT_THE_BACKEND)
         elif self._sending and not self.is_crowded:
             self._fail(408, "the request came too slowly", Fault.NOT_THE_BACKEND)
-        elif forward is not None and not in_time:
+        elif not in_time:
             # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
             silent = not self._sending and self._reader.trailers is not None
             slow = silent and self.now() - forward.began > forward.settings.timeouts.total / 2
@@ -354,6 +386,7 @@ class BackendConnection(Leg):
         self.close()
 
     def drain(self) -> None:
+        """Close the connection after the current request, or now if it is unused."""
         self.reusable = False
         if self in self._backend.idle or self in self._backend.private.values():
             self.retire()

@@ -1,5 +1,6 @@
 """Changes to the header fields of a message.  Each function returns new fields."""
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 
 from ..config.listeners import Edits
@@ -17,7 +18,9 @@ def edited(
 
     `variables` returns the values for `fill`.  They are put in once, so a client's text is never read as a variable.
     """
-    for edits in of_listener, None if of_route is of_listener else of_route:
+    if of_route is of_listener:
+        of_route = None
+    for edits in of_listener, of_route:
         if edits is not None:
             fields = without_names(fields, edits.replaced) + edits.set + edits.add
             if edits.fill:
@@ -26,12 +29,21 @@ def edited(
 
 
 def _filled(fields: Fields, values: Mapping[bytes, bytes]) -> Fields:
-    return tuple((name, VARIABLE.sub(lambda found: values[found[1]], value)) for name, value in fields)
+    """Return `fields` with each variable, such as {client}, replaced by its value."""
+
+    def value_of(variable: re.Match[bytes]) -> bytes:
+        return values[variable["name"]]
+
+    return tuple((name, VARIABLE.sub(value_of, template)) for name, template in fields)
 
 
 def without_edited(fields: Fields, *all_edits: Edits | None) -> Fields:
     """Drop the fields that the edits remove or replace.  Trailers and interim responses get no new fields."""
-    return without_names(fields, [name for edits in all_edits if edits for name in edits.replaced])
+    names: list[bytes] = []
+    for edits in all_edits:
+        if edits:
+            names += edits.replaced
+    return without_names(fields, names)
 
 
 def without_names(fields: Fields, names: Iterable[bytes]) -> Fields:
@@ -46,6 +58,12 @@ def without_cookie(fields: Fields, cookie: bytes) -> Fields:
     for name, value in fields:
         if name.lower() != b"cookie":
             kept.append((name, value))
-        elif others := [pair for pair in value.split(b";") if pair.partition(b"=")[0].strip() != cookie]:
+            continue
+        others = []
+        for pair in value.split(b";"):
+            cookie_name, _, _ = pair.partition(b"=")
+            if cookie_name.strip() != cookie:
+                others.append(pair)
+        if others:
             kept.append((name, b";".join(others).strip()))
     return tuple(kept)

@@ -30,6 +30,7 @@ from .interfaces import ClientSide, Downstream, Failure, Upstream
 CLIENT_LEFT = 499
 """The status in the log if the client has left before its response began, as nginx writes it."""
 NOT_ALLOWED = Failure(403, "this address is not allowed")
+HOP_DIGITS_MAX = 9
 
 
 class Exchange:
@@ -59,16 +60,18 @@ class Exchange:
         self._downstream = face
         self.frontend = frontend
         self.caller = caller
-        self.asked = self.head = head
+        self.asked = head
+        self.head = head
         self.body = body
         self._room = frontend.settings.max_body  # how many more bytes the body may have
         self._began = frontend.now()
-        self.handling: Handling = frontend.settings
+        self.handling: Handling = frontend.settings  # the listener's settings, until a route matches
         self.waiting: asyncio.Task[None] | None = None
-        self._next: Upstream | None = None
+        self._next: Upstream | None = None  # the upstream neighbour
         self._forward: Forward | None = None
         self._tunnel: Leg | None = None  # the upstream leg, after an upgrade
-        self._status = self._sent = 0
+        self._status = 0  # until the response begins
+        self._sent = 0  # bytes of the response's body
         self._added: Fields = ()
         self._identify(request_id)
 
@@ -101,11 +104,12 @@ class Exchange:
         """Return the values of the variables that edits may use."""
         asked = self.asked
         caller = self.caller
+        _, (_, own_port) = caller.endpoints
         return {
             b"client": self.client,
             b"scheme": b"https" if caller.secure else b"http",
             b"host": routes.host_of(asked),
-            b"port": b"%d" % caller.endpoints[1][1],
+            b"port": b"%d" % own_port,
             b"method": asked.method,
             b"target": asked.target,
             b"request_id": self._id,
@@ -131,13 +135,21 @@ class Exchange:
         failure = self._find_route() if self.frontend.settings.routes else None
         if failure is not None:
             self.answer_abort(failure)
-        elif self._room is not None and (head.length or len(self.body or b"")) > self._room:
-            self.answer_abort(self._too_large())
-        elif self.handling.pool is None or (head.block is None and not self._count_hop()):
-            self.answer(*own_responses.in_place_of_a_backend(self))
-        else:
+            return
+
+        if self._room is not None:
+            body_bytes = head.length or len(self.body or b"")
+            if body_bytes > self._room:
+                self.answer_abort(self._too_large())
+                return
+
+        # A head that a fast path keeps as a block has no Max-Forwards.
+        goes_to_backend = self.handling.pool is not None and (head.block is not None or self._count_hop())
+        if goes_to_backend:
             self._edit_request()
             self._send_upstream()
+        else:
+            self.answer(*own_responses.in_place_of_a_backend(self))
 
     def _edit_request(self) -> None:
         """Give the request the fields and the host that its backend is to get."""
@@ -161,7 +173,8 @@ class Exchange:
         else:
             forward = self.forward(self)
             self._next = forward
-            forward.seek(self._began if self.waiting is None else self.frontend.now())
+            now = self._began if self.waiting is None else self.frontend.now()  # only a rate limit can have taken time
+            forward.seek(now)
 
     def _find_route(self) -> Failure | None:
         """Follow the first route that matches the request, if there is one.  Returns why it is refused, or None."""
@@ -179,7 +192,9 @@ class Exchange:
             return NOT_ALLOWED
         self._room = route.max_body or self._room
         self.frontend = self.frontend.with_timeouts(route.timeouts)
-        return prefixes.change(self, route) if route.strip_prefix or route.add_prefix else None
+        if route.strip_prefix or route.add_prefix:
+            return prefixes.change(self, route)
+        return None
 
     def _too_large(self) -> Failure:
         limit = self.handling.max_body or self.frontend.settings.max_body
@@ -217,11 +232,16 @@ class Exchange:
 
     def _count_hop(self) -> bool:
         """Lower Max-Forwards of a TRACE or OPTIONS request, and return whether it may go on.  RFC 9110 §7.6.2."""
-        hops = self.head.values.get(b"max-forwards", b"")
-        if self.head.method not in (b"TRACE", b"OPTIONS") or not hops.isdigit() or len(hops) > 9:
+        if self.head.method not in (b"TRACE", b"OPTIONS"):
             return True
-        self.fields = (*without(self.fields, {b"max-forwards"}), (b"Max-Forwards", b"%d" % (int(hops) - 1)))
-        return int(hops) > 0
+        digits = self.head.values.get(b"max-forwards", b"")
+        if not digits.isdigit() or len(digits) > HOP_DIGITS_MAX:
+            return True
+
+        hops = int(digits)
+        lowered = (b"Max-Forwards", b"%d" % (hops - 1))
+        self.fields = (*without(self.fields, {b"max-forwards"}), lowered)
+        return hops > 0
 
     def request_data(self, data: bytes) -> None:
         if self._next is None:
@@ -278,7 +298,8 @@ class Exchange:
         """Send a complete response that does not come directly from a backend."""
         if self.head.method == b"HEAD":
             body = b""
-        self._status, self._sent = head.status, len(body)
+        self._status = head.status
+        self._sent = len(body)
         self._finish(trouble)
         self._downstream.send_head(head, self._fields_of(head), body)
 
@@ -305,15 +326,22 @@ class Exchange:
 
     def answer_end(self, trailers: Fields) -> None:
         self._finish("")
-        self._downstream.send_end(trailers and self._without_edited(trailers))
+        if trailers:
+            trailers = self._without_edited(trailers)
+        self._downstream.send_end(trailers)
 
     def answer_abort(self, failure: Failure) -> None:
+        """Send an error response, or break the response off if it has begun."""
         if self._status:
             self._finish(failure.reason)
             self._downstream.send_abort()
             return
-        fallback = self._forward.settings.fallback_answer if self._forward and failure.status == 503 else None
-        self.answer(*own_responses.error(self.frontend, failure, fallback), failure.reason)
+
+        fallback = None
+        if self._forward and failure.status == 503:
+            fallback = self._forward.settings.fallback_answer
+        head, body = own_responses.error(self.frontend, failure, fallback)
+        self.answer(head, body, failure.reason)
 
     def pause_request(self) -> None:
         self._downstream.pause_request()
@@ -328,11 +356,15 @@ class Exchange:
         """Return the fields that the client gets with a response."""
         listener = self.frontend.settings
         forward = self._forward
-        fields = head.fields + (self._added if b"x-request-id" in head.values else self.added)
+        if b"x-request-id" in head.values:
+            fields = head.fields + self._added  # the same as `added`, but without our own id
+        else:
+            fields = head.fields + self.added
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_responses.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:
             fields = edited(fields, listener.response_headers, self.handling.response_headers, self._variables)
+
         if forward is None:
             return fields
         sessions = forward.pool.sessions

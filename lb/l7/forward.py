@@ -36,11 +36,13 @@ if TYPE_CHECKING:
     from .forwarding_fields import Caller
 
 RECENT_SECONDS = 1.0
+"""A request that cannot be repeated takes only a connection that was used within this time."""
 CONNECTION_LOGIN = re.compile(rb",\s*(?:ntlm|negotiate|kerberos)", re.IGNORECASE)
 
 
 def logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
     """Return whether a request with these fields authenticates its whole connection, which then cannot be shared."""
+    # With a comma before each value, CONNECTION_LOGIN finds the first scheme in the same way as a repeated one.
     credentials = b",%b,%b" % (values.get(b"authorization", b""), values.get(b"proxy-authorization", b""))
     return CONNECTION_LOGIN.search(credentials) is not None
 
@@ -94,7 +96,9 @@ class Forward(Dispatch[Carrier]):
         surely_repeatable = self.repeatable and self._exchange.head.length is not None
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
         caller = self._exchange.caller
-        connection = take_idle(backend, used_since, caller) if self.settings.send_proxy is None else None
+        connection = None
+        if self.settings.send_proxy is None:  # a PROXY header names one client, so it needs a new connection
+            connection = take_idle(backend, used_since, caller)
         if connection is not None:
             self.connected(connection, now)
         else:
@@ -110,6 +114,7 @@ class Forward(Dispatch[Carrier]):
         await connection.connect(*backend.address, preface, self.settings.tls)
         if connection.closing:
             raise ConnectionError("the backend has closed the connection at once")
+
         # A PROXY header names one client, and a reload may have changed TLS.  Then no other request may use the connection.
         if preface or self.settings.tls is not self.pool.settings.tls:
             connection.reusable = False
@@ -127,7 +132,8 @@ class Forward(Dispatch[Carrier]):
         if head.block is None and logs_in_on_connection(head.values):  # a usual head has no such credentials
             connection.owner = exchange.caller
             exchange.caller.logged_in = True
-        if type(sessions) is CookieSessions:
+
+        if type(sessions) is CookieSessions:  # the sticky cookie is the balancer's own
             connection.request_head(self, head, without_cookie(exchange.fields, sessions.source.name), body, now)
         elif exchange.block:  # a fast path has the lines of the fields ready
             connection.request_head(self, head, (), body, now, exchange.block)
@@ -146,11 +152,13 @@ class Forward(Dispatch[Carrier]):
             self.asker.resume_request()
 
     def unavailable(self, reason: str) -> None:
-        self.asker.answer_abort(Failure(504 if self.frontend.now() >= self.deadline else 503, reason))
+        status = 504 if self.frontend.now() >= self.deadline else 503
+        self.asker.answer_abort(Failure(status, reason))
 
     # Calls from the client's side
 
     def request_data(self, data: bytes) -> None:
+        """Send a piece of the body, and keep it for as long as the request may be repeated."""
         assert self._connection is not None, "the request is paused while there is no connection"
         self.repeatable = self.repeatable and len(self._kept) + len(data) <= KEPT_BYTES_MAX
         self._kept = self._kept + data if self.repeatable else b""
@@ -223,9 +231,11 @@ class Forward(Dispatch[Carrier]):
         assert backend is not None
         self._connection = None
         self.asker.pause_request()
+
         if fault is Fault.STALE_CONNECTION and self.repeatable:  # perhaps only a race, so the backend is tried again
             self.dial(backend)
             return
+
         if fault is Fault.BACKEND:
             self.suspect(failure.reason, now, silent=failure.status == 504)
         self.release()

@@ -16,6 +16,7 @@ from ..wire.heads import CLAIMS, Fields, RequestHead, fields_in, without
 from ..wire.proxy_protocol import Endpoints
 
 CHAINS = (b"x-forwarded-for", b"forwarded")
+"""The fields that list all hops.  Each proxy appends its own peer."""
 LINES = (
     b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
     b'Forwarded: for=%b;proto=%b;host="%b"\r\nVia: %b mini-lb\r\n'
@@ -40,8 +41,11 @@ class Caller:
     def __init__(self, endpoints: Endpoints, secure: bool) -> None:
         self.endpoints = endpoints
         self.secure = secure
-        self.address = endpoints[0][0].encode()
+        (host, _), _ = endpoints
+        self.address = host.encode()
         self.logged_in = False  # whether a backend may know the user by the connection alone: see forward.py
+
+        # The cached lines, and what they were made for.
         self._frontend: Frontend | None = None
         self._authority = b""
         self._trusted = False
@@ -51,19 +55,23 @@ class Caller:
     @property
     def own_authority(self) -> bytes:
         """The address that the client has connected to, for a request that names no host."""
-        return str(Address(*self.endpoints[1])).encode()
+        _, destination = self.endpoints
+        return str(Address(*destination)).encode()
 
     def block(self, head: RequestHead, frontend: Frontend) -> bytes:
         """Return X-Forwarded-For and the other header lines that describe this peer.  They are cached for each connection."""
         if frontend is not self._frontend or head.authority != self._authority:
             self._frontend = frontend
             self._authority = head.authority
+            (peer, _), _ = self.endpoints
             proxies = frontend.settings.trusted_proxies
-            if proxies or self._trusted:
-                self._trusted = is_among(self.endpoints[0][0], proxies)
+            if proxies or self._trusted:  # a reload may have removed the proxies
+                self._trusted = is_among(peer, proxies)
+
             scheme = b"https" if self.secure else b"http"
             host = head.authority or self.own_authority
-            node = self.address if ":" not in self.endpoints[0][0] else b'"[%b]"' % self.address
+            is_ipv6 = ":" in peer
+            node = b'"[%b]"' % self.address if is_ipv6 else self.address
             self._block = LINES % (self.address, scheme, host, node, scheme, host, head.version)
             self._fields = ()
         return self._block
@@ -72,10 +80,13 @@ class Caller:
         """Return the address of the client behind all trusted proxies, and the fields of `head` for a backend."""
         block = self.block(head, frontend)
         self._fields = self._fields or fields_in(block)
-        if not head.values or not CLAIMS.search(b"\n" + b"\n".join(head.values)):
+        claims_a_client = head.values and CLAIMS.search(b"\n" + b"\n".join(head.values))
+        if not claims_a_client:
             return self.address, head.fields + self._fields
         if not self._trusted:
             return self.address, self.believable(head.fields) + self._fields
+
+        # The peer is a trusted proxy.  Its chains are extended, and its other fields stay in place of ours.
         fields = without(head.fields, set(CHAINS))
         for name, value in self._fields:
             earlier = head.values.get(name.lower())
@@ -84,14 +95,20 @@ class Caller:
             elif name.lower() in CHAINS:
                 fields += ((name, earlier + b", " + value),)
         chain = head.values.get(b"x-forwarded-for", b"").decode("latin-1")
-        return frontend.proxies.client(self.address.decode(), chain).encode(), fields
+        client = frontend.proxies.client(self.address.decode(), chain)
+        return client.encode(), fields
 
     def value_of(self, head: RequestHead, name: bytes) -> bytes | None:
         """Return the field `name` of `head`.  A forwarding field that is dropped has the value that the balancer writes."""
         if self._trusted or not CLAIMS.match(b"\n" + name):
             return head.values.get(name)
-        return next((value for own, value in fields_in(self._block) if own.lower() == name), None)
+        for own_name, value in fields_in(self._block):
+            if own_name.lower() == name:
+                return value
+        return None
 
     def believable(self, fields: Fields) -> Fields:
         """Return `fields` without those that claim who the client is, unless the peer is trusted."""
-        return tuple(field for field in fields if self._trusted or not CLAIMS.match(b"\n" + field[0].lower()))
+        if self._trusted:
+            return tuple(fields)
+        return tuple((name, value) for name, value in fields if not CLAIMS.match(b"\n" + name.lower()))

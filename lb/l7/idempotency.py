@@ -45,6 +45,8 @@ class IdempotentRequest:
         self._exchange = exchange
         self._bytes_max = settings.max_body
         self._handler = exchange.frontend.shared.stores.handler(settings)
+
+        # A key belongs to one user of one host.
         self._who = settings.who
         who = exchange.value_of(settings.who)
         self._has_owner = bool(who) or settings.who.kind == "anyone"
@@ -52,6 +54,7 @@ class IdempotentRequest:
         owner = b"%b %b" % (authority.lower(), who or b"")
         target = exchange.asked.target  # two routes may turn different paths into the same one
         self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
+
         self._gathered = bytearray()  # first the body of the request, then that of the response
         self._forward: Forward | None = None
         self._head: ResponseHead | None = None
@@ -85,6 +88,7 @@ class IdempotentRequest:
             self._respond(self._handler.too_large())
 
     def request_end(self, trailers: Fields) -> None:
+        """Turn the request into one with a whole body, and look its key up in the background."""
         exchange = self._exchange
         body = bytes(self._gathered)
         self._gathered.clear()
@@ -110,6 +114,7 @@ class IdempotentRequest:
     # The key
 
     async def _decide(self, body: bytes) -> None:
+        """Acquire the key and execute the request, or else send the stored response or a refusal."""
         decision = await self._handler.begin(self._request._replace(body=body))
         assert decision is not None, "the request has a key, and the handler does not fail open"
         if isinstance(decision, Answer):
@@ -120,13 +125,17 @@ class IdempotentRequest:
             self._forward = None  # it refers back to this step, which would keep both bodies until the next collection
 
     async def _execute(self, execution: Execution) -> None:
+        """Forward the request whose key has been acquired, and store its outcome."""
         exchange = self._exchange
-        self._forward = forward = exchange.forward(Bypass(exchange, self, None) if exchange.frontend.caches else self)
+        asker = Bypass(exchange, self, None) if exchange.frontend.caches else self  # a write invalidates cached pages
+        forward = exchange.forward(asker)
+        self._forward = forward
         forward.seek(exchange.frontend.now())
         await self._enough.wait()
 
         # Without a response, the key is free again only if no backend can have seen the request.
-        if isinstance(failure := self._end, Failure):
+        failure = self._end
+        if isinstance(failure, Failure):
             if forward.sent:
                 execution.abandon()
             else:
@@ -137,7 +146,8 @@ class IdempotentRequest:
 
         # The response is stored before the client sees it.  Of a response that is too long, only the status is.
         assert self._head is not None
-        response = Answer(self._head.status, self._head.fields, None if self._end is None else bytes(self._gathered))
+        body = None if self._end is None else bytes(self._gathered)
+        response = Answer(self._head.status, self._head.fields, body)
         to_send = await execution.complete(response)
         if to_send is not response or self._client_left:
             forward.request_abort()
@@ -146,11 +156,11 @@ class IdempotentRequest:
             self._pass_on(self._head, forward)
 
     def _respond(self, response: Answer) -> None:
+        """Send a response that comes from the handler of the keys, unless the client has left."""
         if not self._client_left:
             frontend = self._exchange.frontend
-            self._exchange.answer(
-                *own_responses.whole(frontend, response.status, response.headers, response.body or b"")
-            )
+            head, body = own_responses.whole(frontend, response.status, response.headers, response.body or b"")
+            self._exchange.answer(head, body)
 
     def _pass_on(self, head: ResponseHead, forward: Forward) -> None:
         """Give the client what has been held back, and let the rest of the response follow directly."""

@@ -26,25 +26,29 @@ def check(exchange: Exchange, rules: RuleSet) -> None:
     """Count a request.  Now or later it is either answered with a denial, or passed to `Exchange.admitted`."""
     head = exchange.head
     shared = exchange.frontend.shared
-    headers = {
-        name: value.decode("latin-1")
-        for raw, name in rules.reads_raw.items()
-        if (value := exchange.caller.value_of(head, raw)) is not None
-    }
+    headers = {}  # only those that the rules look at
+    for raw_name, name in rules.reads_raw.items():
+        value = exchange.caller.value_of(head, raw_name)
+        if value is not None:
+            headers[name] = value.decode("latin-1")
     request = Request(
         head.method.decode(), path_of(head), exchange.client.decode(), headers, target=ambiguous_target(head)
     )
+
     store = shared.stores.limits
     if isinstance(store, GuardedStore):
         exchange.waiting = shared.background.start(_ask_redis(exchange, rules, request, store), "rate limit")
-    elif (verdict := rules.check(request, store)).delay_ms:
+        return
+    verdict = rules.check(request, store)
+    if verdict.delay_ms:
         exchange.waiting = shared.background.start(_apply_after_delay(exchange, rules, verdict), "rate limit")
     else:
         _apply(exchange, rules, verdict)
 
 
 async def _ask_redis(exchange: Exchange, rules: RuleSet, request: Request, store: GuardedStore) -> None:
-    await _apply_after_delay(exchange, rules, await rules.check_async(request, store))
+    verdict = await rules.check_async(request, store)
+    await _apply_after_delay(exchange, rules, verdict)
 
 
 async def _apply_after_delay(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
@@ -53,12 +57,16 @@ async def _apply_after_delay(exchange: Exchange, rules: RuleSet, verdict: Verdic
 
 
 def _apply(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
+    """Let the request go on, with the RateLimit fields for its response, or answer it with a denial."""
     frontend = exchange.frontend
     if verdict.allowed:
         exchange.added += tuple(rules.fields(verdict, frontend.shared.wall_ms))
         exchange.admitted()
         return
+
     denied = denial(rules, verdict, frontend.shared.wall_ms)
-    if (page := frontend.config.error_pages.get(denied.status)) is not None:
+    page = frontend.config.error_pages.get(denied.status)
+    if page is not None:
         denied = denied._replace(fields=[(b"Content-Type", page.content_type), *denied.limits], body=page.body)
-    exchange.answer(*own_responses.whole(frontend, *denied), f"limited by {', '.join(verdict.violated)}")
+    head, body = own_responses.whole(frontend, denied.status, denied.fields, denied.body)
+    exchange.answer(head, body, f"limited by {', '.join(verdict.violated)}")

@@ -36,12 +36,13 @@ def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes)
     """Return a response with the given fields, and with its length and the date."""
     date = date_field(frontend.shared.wall_ms() // 1000)
     fields = (*without(tuple(fields), {b"content-length", b"date"}), date)
-    if status in (204, 304):
+    if status in (204, 304):  # No Content and Not Modified have no body
         body = b""
     else:
         fields += ((b"Content-Length", b"%d" % len(body)),)
     values = {name.lower(): value for name, value in fields}
-    return ResponseHead(status, REASONS.get(status, "").encode(), fields, values, len(body)), body
+    reason = REASONS.get(status, "").encode()
+    return ResponseHead(status, reason, fields, values, len(body)), body
 
 
 def error(frontend: Frontend, failure: Failure, fallback: FixedResponse | None = None) -> Response:

@@ -34,8 +34,10 @@ CLIMBS = re.compile(rb"[/\\]\.\.([/\\;]|$)")
 def change(exchange: Exchange, route: Route) -> Failure | None:
     """Change the request that a backend of `route` gets.  Returns why the request is refused, or None."""
     head = exchange.asked
-    if CLIMBS.search(unquote_to_bytes(head.target.partition(b"?")[0])):
+    path, _, _ = head.target.partition(b"?")
+    if CLIMBS.search(unquote_to_bytes(path)):
         return Failure(400, "a path with .. is not allowed here")
+
     target, stripped = changed_target(route, head.target)
     exchange.head = replace(head, target=target)
     if stripped:  # the backend needs the prefix for its links; a trusted proxy may have stripped one of its own before
@@ -49,20 +51,29 @@ def changed_target(route: Route, target: bytes) -> tuple[bytes, bytes]:
     if not target.startswith(b"/"):  # OPTIONS *
         return target, b""
     path, mark, query = target.partition(b"?")
-    end = _end_of_prefix(path, prefix := route.strip_prefix or "")
-    return ((route.add_prefix or "").encode() + path[end:] or b"/") + mark + query, prefix.encode() if end else b""
+    prefix = route.strip_prefix or ""
+    end = _end_of_prefix(path, prefix)
+    stripped = prefix.encode() if end else b""
+
+    added = (route.add_prefix or "").encode()
+    new_path = (added + path[end:]) or b"/"
+    return new_path + mark + query, stripped
 
 
 def _end_of_prefix(path: bytes, prefix: str) -> int:
     """Return where `prefix` ends in `path`, or 0 if the path does not begin with it."""
     end = 0
-    for wanted in prefix.split("/")[1:]:
+    for expected in prefix.split("/")[1:]:  # nothing stands before the first slash
         found = SEGMENT.match(path, end)
-        if found is None or _normal(found[1].decode(errors="replace")) != _normal(wanted):
+        if found is None:
+            return 0
+        segment = found[1].decode(errors="replace")
+        if _normal(segment) != _normal(expected):
             return 0
         end = found.end()
     return end
 
 
 def _normal(segment: str) -> str:
+    """Return the form of a segment in which all its spellings are equal."""
     return composed(unquote(segment))

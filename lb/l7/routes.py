@@ -19,6 +19,9 @@ from ..wire.heads import RequestHead
 ValueOf = Callable[[KeySource], bytes | None]
 FEW_ROUTES = 8
 """Up to this many routes are tried without the index."""
+BUCKETS_PER_PERCENT = 10_000
+BUCKETS = 100 * BUCKETS_PER_PERCENT
+"""A traffic split hashes its users into this many buckets."""
 
 
 def match(routes: Sequence[Route], head: RequestHead, value_of: ValueOf | None = None) -> Route | None:
@@ -39,9 +42,8 @@ def is_ambiguous(routes: Sequence[Route], head: RequestHead, value_of: ValueOf, 
     target = ambiguous_target(head)
     if not target:
         return False
-    return any(
-        _first_match(routes, head, path, value_of) is not chosen for path, *_ in readings(path_of(head), "", target)
-    )
+    paths = [path for path, *_ in readings(path_of(head), target=target)]
+    return any(_first_match(routes, head, path, value_of) is not chosen for path in paths)
 
 
 def ambiguous_target(head: RequestHead) -> str:
@@ -54,33 +56,39 @@ def _first_match(routes: Sequence[Route], head: RequestHead, path: str, value_of
     host = host_of(head).decode().lower()
     method = head.method.decode()
     for route in routes:
-        url_fits = (not route.host or host_matches(route.host, host)) and route.where.matches(method, path)
-        if url_fits and all(_value_matches(value_of(source), wanted) for source, wanted in route.wanted):
+        if route.host and not host_matches(route.host, host):
+            continue
+        if not route.where.matches(method, path):
+            continue
+        if all(_value_matches(value_of(source), expected) for source, expected in route.wanted):
             return route
     return None
 
 
-def _value_matches(value: bytes | None, wanted: bytes) -> bool:
-    return value is not None and wanted in (b"*", value)
+def _value_matches(value: bytes | None, expected: bytes) -> bool:
+    return value is not None and expected in (b"*", value)
 
 
 def is_in_share(split: Split, user: bytes) -> bool:
     """Return whether `user` belongs to the share that goes to the other pool.
 
-    Each user has a fixed number between 0 and 100, so a user stays on one side.  The pool's name is hashed too, or the same
-    users would be the first in every split.
+    Each user has a fixed bucket, and so stays on one side.  The pool's name is hashed too, or the same users would be the
+    first in every split.
     """
-    return position_of(b"%b %b" % (split.pool.encode(), user)) % 1_000_000 < split.percent * 10_000
+    bucket = position_of(b"%b %b" % (split.pool.encode(), user)) % BUCKETS
+    return bucket < split.percent * BUCKETS_PER_PERCENT
 
 
 def host_of(head: RequestHead) -> bytes:
     """Return the authority of a request without its port."""
-    return head.authority if head.authority.endswith(b"]") else head.authority.rsplit(b":", 1)[0]
+    if head.authority.endswith(b"]"):  # an IPv6 address without a port, such as [::1]
+        return head.authority
+    return head.authority.rsplit(b":", 1)[0]
 
 
 def path_of(head: RequestHead) -> str:
     """Return the path of a request, decoded and in its normal form.  An escaped question mark stays escaped."""
-    escaped = head.target.partition(b"?")[0]
+    escaped, _, _ = head.target.partition(b"?")
     path = unquote_to_bytes(escaped).replace(b"?", b"%3F")
     return normal_path(path.decode(errors="replace"))
 
@@ -90,13 +98,29 @@ def value_in(head: RequestHead, source: KeySource) -> bytes | None:
     if source.kind == "header":
         return head.values.get(source.name)
     if source.kind == "path":
-        return head.target.partition(b"?")[0]
+        path, _, _ = head.target.partition(b"?")
+        return path
     if source.kind == "cookie":
-        pairs = (pair.strip().partition(b"=") for pair in head.values.get(b"cookie", b"").split(b";"))
-        return next((value for name, _, value in pairs if name == source.name), None)
+        return _cookie(head, source.name)
     if source.kind == "query":
-        pairs = (pair.partition(b"=") for pair in head.target.partition(b"?")[2].replace(b"+", b" ").split(b"&"))
-        return next(
-            (unquote_to_bytes(value) for name, _, value in pairs if unquote_to_bytes(name) == source.name), None
-        )
+        return _query_parameter(head, source.name)
+    return None
+
+
+def _cookie(head: RequestHead, name: bytes) -> bytes | None:
+    """Return the value of the first cookie called `name`, or None."""
+    for pair in head.values.get(b"cookie", b"").split(b";"):
+        key, _, value = pair.strip().partition(b"=")
+        if key == name:
+            return value
+    return None
+
+
+def _query_parameter(head: RequestHead, name: bytes) -> bytes | None:
+    """Return the decoded value of the first query parameter called `name`, or None."""
+    _, _, query = head.target.partition(b"?")
+    for pair in query.replace(b"+", b" ").split(b"&"):
+        key, _, value = pair.partition(b"=")
+        if unquote_to_bytes(key) == name:
+            return unquote_to_bytes(value)
     return None

@@ -41,7 +41,7 @@ class Stores:
         It never lets a second request take a key over, since a proxy cannot know how far a backend got with the first.
         """
         if settings not in self._handlers:
-            required = ("/",) if settings.required else ()
+            required = ("/",) if settings.required else ()  # the paths that need a key: all, or none
             size = settings.max_body
             policy = Policy(required=required, takeover=False, request_bytes=size, answer_bytes=size)
             self._handlers[settings] = Handler(self._keys, field.user, policy, self._random)

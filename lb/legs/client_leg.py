@@ -50,7 +50,7 @@ class ClientLeg(Leg):
         self.server_name = ""
         self.tls: Tls | None = None
         self._step: Callable[[bytes], None] | None = None  # takes the bytes of the socket, unless they are plain
-        self._preface = b""
+        self._preface = b""  # what has come so far of a PROXY header or a ClientHello
 
     def opened(self) -> None:
         """Called when the stream itself begins."""
@@ -70,26 +70,31 @@ class ClientLeg(Leg):
         now = self.now()
         shared.refusals[kind] += 1
         reason = f"{kind}: {detail}" if detail else kind
-        shared.log.add((self.endpoints[0][0].encode(), b"(%b)" % kind.encode(), 400, 0, now, now, (), b"", reason))
+        (client, _), _ = self.endpoints
+        request_line = b"(%b)" % kind.encode()  # there is no request, so the log shows the kind in its place
+        shared.log.add((client.encode(), request_line, 400, 0, now, now, (), b"", reason))
         self.close(kind)
 
     # The steps
 
     def made(self) -> None:
+        """Note the addresses of a connection that has just been accepted, and begin its first step."""
         frontend = self.port.frontend
         info = self.transport.get_extra_info
         peer = info("peername")
         own = info("sockname")
-        if type(own) is str:
+        if type(own) is str:  # a path
             peer = own = ON_A_UNIX_SOCKET
         elif not peer or not own:
             self.abort("reset before it was accepted")
             return
-        self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]
+        self.endpoints: proxy_protocol.Endpoints = peer[:2], own[:2]  # IPv6 has two more parts than host and port
+
         now = self.now()
         settings = frontend.settings
         self.spare_timer(frontend.shared.newcomers, now)
         self.expire_at(now + settings.head_timeout)
+
         if len(self.connections) > frontend.shared.clients_max:
             self.overflowed()
         elif settings.mode == "http" and not settings.tls and not settings.accept_proxy:
@@ -111,6 +116,7 @@ class ClientLeg(Leg):
             self.plain_received(data)
 
     def _read_proxy_header(self, data: bytes) -> None:
+        """Gather the PROXY header, and take the client's real address from it."""
         self._preface += data
         try:
             header = proxy_protocol.decode(self._preface)
@@ -118,12 +124,14 @@ class ClientLeg(Leg):
             self.refuse_connection("PROXY header", error)
             return
         if header is not None:
-            self.endpoints = header[0] or self.endpoints
-            rest = self._preface[header[1] :]
+            endpoints, size = header
+            self.endpoints = endpoints or self.endpoints
+            rest = self._preface[size:]
             self._preface = b""
             self._after_proxy_header(rest)
 
     def _after_proxy_header(self, data: bytes) -> None:
+        """Go on with the ClientHello if a certificate or a route depends on its server name, or else open the stream."""
         settings = self.port.frontend.settings
         if settings.tls or (settings.mode == "tcp" and any(route.host for route in settings.routes)):
             self._step = self._read_hello
@@ -132,11 +140,16 @@ class ClientLeg(Leg):
             self._open_plain(data)
 
     def _read_hello(self, data: bytes) -> None:
+        """Gather the ClientHello, and begin the handshake with the certificate for its server name."""
         self._preface += data
-        if (name := client_hello.server_name(self._preface)) is None:
+        name = client_hello.server_name(self._preface)
+        if name is None:
             return
+        self.server_name = name
+        data = self._preface
+        self._preface = b""
+
         config = self.port.frontend.config
-        self.server_name, data, self._preface = name, self._preface, b""
         if not config.tls_contexts:
             self._open_plain(data)  # the backend gets the ClientHello, and does the handshake itself
             return
@@ -144,16 +157,21 @@ class ClientLeg(Leg):
             self.write(NOT_PLAIN)
             self.refuse_connection("TLS handshake", "the client speaks plain HTTP")
             return
-        self.tls, self._step = Tls(config.tls_contexts[config.settings.certificate_for(name)]), self._decrypt
+
+        context = config.tls_contexts[config.settings.certificate_for(name)]
+        self.tls = Tls(context)
+        self._step = self._decrypt
         self._decrypt(data)
 
     def _open_plain(self, data: bytes) -> None:
+        """Begin a stream that needs no decryption.  `data` is what has come of it already."""
         self._step = None
         self.opened()
         if data and not self.closing:
             self.plain_received(data)
 
     def _decrypt(self, data: bytes) -> None:
+        """Pass bytes through TLS: they advance the handshake, and after it they yield bytes of the stream."""
         tls = self.tls
         assert tls is not None
         was_established = tls.established
@@ -167,6 +185,7 @@ class ClientLeg(Leg):
                 self.write(tls.outgoing.read())  # the alert tells the client why
                 self.refuse_connection("TLS handshake", error.reason)
             return
+
         if tls.outgoing.pending and not self.eof_written:
             self.write(tls.outgoing.read())
         if tls.established and not was_established:
@@ -185,6 +204,7 @@ class ClientLeg(Leg):
     # An opening that is never finished
 
     def half_closed(self) -> None:
+        """Take the client's FIN.  If it comes before the stream has begun, the connection ends."""
         if not self.opening:
             super().half_closed()
         elif self._preface or self.tls:
@@ -196,9 +216,11 @@ class ClientLeg(Leg):
         self._abort_handshake("timed out")
 
     def _abort_handshake(self, detail: str) -> None:
-        self.refuse_connection("PROXY header" if self._step == self._read_proxy_header else "TLS handshake", detail)
+        kind = "PROXY header" if self._step == self._read_proxy_header else "TLS handshake"
+        self.refuse_connection(kind, detail)
 
     def lost(self, why: Exception | str | None) -> None:
+        """Clean up after the socket has closed, and log a TLS handshake that the client has reset."""
         if self.tls is not None and self.opening and isinstance(why, OSError):
             self._abort_handshake("reset by the client")
         Leg.lost(self, why)
@@ -230,6 +252,7 @@ class ClientLeg(Leg):
         super().write_eof()
 
     def close(self, why: str = "", seconds: float | None = None) -> None:
+        """Close the connection after its output.  With TLS, the alert close_notify is sent first."""
         if self.tls is not None:
             self._notify_close()
         Leg.close(self, why, seconds)

@@ -31,11 +31,14 @@ async def dial(user: asyncio.Protocol, address: Address, preface: bytes, tls: Ba
     layer = None
     if tls is not None:
         assert tls.context is not None
-        layer = TlsLayer(user, Tls(tls.context, (tls.server_name or address.host_name).rstrip(".")))
+        server_name = tls.server_name or address.host_name
+        layer = TlsLayer(user, Tls(tls.context, server_name.rstrip(".")))
+
     if isinstance(address, UnixAddress):
         transport, _ = await loop.create_unix_connection(lambda: layer or user, address.host)
     else:
         transport, _ = await create_connection(lambda: layer or user, *address)
+
     if preface and not transport.is_closing():
         transport.write(preface)
     if layer is None:
@@ -57,7 +60,7 @@ class TlsLayer(asyncio.Protocol):
     async def shake_hands(self) -> None:
         """Do the handshake, which verifies the backend's certificate.  Raises OSError."""
         try:
-            self.data_received(b"")
+            self.data_received(b"")  # this sends the ClientHello
             await self._handshake.wait()
         except asyncio.CancelledError:
             self._socket.abort()
@@ -73,6 +76,7 @@ class TlsLayer(asyncio.Protocol):
             setattr(self, name, getattr(transport, name))
 
     def data_received(self, data: bytes) -> None:
+        """Pass bytes through TLS: they advance the handshake, and after it they yield bytes for the user."""
         tls = self._tls
         was_established = self._tls.established
         try:
@@ -80,6 +84,7 @@ class TlsLayer(asyncio.Protocol):
         except ssl.SSLError as error:
             data = b""
             self._error = error
+
         if tls.outgoing.pending and not self._eof_written and not self._socket.is_closing():
             self._socket.write(tls.outgoing.read())
         if tls.established and not was_established:
@@ -87,10 +92,13 @@ class TlsLayer(asyncio.Protocol):
             self._user.connection_made(cast(asyncio.Transport, self))
         if data:
             self._user.data_received(data)
+
         if self._error is not None:
             self._socket.abort()
-        elif tls.ended and not self._user.eof_received():
-            self.close()
+        elif tls.ended:
+            stays_half_open = self._user.eof_received()
+            if not stays_half_open:
+                self.close()
 
     def eof_received(self) -> bool | None:
         return self._tls.established and self._user.eof_received()

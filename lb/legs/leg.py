@@ -16,6 +16,9 @@ deadline passes, `is_delivering` looks whether the output has moved.  If it has,
 
 A timer that fires late shows that the balancer itself has paused.  The peer's bytes may be waiting in the socket then,
 so the leg reads for a moment before it looks at its deadline.
+
+Backpressure has these names in the base class.  A leg `is_crowded` while too much of its output waits, and `relieved` is
+called when that ends.  `hold(reason, deaf=True)` pauses reading, until `resume` has been called for every reason.
 """
 
 from __future__ import annotations
@@ -36,14 +39,20 @@ from ..config.values import Address, UnixAddress
 from .dialling import TlsLayer, dial
 
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+"""The value of SO_LINGER, on and 0 seconds, with which closing a socket sends a reset."""
+
+# The reasons for which a leg pauses reading.
 NOT_YET = "nobody takes the bytes yet"
 GIVING_WAY = "the other connections come first"
+
 LAST_BYTES_SECONDS = 3600
 """The longest time that a peer may pause before the last bytes of a tunnel, even if `timeouts.tunnel` is "never"."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
-LATE_SECONDS, CATCH_UP_SECONDS_MAX = 0.005, 1.0
-"""A timer that is later than the first of these times waits for as long again, but at most for the second."""
+LATE_SECONDS = 0.005
+"""A timer that is later than this waits for as long again, but at most for CATCH_UP_SECONDS_MAX."""
+CATCH_UP_SECONDS_MAX = 1.0
+TIMER_SECONDS_MIN = 0.001
 NEWCOMER_SECONDS = 1.0
 
 
@@ -86,7 +95,8 @@ class Leg(Connection):
         self.early = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
         self.giving_way = False  # whether the rest of the input waits for the next turn of the loop
-        self.deadline = self._timer_at = inf
+        self.deadline = inf
+        self._timer_at = inf  # when the timer fires, which may be before the deadline
         self._timer: asyncio.TimerHandle | None = None
 
     async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
@@ -151,7 +161,8 @@ class Leg(Connection):
             if self._timer is not None:
                 self._timer.cancel()
             self._timer_at = deadline
-            self._timer = self.loop.call_later(max(deadline - self.now(), 0.001), self._timer_fired)
+            seconds = max(deadline - self.now(), TIMER_SECONDS_MIN)
+            self._timer = self.loop.call_later(seconds, self._timer_fired)
 
     def spare_timer(self, newcomers: Newcomers, now: float) -> None:
         """Set no timer during the next second, unless the deadline is that near.  Call this before `expire_at`."""
@@ -162,12 +173,14 @@ class Leg(Connection):
             self.loop.call_later(NEWCOMER_SECONDS, newcomers.look)
 
     def _timer_fired(self) -> None:
-        if (late := self.now() - self._timer_at) > LATE_SECONDS:
+        late = self.now() - self._timer_at
+        if late > LATE_SECONDS:
             self._timer = self.loop.call_later(min(late, CATCH_UP_SECONDS_MAX), self._check_deadline)
         else:
             self._check_deadline()
 
     def _check_deadline(self) -> None:
+        """Act on the deadline if it has passed.  If it has moved meanwhile, set the timer again."""
         self._timer = None
         self._timer_at = inf
         if self.closing:
@@ -188,7 +201,9 @@ class Leg(Connection):
     def join(self, other: Leg, timeouts: Timeouts) -> None:
         """Make a tunnel of this leg and `other`, and pass on what either has received so far."""
         for leg, partner in (self, other), (other, self):
-            leg.partner, leg._timeouts, leg._active_at = partner, timeouts, self.now()
+            leg.partner = partner
+            leg._timeouts = timeouts
+            leg._active_at = self.now()
             leg._relay = partner.sender()
         self._check_tunnel(other)
 
@@ -220,6 +235,7 @@ class Leg(Connection):
     """Take bytes of the stream itself.  A client's leg calls this with what is left when PROXY and TLS are taken off."""
 
     def half_closed(self) -> None:
+        """Take the peer's FIN.  A tunnel passes it on, and closes when both directions have ended."""
         partner = self.partner
         if partner is None:
             self.input_ended()
@@ -243,16 +259,25 @@ class Leg(Connection):
             seconds = min(seconds, self._timeouts.idle)
         active_at = max(self._active_at, partner._active_at)
         deadline = active_at + seconds
+
+        # A slow reader only looks silent.
         if now >= deadline:
-            if self.is_delivering() | partner.is_delivering():  # not `or`, since both must note their amount
-                self._active_at, deadline = now, now + seconds
+            is_delivering = self.is_delivering()  # both legs are asked, since each call notes how much output is left
+            partner_is_delivering = partner.is_delivering()
+            if is_delivering or partner_is_delivering:
+                self._active_at = now
+                deadline = now + seconds
             elif self._unsent or partner._unsent:
                 deadline = min(now + seconds, active_at + self._timeouts.tunnel)
         if now < deadline:
             self.expire_at(deadline)
             return
-        for leg in self, partner:  # a peer that was sent a whole stream may still be reading it, so it is not reset
-            (leg.close if leg.eof_written and not leg._unsent else leg.abort)("the tunnel was idle")
+
+        for leg in self, partner:
+            if leg.eof_written and not leg._unsent:  # its peer was sent a whole stream, and may still be reading it
+                leg.close("the tunnel was idle")
+            else:
+                leg.abort("the tunnel was idle")
 
     # The end
 
@@ -260,7 +285,8 @@ class Leg(Connection):
         """End the connection with a reset.  A plain close would look like the normal end of the stream."""
         self.flush()
         with suppress(OSError, ValueError):  # the socket may be closed already
-            if (sock := self.transport.get_extra_info("socket")) is not None:
+            sock = self.transport.get_extra_info("socket")
+            if sock is not None:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
         super().abort(why)
 
@@ -274,6 +300,7 @@ class Leg(Connection):
         """Let a tunnel go on at a shutdown: only its two ends know where it may be cut."""
 
     def lost(self, why: Exception | str | None) -> None:
+        """Stop the timer of a socket that has closed, and reset the other leg of its tunnel if that is still open."""
         if self._timer is not None:
             self._timer.cancel()
         partner = self.partner

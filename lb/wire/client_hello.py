@@ -12,6 +12,8 @@ CLIENT_HELLO = 1
 SERVER_NAME = b"\0\0"
 RECORD_HEADER_BYTES = 5
 MESSAGE_HEADER_BYTES = 4
+VERSION_BYTES = 2
+RANDOM_BYTES = 32
 BYTES_MAX = 32 * 1024
 RECORDS_MAX = 64
 
@@ -35,22 +37,28 @@ def server_name(data: bytes) -> str | None:
             return None
         message = message + data[content:end]
         start = end
-        if len(message) >= MESSAGE_HEADER_BYTES + int.from_bytes(message[1:MESSAGE_HEADER_BYTES]):
+
+        length = int.from_bytes(message[1:MESSAGE_HEADER_BYTES])  # it follows the type
+        if len(message) >= MESSAGE_HEADER_BYTES + length:
             return _name_in(message) if message[0] == CLIENT_HELLO else ""
     return ""
 
 
 def _name_in(hello: bytes) -> str:
-    position = MESSAGE_HEADER_BYTES + 2 + 32  # skip the version and the random bytes
-    for length_bytes in (1, 2, 1):  # the session, the ciphers, the methods of compression
-        _, position = _vector(hello, position, length_bytes)
-    extensions = _vector(hello, position, 2)[0]
+    """Return the server name in a whole ClientHello, or "" if it has none."""
+    position = MESSAGE_HEADER_BYTES + VERSION_BYTES + RANDOM_BYTES
+    _session, position = _vector(hello, position, length_bytes=1)
+    _ciphers, position = _vector(hello, position, length_bytes=2)
+    _compression, position = _vector(hello, position, length_bytes=1)
+    extensions, _ = _vector(hello, position, length_bytes=2)
+
     position = 0
     while position < len(extensions):
         kind = extensions[position : position + 2]
-        content, position = _vector(extensions, position + 2, 2)
+        content, position = _vector(extensions, position + 2, length_bytes=2)
         if kind == SERVER_NAME:  # the name follows the length of the list and one byte for its type
-            return _vector(content, 3, 2)[0].decode("latin-1").lower()
+            name, _ = _vector(content, position=3, length_bytes=2)
+            return name.decode("latin-1").lower()
     return ""
 
 

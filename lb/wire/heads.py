@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from mini_former import keep_former_names
 
 Field = tuple[bytes, bytes]
+"""The name and the value of a header field."""
 Fields = tuple[Field, ...]
 Body = bytes | memoryview
 """A whole body.  A large one is a view of the bytes that were read, so that it is never copied."""
@@ -50,10 +51,10 @@ class RequestHead:
     keep_alive: bool = True
     upgrade: bytes = b""  # the protocols to which the client wants to switch
     takes_trailers: bool = False
-    block: bytes | None = field(
-        default=None, init=False
-    )  # `fields` as lines, if the head is usual: see fast/usual_heads.py
-    size: int = field(default=0, init=False)  # of a usual head as it was received, in bytes
+
+    # Only the fast path sets these two: see fast/usual_heads.py.
+    block: bytes | None = field(default=None, init=False)  # `fields` as lines
+    size: int = field(default=0, init=False)  # of the head as it was received, in bytes
 
     @property
     def expects_continue(self) -> bool:
@@ -63,7 +64,7 @@ class RequestHead:
 
 @dataclass(slots=True, eq=False)
 class ResponseHead:
-    """The head of a response: its status and its header fields."""
+    """The head of a response: its status and its header fields.  RequestHead explains the other attributes."""
 
     status: int
     reason: bytes

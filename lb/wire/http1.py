@@ -25,6 +25,8 @@ HARMLESS_CONTROLS = re.compile(rb"[\x01-\x08\x0e-\x1f\x7f]")
 """Control bytes that end no line, and that HTTP does not take for a space.  Real cookies hold them (RFC 9110 §5.5)."""
 NOT_IN_REQUESTS = HOP_BY_HOP | {b"host"}
 CHUNKED = (b"Transfer-Encoding", b"chunked")
+LENGTH_DIGITS_MAX = 18
+"""A Content-Length with more digits may overflow in a backend."""
 STATUS_STARTS = [b"HTTP/1.1 %d " % status for status in range(1000)]
 NEVER_UPGRADED = re.compile(rb"\b(h2c?|http|tls)\b", re.IGNORECASE)
 """Protocols that carry further requests.  In a tunnel those would pass every route and limit unseen."""
@@ -56,23 +58,30 @@ class _Section:
             raise BadMessage(501, "the method is not known") from None
         except httptools.HttpParserError as error:
             raise BadMessage(400, str(error)) from None
+
         self.options = _tokens(self.apart[b"connection"]) if b"connection" in self.apart else []
         if self.options and not self.values.keys().isdisjoint(self.options):
             self._drop_named()
 
     def on_header(self, name: bytes, value: bytes) -> None:
+        """Take one field.  httptools calls this."""
         key = name.lower()
         value = value.rstrip()
-        values = self.apart
-        if key not in self._names_apart:
+        if key in self._names_apart:
+            values = self.apart
+        else:
             self.fields.append((name, value))
             values = self.values
-        values[key] = values[key] + (b"; " if key == b"cookie" else b", ") + value if key in values else value
+
+        if key in values:  # the values of a repeated field are joined
+            separator = b"; " if key == b"cookie" else b", "
+            value = values[key] + separator + value
+        values[key] = value
 
     def _drop_named(self) -> None:
         """Drop the fields that Connection names.  Content-Length stays, or the body would be taken for the next message."""
         named = set(self.options) - {b"content-length"}
-        self.fields = [field for field in self.fields if field[0].lower() not in named]
+        self.fields = [(name, value) for name, value in self.fields if name.lower() not in named]
         self.values = {key: value for key, value in self.values.items() if key not in named}
 
     def keeps_alive(self, version: bytes) -> bool:
@@ -84,14 +93,18 @@ class _Section:
         digits = self.values.get(b"content-length")
         if b"transfer-encoding" in self.apart:
             codings = _tokens(self.apart[b"transfer-encoding"])
-            if version == b"1.0" or digits is not None or codings[-1:] != [b"chunked"]:
+            ends_with_chunked = codings[-1:] == [b"chunked"]
+            if version == b"1.0" or digits is not None or not ends_with_chunked:
                 raise BadMessage(400, "the length of the body is ambiguous")
             if len(codings) > 1:
                 raise BadMessage(501, "the only transfer coding is chunked")
             return None
-        if digits is not None and (not digits.isdigit() or len(digits) > 18):  # more digits may overflow in a backend
-            raise BadMessage(400, "Content-Length is not a number of at most 18 digits")
-        return default if digits is None else int(digits)
+
+        if digits is None:
+            return default
+        if not digits.isdigit() or len(digits) > LENGTH_DIGITS_MAX:
+            raise BadMessage(400, f"Content-Length is not a number of at most {LENGTH_DIGITS_MAX} digits")
+        return int(digits)
 
     def upgrade(self) -> bytes:
         """Return the Upgrade field, or nothing if it names a protocol for which no tunnel is made."""
@@ -132,22 +145,31 @@ def parse_request(data: bytes) -> RequestHead:
     if (authority or version == b"1.1") and not AUTHORITY.fullmatch(authority):
         raise BadMessage(400, "Host is missing, repeated or malformed")
     if not target.startswith(b"/") and (method, target) != (b"OPTIONS", b"*"):
-        absolute = ABSOLUTE_TARGET.fullmatch(target)
-        if absolute is None or not AUTHORITY.fullmatch(absolute[1]):
-            raise BadMessage(400, "the target is malformed")
-        authority = absolute[1]
-        target = b"/" + absolute[2]
+        authority, target = _split_absolute_target(target)
 
     # Read what the hop-by-hop fields say.
-    length = section.length(version, 0)
+    length = section.length(version, default=0)
     keep_alive = section.keeps_alive(version)
-    upgrade = section.upgrade() if b"upgrade" in section.options and version == b"1.1" and length == 0 else b""
+    may_upgrade = b"upgrade" in section.options and version == b"1.1" and length == 0
+    upgrade = section.upgrade() if may_upgrade else b""
     takes_trailers = b"te" in section.apart and b"trailers" in _tokens(section.apart[b"te"])
+
     fields = tuple(section.fields)
     values = section.values
+    first_line = line.group().removesuffix(b"\r\n")
     return RequestHead(
-        method, target, authority, fields, values, line[0][:-2], length, version, keep_alive, upgrade, takes_trailers
+        method, target, authority, fields, values, first_line, length, version, keep_alive, upgrade, takes_trailers
     )
+
+
+def _split_absolute_target(target: bytes) -> tuple[bytes, bytes]:
+    """Return the authority and the rest of a target such as http://example.org/a?b.  Raises BadMessage."""
+    match = ABSOLUTE_TARGET.fullmatch(target)
+    if match is not None:
+        authority, rest = match.groups()
+        if AUTHORITY.fullmatch(authority):
+            return authority, b"/" + rest
+    raise BadMessage(400, "the target is malformed")
 
 
 def parse_response(data: bytes) -> ResponseHead:
@@ -155,15 +177,17 @@ def parse_response(data: bytes) -> ResponseHead:
     line = STATUS_LINE.match(data)
     if line is None:
         raise BadMessage(502, "the status line is malformed")
-    version = line[1]
-    status = int(line[2])
-    reason = line[3] or b""
+    version, digits, reason = line.groups(b"")
+    status = int(digits)
+
     section = _section(data, httptools.HttpResponseParser, HOP_BY_HOP)
     fields = tuple(section.fields)
-    length = section.length(version, None)
+    length = section.length(version, default=None)
     keep_alive = section.keeps_alive(version)
     chunked = b"transfer-encoding" in section.apart
     upgrade = section.upgrade() if status == 101 else b""
+
+    # An interim response, 204 No Content and 304 Not Modified have no body, whatever their fields say.
     if status < 200 or status == 204:
         keep_alive = keep_alive and not length and not chunked  # this backend may send a body although it must not
         fields = without(fields, {b"content-length"})
@@ -177,7 +201,10 @@ def parse_response(data: bytes) -> ResponseHead:
 
 def encode_fields(fields: Fields) -> bytes:
     """Return a line for each field."""
-    return b"\r\n".join(map(b": ".join, fields)) + b"\r\n" if fields else b""
+    if not fields:
+        return b""
+    lines = map(b": ".join, fields)
+    return b"\r\n".join(lines) + b"\r\n"
 
 
 def encode_request(head: RequestHead, fields: Fields, block: bytes = b"") -> bytes:

@@ -24,6 +24,8 @@ from .http1 import parse_request, parse_response
 Head = TypeVar("Head", RequestHead, ResponseHead)
 
 EMPTY_LINE = b"\r\n\r\n"
+OVERLAP_BYTES = len(EMPTY_LINE) - 1
+"""If an EMPTY_LINE is split between two reads, at most this many of its bytes are in either."""
 FRAMING_BYTES_MAX = 16 * 1024
 """The most bytes of a chunked body in a row that are not data: sizes, extensions and trailers."""
 ENDS_PER_PIECE = 1000
@@ -59,36 +61,49 @@ class Reader(Generic[Head]):
         self.trailers: Fields | None = ()  # None while a body is being read; then its trailers, which are mostly empty
         self._searched = 0  # this many bytes of the buffer are known to hold no empty line
         self._head_bytes = 0  # the last head stays in the buffer until `begin_body`
-        self._missing: int | None = 0
+        self._missing: int | None = 0  # bytes of the body that are still to come; None if its length is unknown
         self._chunks: ChunkedBody | None = None
 
     def next_head(self, bytes_max: int) -> Head | None:
         """Return the next head, or None until it is complete.  `begin_body` must follow each head.  Raises BadMessage."""
-        if not self._searched and (head := self._usual(self.buffer)) is not None and head.size <= bytes_max:
-            self._head_bytes = head.size
-            return head
+        if not self._searched:  # the fast path gets one try for each head
+            head = self._usual(self.buffer)
+            if head is not None and head.size <= bytes_max:
+                self._head_bytes = head.size
+                return head
+
+        # A head ends with an empty line.  Empty lines before it are skipped.
         buffer = self.buffer.lstrip(b"\r\n")
-        end = buffer.find(EMPTY_LINE, self._searched, bytes_max) + 4
-        if end > 3:
+        empty_line_at = buffer.find(EMPTY_LINE, self._searched, bytes_max)
+        if empty_line_at >= 0:
+            size = empty_line_at + len(EMPTY_LINE)
             self.buffer = buffer
-            self._head_bytes = end
+            self._head_bytes = size
             self._searched = 0
-            return self._cached(buffer[:end]) if end <= CACHED_BYTES_MAX else self._parse(buffer[:end])
-        if buffer and (not buffer[:1].isalpha() or buffer.find(b"\n\n", self._searched, bytes_max) >= 0):
+            parse = self._cached if size <= CACHED_BYTES_MAX else self._parse
+            return parse(buffer[:size])
+
+        # The head is incomplete.  Wait for more only if it can still become a valid one.
+        begins_with_letter = buffer[:1].isalpha()
+        has_bare_line_feeds = buffer.find(b"\n\n", self._searched, bytes_max) >= 0
+        if buffer and (not begins_with_letter or has_bare_line_feeds):
             raise BadMessage(400, "this is not HTTP with lines that end in CR LF")
         if len(buffer) >= bytes_max:
             in_first_line = buffer.find(b"\n", 0, bytes_max) < 0
             raise BadMessage(414 if in_first_line else 431, f"the head is longer than {bytes_max} bytes")
-        self.buffer, self._searched = buffer, max(0, len(buffer) - 3)
+        self.buffer = buffer
+        self._searched = max(0, len(buffer) - OVERLAP_BYTES)
         return None
 
     def begin_body(self, length: int | None, chunked: bool) -> Body | None:
         """Take the body after a head if all of it is here.  Otherwise return None; `next_piece` then reads it."""
         buffer = self.buffer
         start = self._head_bytes
-        if length is not None and len(buffer) >= (end := start + length):
+        if length is not None and len(buffer) >= start + length:
+            end = start + length
             self.buffer = buffer[end:]
             return buffer[start:end] if length < VIEW_BYTES else memoryview(buffer)[start:end]
+
         self.buffer = buffer[start:]
         self.trailers = None
         self._missing = length
@@ -102,7 +117,7 @@ class Reader(Generic[Head]):
         if self._chunks is not None:
             piece, self.buffer = self._chunks.decode(self.buffer)
             self.trailers = self._chunks.trailers
-        elif self._missing is None:
+        elif self._missing is None:  # the body ends with the connection
             piece = self.buffer
             self.buffer = b""
         else:
@@ -143,8 +158,8 @@ class ChunkedBody:
         self.trailers: Fields | None = None
         self._fields: list[Field] = []
         self._pieces: list[bytes] = []
-        self._framing_bytes = 0
-        self.on_body = self._pieces.append
+        self._framing_bytes = 0  # since the last byte of data
+        self.on_body = self._pieces.append  # httptools calls this, and the two methods below
         self._parser = httptools.HttpRequestParser(self)
         if allows_padding:
             self._parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True)
@@ -154,10 +169,10 @@ class ChunkedBody:
         self._fields.append((name, value))
 
     def on_message_complete(self) -> None:
-        if sum(len(name) + len(value) for name, value in self._fields) <= FRAMING_BYTES_MAX:
-            self.trailers = without(tuple(self._fields), RESERVED)
-        else:
+        trailer_bytes = sum(len(name) + len(value) for name, value in self._fields)
+        if trailer_bytes > FRAMING_BYTES_MAX:
             raise BadMessage(400, "the trailers are too long")
+        self.trailers = without(tuple(self._fields), RESERVED)
 
     def decode(self, data: bytes) -> tuple[bytes, bytes]:
         """Return the content at the start of `data`, and the bytes that were not used.  Raises BadMessage."""
@@ -170,6 +185,7 @@ class ChunkedBody:
             start = end
             if self.trailers is not None:
                 break
+
         piece = b"".join(self._pieces)
         self._pieces.clear()
         self._framing_bytes = 0 if piece else self._framing_bytes + start
@@ -183,7 +199,10 @@ def _possible_ends(data: bytes) -> Iterator[int]:
 
     A chunked body ends after an empty line.  That line may have begun in the bytes before `data`.
     """
-    yield from (index + 1 for index, byte in enumerate(data[:3]) if byte == ord("\n"))
+    for index, byte in enumerate(data[:OVERLAP_BYTES]):
+        if byte == ord("\n"):
+            yield index + 1
+
     end = 0
     while (found := data.find(EMPTY_LINE, end)) >= 0:
         end = found + len(EMPTY_LINE)

@@ -24,7 +24,8 @@ class Tls:
     def __init__(self, context: ssl.SSLContext, server_name: str | None = None) -> None:
         self._incoming = ssl.MemoryBIO()
         self.outgoing = ssl.MemoryBIO()
-        self._session = context.wrap_bio(self._incoming, self.outgoing, server_name is None, server_name)
+        server_side = server_name is None
+        self._session = context.wrap_bio(self._incoming, self.outgoing, server_side, server_name)
         self.established = False
         self.ended = False  # the peer has sent close_notify
         self.has_more = False  # input is left for the next call of `decrypt`
@@ -45,6 +46,7 @@ class Tls:
         self.has_more = False
         pieces: list[bytes] = []
         incoming.write(data)
+
         try:
             if not self.established:
                 self._session.do_handshake()
@@ -53,8 +55,9 @@ class Tls:
                 if len(pieces) >= records_max:
                     self.has_more = True
                     break
-                pieces.append(self._session.read(RECORD_BYTES))
-                self.ended = not pieces[-1]
+                piece = self._session.read(RECORD_BYTES)
+                pieces.append(piece)
+                self.ended = not piece
         except ssl.SSLWantReadError:
             pass  # the rest of the record has not come yet
         except ssl.SSLZeroReturnError:
@@ -69,7 +72,8 @@ class Tls:
     def encrypt_in_pieces(self, data: bytes | memoryview) -> list[bytes | memoryview]:
         """Return the records that carry `data`, each by itself."""
         view = memoryview(data)
-        return [self.encrypt(view[start : start + RECORD_BYTES]) for start in range(0, len(data), RECORD_BYTES)]
+        starts = range(0, len(data), RECORD_BYTES)
+        return [self.encrypt(view[start : start + RECORD_BYTES]) for start in starts]
 
     def close_notify(self) -> bytes:
         """Return the alert that ends our direction.  It lets the peer distinguish the end of the stream from a truncation."""
