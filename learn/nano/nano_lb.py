@@ -47,12 +47,14 @@ say = logging.getLogger(__name__).info  # prints what the node decides
 
 HOST = "127.0.0.1"
 TIMEOUT = 3.0  # seconds for a backend to accept a connection, and again to respond
-CHECK_INTERVAL = 1.0
+CHECK_INTERVAL = 1.0  # seconds between two health checks of a backend
 CHECKS_TO_CHANGE = 2  # so many health checks in a row must agree, or one hiccup would remove a backend
-FAILURES_TO_OPEN = 3
-COOL_DOWN = 5.0
+FAILURES_TO_OPEN = 3  # see CircuitBreaker
+COOL_DOWN = 5.0  # seconds for which a circuit breaker stays open
+SMOOTHING = 0.3  # the weight of the newest response time in a backend's moving average
 MEASURE_AFTER_ROUNDS = 3  # see least_response_time; a round is as many picks as there are backends
-MAX_BODY_BYTES = 16 << 20
+MAX_BODY_BYTES = 16 * 1024 * 1024
+READ_BYTES = 64 * 1024
 
 IDEMPOTENT = {"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"}  # twice has the same effect as once: RFC 9110, 9.2.2
 FAILURES = (OSError, EOFError, ValueError, asyncio.LimitOverrunError)  # TimeoutError is an OSError
@@ -70,7 +72,7 @@ class CircuitBreaker:
     """
 
     port: int
-    failures: int = 0
+    failures: int = 0  # in a row
     next_trial_at: float = 0
     is_half_open: bool = False
 
@@ -82,12 +84,14 @@ class CircuitBreaker:
         return self.is_closed or monotonic() >= self.next_trial_at
 
     def begin_request(self) -> None:
+        """Make the request a trial, unless the breaker is closed."""
         if not self.is_closed:
             say(f"the breaker of {self.port} is half-open: sending one trial request")
             self.is_half_open = True
             self.next_trial_at = monotonic() + COOL_DOWN  # keeps other requests out during the trial
 
     def record(self, success: bool) -> None:
+        """Count the outcome of a request, which may open or close the breaker."""
         if not self.is_closed and not self.is_half_open:
             return  # this request began before the breaker opened
         if success and self.is_half_open:
@@ -100,6 +104,8 @@ class CircuitBreaker:
 
 
 class Backend:
+    """One server behind the balancer, with its health and its load."""
+
     def __init__(self, port: int, weight: int) -> None:
         self.port = port
         self.weight = weight
@@ -124,7 +130,8 @@ class Backend:
             yield
         finally:
             self.connections -= 1
-            self.response_time = 0.7 * self.response_time + 0.3 * (monotonic() - started)
+            seconds = monotonic() - started
+            self.response_time = (1 - SMOOTHING) * self.response_time + SMOOTHING * seconds
 
     async def connect(self) -> tuple[StreamReader, StreamWriter]:
         async with asyncio.timeout(TIMEOUT):
@@ -156,7 +163,11 @@ def ip_hash(backends: list[Backend], client_ip: str) -> Backend:
 
     If a backend leaves the rotation, only its own clients move.  With `hash % len(backends)`, most clients would.
     """
-    return max(backends, key=lambda each: hashlib.sha256(f"{client_ip} {each.port}".encode()).digest())
+
+    def score(each: Backend) -> bytes:
+        return hashlib.sha256(f"{client_ip} {each.port}".encode()).digest()
+
+    return max(backends, key=score)
 
 
 def least_connections(backends: list[Backend], client_ip: str) -> Backend:
@@ -173,9 +184,15 @@ def least_response_time(backends: list[Backend], client_ip: str) -> Backend:
     """Pick the shortest expected wait.  The danger is that a backend which fails at once looks fast."""
     # Only a request measures a backend.  So one that looks slow must get a few, or it would look slow forever.
     neglected = round_robin(backends, client_ip)
-    if max(each.picked_at for each in backends) - neglected.picked_at >= MEASURE_AFTER_ROUNDS * len(backends):
+    latest_pick = max(each.picked_at for each in backends)
+    picks_missed = latest_pick - neglected.picked_at
+    if picks_missed >= MEASURE_AFTER_ROUNDS * len(backends):
         return neglected
-    return min(backends, key=lambda each: ((each.connections + 1) * each.response_time, each.picked_at))
+
+    def expected_wait(each: Backend) -> float:
+        return (each.connections + 1) * each.response_time  # the new request counts too
+
+    return min(backends, key=lambda each: (expected_wait(each), each.picked_at))
 
 
 Algorithm = Callable[[list[Backend], str], Backend]
@@ -192,6 +209,8 @@ ALGORITHMS: dict[str, Algorithm] = {
 
 
 class Pool:
+    """Backends that can stand in for each other, and the algorithm that picks among them."""
+
     def __init__(self, backends: list[Backend], algorithm: Algorithm) -> None:
         self.backends = backends
         self.algorithm = algorithm
@@ -222,12 +241,14 @@ async def check_forever(backend: Backend, layer: int) -> None:
 
 
 async def passes_check(backend: Backend, layer: int) -> bool:
+    """Return whether a backend accepts a connection, and at layer 7 also answers a GET without a server error."""
     try:
         reader, writer = await backend.connect()
         with closing(writer):
             if layer == 4:
                 return True  # a frozen process passes too, because its kernel accepts the connection
-            response = await exchange(Message("GET /health HTTP/1.0", [("host", HOST)]), reader, writer)
+            request = Message("GET /health HTTP/1.0", [("host", HOST)])
+            response = await exchange(request, reader, writer)
             return response.status < 500
     except FAILURES:
         return False
@@ -237,6 +258,7 @@ async def passes_check(backend: Backend, layer: int) -> bool:
 
 
 async def serve_tcp(pool: Pool, from_client: StreamReader, to_client: StreamWriter) -> None:
+    """Connect a client to the first backend that accepts, and copy bytes both ways until both sides have ended."""
     with closing(to_client):
         for backend in pool.attempts(ip_of(to_client)):
             with backend.in_use():
@@ -256,7 +278,7 @@ async def serve_tcp(pool: Pool, from_client: StreamReader, to_client: StreamWrit
 async def copy(source: StreamReader, target: StreamWriter) -> None:
     """Copy one direction of a connection until it ends."""
     try:
-        while data := await source.read(65536):
+        while data := await source.read(READ_BYTES):
             target.write(data)
             await target.drain()  # backpressure: read no faster than the target takes the bytes
         if not target.is_closing():
@@ -266,7 +288,8 @@ async def copy(source: StreamReader, target: StreamWriter) -> None:
 
 
 def ip_of(client: StreamWriter) -> str:
-    return str(client.get_extra_info("peername")[0])
+    ip, _port = client.get_extra_info("peername")
+    return str(ip)
 
 
 # ---- 5. Layer 7: forward requests
@@ -282,11 +305,13 @@ class Message:
 
     @property
     def method(self) -> str:
-        return self.start_line.partition(" ")[0]
+        method, _, _ = self.start_line.partition(" ")
+        return method
 
     @property
     def status(self) -> int:
-        return int(self.start_line.partition(" ")[2][:3])
+        _version, _, status_and_reason = self.start_line.partition(" ")
+        return int(status_and_reason[:3])  # a status has three digits
 
 
 async def serve_http(pool: Pool, reader: StreamReader, writer: StreamWriter) -> None:
@@ -333,17 +358,22 @@ async def exchange(request: Message, reader: StreamReader, writer: StreamWriter)
         writer.write(encode(request))
         response = await read_head(reader)
         if request.method != "HEAD" and response.status not in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED):
-            length = content_length(response)  # without one, a body ends with the connection, and may be truncated
-            response.body = await (reader.read() if length is None else reader.readexactly(length))
+            length = content_length(response)
+            if length is None:  # the body ends with the connection, and may be truncated
+                response.body = await reader.read()
+            else:
+                response.body = await reader.readexactly(length)
         return response
 
 
 # ---- 6. HTTP on the wire: a start line, header lines, an empty line, and a body
 
 HOP_BY_HOP = {"connection", "keep-alive", "te", "upgrade", "expect"}  # headers about one connection are not passed on
+END_OF_HEAD = b"\r\n\r\n"
 
 
 async def read_request(reader: StreamReader) -> Message:
+    """Read a whole request, and turn it into one of HTTP/1.0."""
     request = await read_head(reader)
     method, target, _version = request.start_line.split(" ")
     request.start_line = f"{method} {target} HTTP/1.0"  # HTTP/1.1 would allow a response in chunks of its own format
@@ -352,23 +382,30 @@ async def read_request(reader: StreamReader) -> Message:
 
 
 async def read_head(reader: StreamReader) -> Message:
-    start_line, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")[:-2]
-    return Message(
-        start_line, [(name.lower(), value.strip()) for name, value in (line.split(":", 1) for line in lines)]
-    )
+    """Read the start line and the headers of a request or a response."""
+    head = await reader.readuntil(END_OF_HEAD)
+    text = head.removesuffix(END_OF_HEAD).decode("latin-1")
+    start_line, *lines = text.split("\r\n")
+    headers = []
+    for line in lines:
+        name, value = line.split(":", 1)
+        headers.append((name.lower(), value.strip()))
+    return Message(start_line, headers)
 
 
 def content_length(message: Message) -> int | None:
     """Return the length of the body, if it is given.  Refuse two lengths, since the backend might believe the other."""
     lengths = [int(value) for name, value in message.headers if name == "content-length"]
-    if "transfer-encoding" in dict(message.headers) or len(lengths) > 1 or sum(lengths) > MAX_BODY_BYTES:
+    is_chunked = "transfer-encoding" in dict(message.headers)
+    if is_chunked or len(lengths) > 1 or sum(lengths) > MAX_BODY_BYTES:
         raise ValueError(f"a body needs one Content-Length of at most {MAX_BODY_BYTES}")
     return lengths[0] if lengths else None
 
 
 def encode(message: Message) -> bytes:
     lines = "".join(f"{name}: {value}\r\n" for name, value in message.headers if name not in HOP_BY_HOP)
-    return f"{message.start_line}\r\n{lines}connection: close\r\n\r\n".encode("latin-1") + message.body
+    head = f"{message.start_line}\r\n{lines}connection: close\r\n\r\n"
+    return head.encode("latin-1") + message.body
 
 
 def plain_response(status: HTTPStatus, text: str) -> Message:
@@ -392,19 +429,24 @@ Then kill a backend while one of these runs.  Only a POST can fail:
 
 
 async def serve_example(reader: StreamReader, writer: StreamWriter) -> None:
-    port = writer.get_extra_info("sockname")[1]
+    """Answer one request as a backend.  /slow takes two seconds, and /fail/PORT fails on the backend with that port."""
+    _host, port = writer.get_extra_info("sockname")
     with closing(writer), suppress(*FAILURES):
-        line = (await read_request(reader)).start_line
+        request = await read_request(reader)
+        line = request.start_line
         await asyncio.sleep(2 if " /slow" in line else 0)
         status = HTTPStatus.INTERNAL_SERVER_ERROR if f" /fail/{port}" in line else HTTPStatus.OK
         writer.write(encode(plain_response(status, f"{status.phrase} from backend {port}")))
 
 
 async def run_node(port: int, peers: list[int], options: argparse.Namespace) -> None:
+    """Run the balancer if `port` is the first of the `peers`, and otherwise a backend."""
     listener = socket.create_server((HOST, port))
-    if port == peers[0]:
-        weights = options.weights or [1] * len(peers[1:])
-        pool = Pool(list(map(Backend, peers[1:], weights)), ALGORITHMS[options.algorithm])
+    balancer_port, *backend_ports = peers
+    if port == balancer_port:
+        weights = options.weights or [1] * len(backend_ports)
+        backends = [Backend(each, weight) for each, weight in zip(backend_ports, weights, strict=True)]
+        pool = Pool(backends, ALGORITHMS[options.algorithm])
         serve = serve_tcp if options.layer == 4 else serve_http
         server = await asyncio.start_server(lambda reader, writer: serve(pool, reader, writer), sock=listener)
         checks = [check_forever(backend, options.layer) for backend in pool.backends]
@@ -417,16 +459,17 @@ async def run_node(port: int, peers: list[int], options: argparse.Namespace) -> 
 
 def run_cluster(peers: list[int]) -> None:
     """Run each node as a process, until Ctrl-C or until one of them exits with an error."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # a plain `kill` acts like Ctrl-C
     with ExitStack() as cleanup, suppress(KeyboardInterrupt):
         nodes = []
         for port in peers:
             command = [sys.executable, *sys.argv, "--port", str(port)]
-            nodes.append(subprocess.Popen(command))
-            cleanup.callback(nodes[-1].kill)
-            print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
+            node = subprocess.Popen(command)
+            nodes.append(node)
+            cleanup.callback(node.kill)
+            print(f"[{port}] to kill: kill -9 {node.pid}    to restart: {shlex.join(command)}")
         print(TRY_IT.format(*peers), flush=True)
-        while all(node.poll() != 1 for node in nodes):
+        while all(node.poll() != 1 for node in nodes):  # 1 is the exit code of an error, and not of a killed node
             time.sleep(0.2)
         sys.exit(1)
 
@@ -440,11 +483,15 @@ def main() -> None:
     parser.add_argument("--algorithm", choices=ALGORITHMS, default="round_robin")
     parser.add_argument("--weights", type=int, nargs="+", help="one for each backend, for the weighted algorithms")
     options = parser.parse_args()
+
     peers = options.peers or [8410, 8411, 8412, 8413]
-    if len(set(peers)) < max(len(peers), 2) or options.port not in (None, *peers):
+    has_duplicates = len(set(peers)) < len(peers)
+    if len(peers) < 2 or has_duplicates or options.port not in (None, *peers):
         parser.error("--peers needs at least 2 different ports, and --port must be one of them")
-    if options.weights and (len(options.weights) != len(peers) - 1 or min(options.weights) < 1):
+    backend_count = len(peers) - 1
+    if options.weights and (len(options.weights) != backend_count or min(options.weights) < 1):
         parser.error("--weights needs one positive number for each backend")
+
     if options.port is None:
         return run_cluster(peers)
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # there is no graceful shutdown: every stop is a crash

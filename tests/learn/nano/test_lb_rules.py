@@ -62,7 +62,7 @@ async def test_least_response_time_measures_a_slow_backend_again(nano, folder):
     caution=("may_have_arrived = True", "pass"),
     retry_after_refusal=("may_have_arrived = False", "may_have_arrived = True"),
     retry_of_get=(" and request.method not in IDEMPOTENT", ""),
-    length=("if length is None else", "if True else"),
+    length=("if length is None:", "if True:"),
 )
 async def test_a_post_is_retried_only_if_it_cannot_have_arrived(nano, folder):
     pool = await pool_of(nano, {1: None, 2: TRUNCATED, 3: OK}, seen := [])
