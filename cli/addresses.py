@@ -55,12 +55,19 @@ def address_option(
         source = context.get_parameter_source(str(option.name))
         if address and source is ParameterSource.COMMANDLINE:
             raise click.UsageError(f"either --address or {flags[0]}")
-        if address and not re.fullmatch(rf"{server}(-\d+)?", address) and address != CLUSTERS.get(server):
+
+        is_name_in_lab = address and (re.fullmatch(rf"{server}(-\d+)?", address) or address == CLUSTERS.get(server))
+        if address and not is_name_in_lab:
             text = f"127.0.0.1:{address}" if address.isdecimal() else address
-            text = text if "://" in text else scheme + text
-        elif (address or source is ParameterSource.DEFAULT) and (found := in_the_lab(server, port, nodes, address)):
-            text = ",".join(found)
-            text = context.meta["login"].url(scheme.removesuffix("://"), text) if scheme else text
+            if "://" not in text:
+                text = scheme + text
+        elif address or source is ParameterSource.DEFAULT:
+            found = in_the_lab(server, port, nodes, address)
+            if found:
+                text = ",".join(found)
+                if scheme:
+                    text = context.meta["login"].url(scheme.removesuffix("://"), text)
+
         try:
             return parse(text)
         except (ValueError, click.BadParameter) as error:
@@ -105,6 +112,8 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
         if name:
             raise click.ClickException(f"{name} is a name in a lab, but no lab runs in this folder or above it")
         return []
+
+    # Find the nodes.  A cluster stands in for a single server that the lab lacks.
     try:
         rows = finding.nodes_of(data, server)
         if server in CLUSTERS and name != server:
@@ -120,25 +129,37 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
             raise click.ClickException(f"the {missing}")
         click.echo(f"The {missing}, so this uses the default port.", err=True)
         return []
-    if name and not (named := [row for row in rows if name in (server, row["name"])]):
-        raise click.ClickException(f"the lab in {data} has no {name}, but {', '.join(row['name'] for row in rows)}")
-    rows = named if name else rows
+    if name:
+        named = [row for row in rows if name in (server, row["name"])]
+        if not named:
+            raise click.ClickException(f"the lab in {data} has no {name}, but {', '.join(row['name'] for row in rows)}")
+        rows = named
 
     # A node that is isolated from its cluster is the last choice.
-    living = sorted((row for row in rows if row["state"] == "running"), key=lambda row: bool(row.get("cut")))
+    living = [row for row in rows if row["state"] == "running"]
+    living.sort(key=lambda row: bool(row.get("cut")))
     if not living:
         first = rows[0]
         who = name or server
         advice = {"paused": f"resume {who}", "starting": f"wait {who}"}.get(first["state"], f"start {who}")
         if first.get("waits"):  # waiting does not help a node that needs the others
-            is_paused = any(row["state"] == "paused" for row in rows)
-            advice = "heal" if first["cut"] else f"{'resume' if is_paused else 'start'} {server}"
+            if first["cut"]:
+                advice = "heal"
+            elif any(row["state"] == "paused" for row in rows):
+                advice = f"resume {server}"
+            else:
+                advice = f"start {server}"
         raise click.ClickException(f"{who} {doing(first)} in the lab in {data}; try `{mini()} {advice}`")
-    chosen = {"one": living[:1], "living": living, "all": living + [row for row in rows if row not in living]}[nodes]
-    click.echo(f"Using {chosen[0]['name'] if len(chosen) == 1 else server} of the lab in {data}", err=True)
+
+    best = living[0]
+    others = [row for row in rows if row not in living]
+    chosen = {"one": [best], "living": living, "all": living + others}[nodes]
+    used = best["name"] if len(chosen) == 1 else server
+    click.echo(f"Using {used} of the lab in {data}", err=True)
     if context := click.get_current_context(silent=True):
-        context.meta["login"] = Login(**chosen[0].get("login", {}))
-    return [f"127.0.0.1:{row['other_ports'][port] if port else row['port']}" for row in chosen if row["port"]]
+        context.meta["login"] = Login(**best.get("login", {}))
+    numbers = [row["other_ports"][port] if port else row["port"] for row in chosen if row["port"]]
+    return [f"127.0.0.1:{number}" for number in numbers]
 
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, for a script.")

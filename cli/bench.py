@@ -54,7 +54,9 @@ def show(lines: Iterable[str]) -> None:
     from lab.bench.printer import without_aims
 
     context = click.get_current_context(silent=True)
-    click.echo("\n".join(without_aims(lines) if context and context.meta.get(NO_AIMS) else lines))
+    if context and context.meta.get(NO_AIMS):
+        lines = without_aims(lines)
+    click.echo("\n".join(lines))
 
 
 def show_and_save(benchmark: ModuleType, results: object, json_file: Path | None) -> None:
@@ -288,9 +290,11 @@ def scaling(server: str | None, only: str) -> None:
     """Measure how CPU time, memory and the wait of other clients grow when a job is ten times as large."""
     from lab.bench.scaling import report
 
-    tables = {name: report.dimensions_of(name) for name in ([server] if server else SCALED)}
+    servers = [server] if server else SCALED
+    tables = {name: report.dimensions_of(name) for name in servers}
     keys = named(only, {row.key: row.key for rows in tables.values() for row in rows}, "--only")
-    lines, faults = report.run({name: [row for row in rows if row.key in keys] for name, rows in tables.items()}, note)
+    chosen = {name: [row for row in rows if row.key in keys] for name, rows in tables.items()}
+    lines, faults = report.run(chosen, note)
     show(lines)
     if faults:
         raise click.ClickException("a job has failed; see FAULT at the top of the report")

@@ -63,7 +63,8 @@ def build(
     """
     if not (labels := tasks.labels(subject, stage)):
         raise click.BadParameter(f"the stages are {', '.join(tasks.titles(subject))}.", param_hint="--stage")
-    if wants_starter + solution + bool(command) > 1:
+    given = [choice for choice in (wants_starter, solution, command) if choice]
+    if len(given) > 1:
         raise click.UsageError("Give only one of --starter, --solution and a COMMAND.")
     if solution:
         click.echo(starter.solution(subject).encode(), nl=False)
@@ -94,7 +95,8 @@ def show_task(subject: str, stage: str | None) -> None:
     if stage is None:
         click.echo(drawable(tasks.introduction(subject)) + "\n")
         click.echo(table(["stage", "task"], tasks.titles(subject).items()) + "\n")
-    click.echo(drawable("\n\n".join(tasks.task(subject, label) for label in tasks.labels(subject, stage or "1"))))
+    texts = [tasks.task(subject, label) for label in tasks.labels(subject, stage or "1")]
+    click.echo(drawable("\n\n".join(texts)))
     click.echo(f"\nTo check your program:  {mini()} build {subject} -- COMMAND")
     if stage is None:
         click.echo(f"To read another task:   {mini()} build {subject} --stage 2")

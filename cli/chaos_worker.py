@@ -146,7 +146,9 @@ def _without_trials(context: click.Context) -> list[str]:
         if isinstance(value, bool):
             words += option.opts if value else []
         elif option.name not in ("servers", "only") and value not in (None, option.default):
-            words += [word for each in (value if option.multiple else [value]) for word in (option.opts[0], str(each))]
+            values = value if option.multiple else [value]
+            for each in values:
+                words += [option.opts[0], str(each)]
     return words
 
 
@@ -229,7 +231,8 @@ def worker(
             exit_code = 3
         except ValueError as error:
             raise click.UsageError(str(error)) from None
-        click.echo("\n".join([chaos.report(), *chaos.summaries, *(str(gap.message) for gap in gaps), verdict]))
+        warning_texts = [str(gap.message) for gap in gaps]
+        click.echo("\n".join([chaos.report(), *chaos.summaries, *warning_texts, verdict]))
     sys.exit(exit_code)
 
 

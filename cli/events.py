@@ -32,10 +32,20 @@ def events(names: tuple[str, ...], data: Path, follow: bool, lines: int | None, 
         while True:
             news = [event for event in logs.new_events() if concerns(event, names)]
             width = max([width, *(len(event.node) for event in news)])
-            for event in news if lines is None else news[max(len(news) - lines, 0) :]:
-                if not as_json and day != (day := datetime.fromtimestamp(event.time).date()):
+            if lines is not None:
+                skipped = max(len(news) - lines, 0)
+                news = news[skipped:]
+
+            for event in news:
+                if as_json:
+                    click.echo(json.dumps(event._asdict()))
+                    continue
+                event_day = datetime.fromtimestamp(event.time).date()
+                if event_day != day:
+                    day = event_day
                     click.echo(f"On {day}:")
-                click.echo(json.dumps(event._asdict()) if as_json else told(event, width))
+                click.echo(told(event, width))
+
             if not follow:
                 return
             lines = None

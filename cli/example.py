@@ -97,7 +97,8 @@ def example(
         if TYPED_AS not in os.environ:  # otherwise `mini example -d` has started this process, and shows the page
             servers[-1] = replace(servers[-1], prepare=show_page)
         supervise(Supervisor(data, servers, wanted_ports, say, on_offer=partial(on_offer, file), page=True))
-    show(chosen, next(row["port"] for row in answer["servers"] if row["name"] == chosen.balancer), no_browser)
+    balancer = next(row for row in answer["servers"] if row["name"] == chosen.balancer)
+    show(chosen, balancer["port"], no_browser)
     click.echo(f"To stop: {mini()} down{data_flag(data)}{announcement(data)}")
 
 

@@ -199,7 +199,9 @@ def up(which: str | None) -> None:
     name, file = chosen(which)
     require_file(name, file)
     try:
-        part("guard").read_answer(load(name), file)(*load(name).examples[0])
+        exercise = load(name)
+        answer = part("guard").read_answer(exercise, file)
+        answer(*exercise.examples[0])  # a mistake shows before any server starts
     except part("guard").Mistake as mistake:
         click.echo(mistake)
         sys.exit(1)

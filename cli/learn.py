@@ -46,8 +46,10 @@ class Lessons(Group):
         if args[0] in self.commands or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)
         for folder, title in CHAPTERS.items():
-            if args[0].lower() in (folder, *title.lower().split(". ")):
-                self.format_commands(ctx, formatter := ctx.make_formatter(), [folder])
+            number_and_name = title.lower().split(". ")
+            if args[0].lower() in (folder, *number_and_name):
+                formatter = ctx.make_formatter()
+                self.format_commands(ctx, formatter, [folder])
                 click.echo(f"{formatter.getvalue()}\nTo play a lesson, type `{mini()} learn NAME`.")
                 ctx.exit()
         typed = " ".join(takewhile(lambda word: not word.startswith("-"), args))
@@ -60,16 +62,18 @@ class Lessons(Group):
     ) -> None:
         with formatter.section("Begin here"):
             formatter.write_dl([(f"{mini()} book", "Open the chapters in a browser.")])
+        width = max(map(len, LESSONS))
         for folder in folders:
             with formatter.section(CHAPTERS[folder]):
                 names = [name for name, each in LESSONS.items() if each.module.startswith(f"{folder}.")]
-                formatter.write_dl([(name.ljust(max(map(len, LESSONS))), LESSONS[name].summary) for name in names])
+                formatter.write_dl([(name.ljust(width), LESSONS[name].summary) for name in names])
 
 
 @click.group(cls=Lessons, invoke_without_command=True)
 def learn() -> None:
     """Watch an algorithm at work in a lesson such as `mini learn fsync`."""
-    if not (ctx := click.get_current_context()).invoked_subcommand:
+    ctx = click.get_current_context()
+    if not ctx.invoked_subcommand:
         click.echo(f"{ctx.get_help()}\n\nBegin with chapter 1 of the book: {mini()} book")
 
 
@@ -91,7 +95,8 @@ def show(lines: Iterable[tuple[float, str]], speed: float, step: bool, color: bo
                 return
         elif is_watched and not step and speed > 0:
             time.sleep(pause_s / speed)
-        click.echo(drawable(last := text), color=color)
+        click.echo(drawable(text), color=color)
+        last = text
 
 
 def play(
@@ -105,7 +110,11 @@ def play(
             if parts and not (isinstance(part, Line) and isinstance(parts[-1], Line)):
                 yield Line(0, "")
             parts.append(part)
-            yield from [part] if isinstance(part, Line) else (Line(0, text) for text in str(part).split("\n"))
+            if isinstance(part, Line):
+                yield part
+            else:
+                for text in str(part).split("\n"):
+                    yield Line(0, text)
 
     show(lines(), speed, step, color)
     if svg is not None:

@@ -14,6 +14,8 @@ from lab.up.events import new_lines, time_of
 from lab.up.servers import ALL_SERVERS
 
 FOLLOW_POLL_S = 0.1
+NODE_NUMBERS = range(1, 33)
+"""The nodes of a cluster whose logs are looked for."""
 
 follow_option = click.option("-f", "--follow", is_flag=True, help="Keep printing new lines until Ctrl-C.")
 
@@ -52,7 +54,8 @@ def with_times(lines: Iterable[str], label: str) -> Iterator[tuple[float, str]]:
 def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
     """Return the folder of a lab's logs.  Raises ClickException for an unknown name, or if there is nothing to read."""
     folder = data / "logs"
-    require_known(names, sorted({*ALL_NAMES, *(path.stem for path in files_of(folder, ()))}))
+    with_logs = [path.stem for path in files_of(folder, ())]
+    require_known(names, sorted({*ALL_NAMES, *with_logs}))
     if not may_be_empty and not files_of(folder, names):
         raise click.ClickException(f"{folder} has no log of {', '.join(names) or 'any server'}")
     return folder
@@ -60,9 +63,13 @@ def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
 
 def processes_of(names: Sequence[str]) -> set[str]:
     """Return the names, and those of all nodes that the named clusters may have."""
-    clusters = [server for server in ALL_SERVERS if server.name in names]
-    numbered = (f"{server.kind}-{number}" for server in clusters if server.nodes > 1 for number in range(1, 33))
-    return {*names, *numbered, *(node for server in clusters for node in server.names())}
+    processes = set(names)
+    for server in ALL_SERVERS:
+        if server.name in names:
+            processes.update(server.names())
+            if server.nodes > 1:
+                processes.update(f"{server.kind}-{number}" for number in NODE_NUMBERS)
+    return processes
 
 
 def files_of(folder: Path, names: Sequence[str]) -> list[Path]:

@@ -96,12 +96,15 @@ class Mini(Words):
                 click.echo(ctx.get_help())
                 ctx.exit()
             args = [*args[1:], "--help"]
-        return super().resolve_command(ctx, ["ps", *args[1:]] if args[0] == "status" else args)
+        if args[0] == "status":
+            args = ["ps", *args[1:]]
+        return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        width = max(map(len, WORDS))
         for title, words in SECTIONS.items():
             with formatter.section(title):
-                formatter.write_dl([(name.ljust(max(map(len, WORDS))), word.doc) for name, word in words.items()])
+                formatter.write_dl([(name.ljust(width), word.doc) for name, word in words.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
         if os.environ.get("NO_COLOR"):

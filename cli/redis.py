@@ -61,7 +61,12 @@ def status(port: str, password: str, as_json: bool) -> None:
     from lab.processes.redis_queries import info_of, node_at
     from lab.status.redis import read
 
-    address = f"127.0.0.1:{port}" if port.isdecimal() else port if ":" in port else f"{port}:6379"
+    if port.isdecimal():
+        address = f"127.0.0.1:{port}"
+    elif ":" in port:
+        address = port
+    else:  # a host alone
+        address = f"{port}:6379"
 
     def read_status() -> dict[str, Any]:
         figures = read([address], PATIENCE_S, password)
@@ -83,5 +88,5 @@ def _tables(status: dict[str, Any]) -> list[str]:
         slots = " ".join(f"{first}-{last}" if first < last else str(first) for first, last in node["slots"])
         role = f"replica of {addresses.get(node['master'], '?')}" if node["master"] else "master"
         rows.append([node["address"], role, node["health"], node["epoch"], slots])
-    figures = table(("figure", "value"), [each for each in status.items() if each[0] != "nodes"])
+    figures = table(("figure", "value"), [(name, value) for name, value in status.items() if name != "nodes"])
     return [figures, table(("node", "role", "health", "epoch", "slots"), rows)] if rows else [figures]

@@ -20,13 +20,17 @@ def daemonize(settings: RedisSettings) -> bool:
     if not settings.daemonize:
         return False
     if child := os.fork():
-        while not (ended := os.waitpid(child, os.WNOHANG))[0]:
+        while True:
+            ended_pid, wait_status = os.waitpid(child, os.WNOHANG)
+            if ended_pid:
+                break
             with suppress(psutil.Error):
                 if any(each.laddr and not each.raddr for each in psutil.Process(child).net_connections("all")):
                     os._exit(0)
             time.sleep(0.01)
         print("miniredis: the server did not start; its logfile says why", file=sys.stderr, flush=True)
-        os._exit(os.waitstatus_to_exitcode(ended[1]))
+        os._exit(os.waitstatus_to_exitcode(wait_status))
+
     os.setsid()
     with open(os.devnull, "r+b") as nothing:  # a caller that reads our output waits until it is closed
         for standard in (0, 1, 2):

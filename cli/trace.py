@@ -81,7 +81,8 @@ def trace(
         raise click.UsageError("Give a command after `--`, as in `mini trace redis -- redis-cli ping`.")
     if not command and not names:
         return list_traces()
-    output = (output or Path("-".join(["trace", *names]) + ".html")).absolute()
+    default_name = "-".join(["trace", *names]) + ".html"
+    output = (output or Path(default_name)).absolute()
     if not os.access(output.parent, os.W_OK | os.X_OK):
         raise click.ClickException(f"cannot write into {output.parent}; choose another place with --output")
 

@@ -62,9 +62,12 @@ def add_verb(verb: str, doc: str) -> None:
 
 def exit_code_of(status: dict[str, Any]) -> int:
     """Return the exit code of a check.  It is 0 only if orders were examined, and if no store has left a doubt."""
-    verdicts = {each["check"]["verdict"] if each["check"] else "unexamined" for each in status["servers"].values()}
-    codes = (code for verdict, code in EXIT_CODES.items() if verdict in verdicts)
-    return next(codes, 0 if "ok" in verdicts else EXIT_CODES["unexamined"])
+    checks = [server["check"] for server in status["servers"].values()]
+    verdicts = {check["verdict"] if check else "unexamined" for check in checks}
+    for verdict, code in EXIT_CODES.items():
+        if verdict in verdicts:
+            return code
+    return 0 if "ok" in verdicts else EXIT_CODES["unexamined"]
 
 
 def lines_of(verb: str, status: dict[str, Any]) -> list[str]:
@@ -74,29 +77,36 @@ def lines_of(verb: str, status: dict[str, Any]) -> list[str]:
     if verb == "remove":
         return ["The traffic and its data are removed."]
     if not servers and not status["running"]:
-        past = f"No traffic has run since the lab was started.  {EARLIER_RUN}"
-        past = past if status.get("earlier_run") else "No traffic has run yet."
-        return [f"{'No steady traffic has run.' if rounds else past}  `{mini()} traffic start` starts it.", *rounds]
+        if rounds:
+            past = "No steady traffic has run."
+        elif status.get("earlier_run"):
+            past = f"No traffic has run since the lab was started.  {EARLIER_RUN}"
+        else:
+            past = "No traffic has run yet."
+        return [f"{past}  `{mini()} traffic start` starts it.", *rounds]
+
+    # The heading, and the settings that differ from their defaults.
     heading = f"The traffic {'runs' if status['running'] else 'is stopped'}.  Its data has the name {status['name']}."
-    turned = [
-        f"The setting {knob['name']} is {knob['position']}."
-        + f"  It changes all of {knob['server']}." * knob["whole_server"]
-        for knob in status.get("knobs", ())
-        if knob["position"] != knob["default"]
-    ]
+    changed = []
+    for setting in status.get("knobs", ()):
+        if setting["position"] != setting["default"]:
+            reach = f"  It changes all of {setting['server']}." if setting["whole_server"] else ""
+            changed.append(f"The setting {setting['name']} is {setting['position']}.{reach}")
     if verb == "start":
-        return [heading, *turned]
+        return [heading, *changed]
+
+    # The figures of each server, and the notes below them.
     rows = [
         (server, *(_cell(each, column) for column in COLUMNS), f"{each['longest_outage_s']:.1f} s")
         for server, each in servers.items()
     ]
-    notes = turned + [f"{server} fails now: {each['error']}" for server, each in servers.items() if each["error"]]
+    notes = changed + [f"{server} fails now: {each['error']}" for server, each in servers.items() if each["error"]]
     if verb == "check":
-        notes += [
-            f"{server}: {each['check']['text'] if each['check'] else 'A fault came during the check.  Check again.'}"
-            for server, each in servers.items()
-        ]
-        notes += [EARLIER_RUN] if status.get("earlier_run") else []
+        for server, each in servers.items():
+            verdict = each["check"]["text"] if each["check"] else "A fault came during the check.  Check again."
+            notes.append(f"{server}: {verdict}")
+        if status.get("earlier_run"):
+            notes.append(EARLIER_RUN)
     table = terminal.table(("server", "acknowledged", "failed", "duplicated", "lost", "longest outage"), rows)
     return [heading, table, *map(terminal.printable, notes), *rounds]
 
@@ -105,7 +115,9 @@ def _cell(figures: dict[str, Any], column: str) -> object:
     """Return one figure of a server.  Only a check can tell that no order is lost or duplicated, so 0 is "?" without one."""
     check = figures["check"]
     is_read_back = check and check["verdict"] != "unexamined" and not check["unreadable"]
-    return "?" if column in ("doubled", "lost") and figures[column] == 0 and not is_read_back else figures[column]
+    if column in ("doubled", "lost") and figures[column] == 0 and not is_read_back:
+        return "?"
+    return figures[column]
 
 
 def _lines_of_rounds(status: dict[str, Any]) -> list[str]:
@@ -146,7 +158,7 @@ def list_settings(data: Path, as_json: bool) -> None:
             knob["server"],
             ", ".join(knob["positions"]),
             knob["position"],
-            knob["setting"] + "; it changes the whole server" * knob["whole_server"],
+            f"{knob['setting']}; it changes the whole server" if knob["whole_server"] else knob["setting"],
         )
         for knob in knobs
     ]
@@ -180,7 +192,8 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
     click.echo("\n".join(fill(loop[part], terminal.WIDTH) for part in ("question", "fault")), err=as_json)
     for position in loop["positions"]:
         click.echo(f"\n{loop['knob']} = {position}", err=as_json)
-        loop = next(each for each in play_round(data, name, position, as_json)["loops"] if each["name"] == name)
+        status = play_round(data, name, position, as_json)
+        loop = next(each for each in status["loops"] if each["name"] == name)
     click.echo(json.dumps(loop, indent=2) if as_json else "\n".join(lines_of_results(loop)))
     sys.exit(0 if loop["as_promised"] else 1)
 
@@ -188,20 +201,25 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
 def play_round(data: Path, name: str, position: str, to_stderr: bool) -> dict[str, Any]:
     """Run a round, print its progress, and return the status at its end.  Ctrl-C cancels it.  Raises ClickException."""
     status = status_after(data, "round", loop=name, position=position)
-    said = ""
+    last_text = ""
     began = status["round"]["began"]
     try:
-        while (now := status["round"]) and now["began"] == began and now["running"]:
-            if now["text"] != said:
-                said = now["text"]
-                click.echo(f"  {terminal.printable(said)}", err=to_stderr)
+        while True:
+            now = status["round"]
+            is_our_round = now and now["began"] == began
+            if not is_our_round or not now["running"]:
+                break
+            if now["text"] != last_text:
+                last_text = now["text"]
+                click.echo(f"  {terminal.printable(last_text)}", err=to_stderr)
             time.sleep(POLL_S)
             status = status_after(data, "status")
     except KeyboardInterrupt:
         click.echo("  Restoring all nodes.", err=True)
         asked(data, "traffic", "cancel")
         raise
-    if not now or now["began"] != began:
+
+    if not is_our_round:
         raise click.ClickException("somebody else has removed the traffic, or has begun another round")
     if now["phase"] != "done":
         raise click.ClickException(terminal.printable(now["text"]))

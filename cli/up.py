@@ -56,7 +56,8 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print the se
 
 def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list[str]:
     """Return the names that the shell offers when the user presses Tab."""
-    return [name for name in (SERVER_NAMES if ctx.command.name == "up" else ALL_NAMES) if name.startswith(typed)]
+    names = SERVER_NAMES if ctx.command.name == "up" else ALL_NAMES
+    return [name for name in names if name.startswith(typed)]
 
 
 names_argument = click.argument("names", metavar="[NAME]...", nargs=-1, is_eager=True, shell_complete=complete)
@@ -132,8 +133,12 @@ def up(
         answer = done(data, "up", [server.name for server in servers], **how)
         click.echo(answer["text"] or f"They run already in {data}.", err=True)
     else:
-        flags = ["--strict-ports"] * strict_ports + ["--no-relays"] * no_relays
-        answer = start_detached(data, [*names, *(f"--port={port}" for port in ports), *flags])
+        flags = [f"--port={port}" for port in ports]
+        if strict_ports:
+            flags.append("--strict-ports")
+        if no_relays:
+            flags.append("--no-relays")
+        answer = start_detached(data, [*names, *flags])
     click.echo(err=True)
     show(answer, as_json)
     if not as_json:
@@ -220,12 +225,16 @@ def port_of(name: str, data: Path, as_json: bool = False) -> None:
     rows = [row for row in asked(data, "ps")["servers"] if row["port"]]
     ports = {row["name"]: row["port"] for row in rows}
     nodes = [row["name"] for row in rows_called([name], rows)]
-    if name not in ports and len(nodes) == 1 and any(row.get("group") == name for row in rows):
+    is_group = any(row.get("group") == name for row in rows)
+    if name not in ports and is_group and len(nodes) == 1:
         name = nodes[0]
     if name not in ports and nodes:
         raise click.UsageError(f"Each node of {name} has its own port. Name one: {', '.join(nodes)}.")
     require_known([name], list(ports))
-    click.echo(json.dumps([row for row in rows if row["name"] == name], indent=2) if as_json else ports[name])
+    if as_json:
+        click.echo(json.dumps([row for row in rows if row["name"] == name], indent=2))
+    else:
+        click.echo(ports[name])
 
 
 @click.command()
@@ -317,7 +326,10 @@ def slow(names: tuple[str, ...], data: Path, as_json: bool) -> None:
     delay = re.fullmatch(r"(\d{1,6}(?:\.\d+)?)(ms|s)", names[-1])
     if not delay or len(names) == 1:
         raise click.UsageError("Give names and then a delay with its unit, as in `mini slow kv-1 200ms`.")
-    tell(done(data, "slow", names[:-1], delay_ms=round(float(delay[1]) * (1000 if delay[2] == "s" else 1))), as_json)
+    number, unit = delay.groups()
+    unit_ms = 1000 if unit == "s" else 1
+    answer = done(data, "slow", names[:-1], delay_ms=round(float(number) * unit_ms))
+    tell(answer, as_json)
 
 
 @click.command()
@@ -361,9 +373,11 @@ def asked(data: Path, what: str, server: str = "", **details: Any) -> control.An
 
 
 def names_in(answer: control.Answer) -> list[str]:
-    return list(
-        dict.fromkeys(row[key] for row in answer["servers"] for key in ("server", "name", "group") if row.get(key))
-    )
+    """Return the names of the lab's servers, processes and groups, each once."""
+    names = []
+    for row in answer["servers"]:
+        names += [row[key] for key in ("server", "name", "group") if row.get(key)]
+    return list(dict.fromkeys(names))
 
 
 def rows_called(names: Sequence[str], rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:

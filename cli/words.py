@@ -76,12 +76,13 @@ class Group(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if not self.get_command(ctx, args[0]) and not args[0].startswith("-") and not ctx.resilient_parsing:
+        word = args[0]
+        if not self.get_command(ctx, word) and not word.startswith("-") and not ctx.resilient_parsing:
             known = self.list_commands(ctx)
-            advice = suggestion(args[0], known)
-            if args[0] in VERBS_OF_THE_LAB and ctx.parent and "start" in known:
-                advice = f" In a lab, type `mini {args[0]} {ctx.info_name}`."
-            ctx.fail(f"No such command {args[0]!r}.{advice}")
+            advice = suggestion(word, known)
+            if word in VERBS_OF_THE_LAB and ctx.parent and "start" in known:
+                advice = f" In a lab, type `mini {word} {ctx.info_name}`."
+            ctx.fail(f"No such command {word!r}.{advice}")
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -96,8 +97,10 @@ class Choice(click.Choice):  # type: ignore[type-arg]
     """A choice that answers a mistyped value with a suggestion."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        if value not in self.choices and (advice := suggestion(value, self.choices)):
-            self.fail(f"{value!r} is unknown.{advice}", param, ctx)
+        if value not in self.choices:
+            advice = suggestion(value, self.choices)
+            if advice:
+                self.fail(f"{value!r} is unknown.{advice}", param, ctx)
         return super().convert(value, param, ctx)
 
 

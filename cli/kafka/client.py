@@ -127,13 +127,14 @@ def with_cluster(
 
 async def explain_waits(bootstrap: list[Address], is_stuck: Callable[[], bool]) -> None:
     """Say on stderr why a command waits, and say it again when the reason changes."""
-    said = ""
+    last_text = ""
     while True:
         await asyncio.sleep(EXPLAIN_S)
         reasons = await troubles_of(bootstrap) if is_stuck() else []
-        if (text := "; ".join(reasons)) and text != said:
+        text = "; ".join(reasons)
+        if text and text != last_text:
             click.echo(f"Waiting: {text}", err=True)
-        said = text
+        last_text = text
 
 
 async def troubles_of(bootstrap: list[Address]) -> list[str]:

@@ -116,7 +116,8 @@ def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str
     values = {}
     for each, found in with_cluster(bootstrap, work).items():
         changed = CHANGED[kind] if each else CHANGED_FOR_ALL
-        shown = sorted((one for one in found if show_all or one.config_source == changed), key=lambda one: one.name)
+        shown = [one for one in found if show_all or one.config_source == changed]
+        shown.sort(key=lambda one: one.name)
         values[each] = {one.name: None if one.is_sensitive else one.value for one in shown}
         if not as_json:
             click.echo("\n".join([heading(kind, each, show_all), *map(line_of, shown)]))

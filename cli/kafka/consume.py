@@ -176,8 +176,13 @@ def formatter(columns: list[tuple[bool, Callable[[Consumed], bytes]]], separator
 
 def json_line(record: Consumed) -> bytes:
     """Return a record as a line of JSON.  Bytes that are not UTF-8 become escapes such as \\xff."""
-    fields = record._asdict() | {"headers": [{"name": name, "value": value} for name, value in record.headers]}
-    return json.dumps(fields, default=lambda data: bytes(data).decode(errors="backslashreplace")).encode() + b"\n"
+
+    def decode(data: bytes) -> str:
+        return bytes(data).decode(errors="backslashreplace")
+
+    fields = record._asdict()
+    fields["headers"] = [{"name": name, "value": value} for name, value in record.headers]
+    return json.dumps(fields, default=decode).encode() + b"\n"
 
 
 def headers_of(record: Consumed) -> bytes:

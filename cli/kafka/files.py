@@ -48,7 +48,8 @@ def dump_log(names: tuple[Path, ...], files: str, deep: bool, print_data: bool, 
         except ValueError as error:
             raise click.ClickException(f"{path}: {error}") from None
     if faults:
-        raise click.ClickException(f"{faults} fault{'s' * (faults > 1)} found")
+        noun = "fault" if faults == 1 else "faults"
+        raise click.ClickException(f"{faults} {noun} found")
 
 
 @click.command()

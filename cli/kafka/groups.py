@@ -53,8 +53,13 @@ def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool, with_
     if as_json:
         print_json([{"group": group.group_id, "state": group.group_state, "type": group.group_type} for group in found])
     elif with_state or with_type:
-        rows = [[group.group_id] + [group.group_type] * with_type + [group.group_state] * with_state for group in found]
-        print_table(["GROUP"] + ["TYPE"] * with_type + ["STATE"] * with_state, rows)
+        columns = {"GROUP": [group.group_id for group in found]}
+        if with_type:
+            columns["TYPE"] = [group.group_type for group in found]
+        if with_state:
+            columns["STATE"] = [group.group_state for group in found]
+        rows = zip(*columns.values(), strict=True)
+        print_table(list(columns), rows)
     else:
         for group in found:
             click.echo(group.group_id)
@@ -150,7 +155,8 @@ class Topics:
             if topic in errors:
                 raise errors[topic]
             count = len(cluster.topics[topic].partitions)
-            found += [(topic, index) for index in (numbers_of(partitions) if colon else range(count))]
+            indexes = numbers_of(partitions) if colon else range(count)
+            found += [(topic, index) for index in indexes]
         return sorted(set(found))
 
 
@@ -191,11 +197,17 @@ def reset_offsets(
     # Check that the options name exactly one target.
     which = Topics(topics, all_topics)
     ways = [to_earliest, to_latest, to_current, to_offset is not None, shift_by is not None, to_datetime, by_duration]
-    if sum(map(bool, ways)) != 1:
+    given = [way for way in ways if way]
+    if len(given) != 1:
         raise click.UsageError("say where to: exactly one of the --to-..., --shift-by and --by-duration")
     if execute and dry_run:
         raise click.UsageError("either --execute or --dry-run")
-    time_ms = moment_of(to_datetime) if to_datetime else ago(by_duration) if by_duration else None
+
+    time_ms = None
+    if to_datetime:
+        time_ms = moment_of(to_datetime)
+    elif by_duration:
+        time_ms = ago(by_duration)
     target = Target(to_earliest, to_latest, to_offset, time_ms, shift_by or 0)
 
     async def work(cluster: Cluster) -> None:
@@ -299,15 +311,19 @@ def share_text(share: Sequence[TopicPartition]) -> str:
     topics: dict[str, list[int]] = {}
     for topic, partition in sorted(share):
         topics.setdefault(topic, []).append(partition)
-    return ", ".join(f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in topics.items()) or "-"
+    texts = [f"{topic}:{','.join(map(str, indexes))}" for topic, indexes in topics.items()]
+    return ", ".join(texts) or "-"
 
 
 def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print rows in aligned columns, with "-" for None.  As in Kafka's tool, a row is never wrapped."""
-    lines = [list(head), *(["-" if cell is None else str(cell) for cell in row] for row in rows)]
+    lines = [list(head)]
+    for row in rows:
+        lines.append(["-" if cell is None else str(cell) for cell in row])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
-        click.echo("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+        cells = [cell.ljust(width) for cell, width in zip(line, widths, strict=True)]
+        click.echo("  ".join(cells).rstrip())
 
 
 # -- parsing of options -----------------------------------------------------------------------------------------------

@@ -26,7 +26,8 @@ from serving.clock import SystemClock
 
 READ_BYTES = 64 * 1024
 PIECES_AHEAD = 16
-PROGRESS_RECORDS, PROGRESS_S = 1000, 1.0  # progress is shown no more often than both of these
+PROGRESS_RECORDS = 1000  # progress is shown only after a multiple of this many records
+PROGRESS_S = 1.0  # and at most once in this time
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 EPILOG = """
@@ -192,9 +193,11 @@ class Tally:
 
     def report(self) -> None:
         if self.produced:
-            click.echo(f"Produced a total of {self.produced:,} record{'s' * (self.produced > 1)}", err=True)
+            noun = "record" if self.produced == 1 else "records"
+            click.echo(f"Produced a total of {self.produced:,} {noun}", err=True)
         for text, count in self.failures.items():
-            click.echo(f"{count} record{'s' * (count > 1)} not written: {text}", err=True)
+            noun = "record" if count == 1 else "records"
+            click.echo(f"{count} {noun} not written: {text}", err=True)
 
 
 def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | None, bytes]:

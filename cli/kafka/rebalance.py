@@ -98,12 +98,14 @@ class Rebalance:
         _, arriving = await reassignment.under_way(self.cluster)
         partitions = await self._partitions()
         self._check_names(partitions)
-        partitions = {place: each for place, each in partitions.items() if not self.topics or place[0] in self.topics}
+        partitions = {place: each for place, each in partitions.items() if self._is_chosen(place)}
         before = {place: arriving.get(place, each.replicas) for place, each in partitions.items()}
         racks = {number: each.rack for number, each in self.cluster.brokers.items() if number not in self.empty}
 
         # A dead broker cannot keep a replica, because a reassignment ends only when all remaining replicas are in sync.
-        if dead := sorted({each for held in before.values() for each in held} - {*racks, *self.empty}):
+        holders = {broker for replicas in before.values() for broker in replicas}
+        dead = sorted(holders - {*racks, *self.empty})
+        if dead:
             raise CannotPlan(f"broker {dead[0]} is down: start it, or move its replicas away with --empty {dead[0]}")
         after = plan(before, racks, self.replication_factor)
         for (name, index), each in partitions.items():
@@ -132,9 +134,14 @@ class Rebalance:
         before = {(row["topic"], row["partition"]): row["from"] for row in report["moves"]}
         targets = {(row["topic"], row["partition"]): row["to"] for row in report["moves"]}
         await self._reassign(before, targets, rate, start=True)
-        places = [place for place in await self._partitions() if not self.topics or place[0] in self.topics]
+        places = [place for place in await self._partitions() if self._is_chosen(place)]
         await reassignment.elect_preferred(self.cluster, places)
         return report
+
+    def _is_chosen(self, partition: tuple[str, int]) -> bool:
+        """Return whether a partition belongs to one of the named topics.  If none is named, all are chosen."""
+        topic, _ = partition
+        return not self.topics or topic in self.topics
 
     async def cancel(self) -> list[Report]:
         """Cancel and return the reassignments in progress, and remove the throttle."""
@@ -208,7 +215,9 @@ def text_of(report: Report, limit: int) -> str:
     """Return a table of the brokers, a table of the first moves, and a summary."""
 
     def change(row: Report, key: str) -> str:
-        return " -> ".join(map(str, dict.fromkeys([row[key], row[f"planned_{key}"]])))
+        now = row[key]
+        planned = row[f"planned_{key}"]
+        return str(now) if now == planned else f"{now} -> {planned}"
 
     brokers = [(row["id"], row["rack"], change(row, "replicas"), change(row, "leaders")) for row in report["brokers"]]
     texts = [table(("broker", "rack", "replicas", "leaders"), brokers), ""]

@@ -35,8 +35,10 @@ def with_subcommand_first(group: click.Group, words: list[str]) -> list[str]:
     """Turn a flag such as `--create` into the subcommand, unless the words begin with one."""
     if words[0] not in group.commands:
         for index, word in enumerate(words):
-            if word.startswith("--") and word[2:] in group.commands:
-                return [word[2:], *words[:index], *words[index + 1 :]]
+            name = word.removeprefix("--")
+            if word.startswith("--") and name in group.commands:
+                other_words = words[:index] + words[index + 1 :]
+                return [name, *other_words]
     return words
 
 

@@ -71,18 +71,20 @@ def paragraphs(found: Status, limit: int) -> list[str]:
         for each in found["brokers"]
     ]
     partitions = list(map(row_of, found["partitions"]))
-    groups = [
-        (each["name"], each["state"], each["members"], each["lag"]) for each in found["groups"][: limit // 2 or 1]
-    ]
+    groups_max = limit // 2 or 1
+    groups = [(each["name"], each["state"], each["members"], each["lag"]) for each in found["groups"][:groups_max]]
     records = [(each["partition"], each["offset"], each["key"], each["value"]) for each in found.get("records", ())]
 
-    texts = [table(("broker", "address", "state", "leads", "controller"), brokers)]
+    # The brokers, with a line for each thing that is wrong.
+    lines = [table(("broker", "address", "state", "leads", "controller"), brokers)]
     if controller is None:
-        texts[0] += "\nNo controller is active, so this may be out of date."
-    texts[0] += "".join(f"\n{sentence_of(each)}" for each in found["voters"] if each["waits"] != "")
+        lines.append("No controller is active, so this may be out of date.")
+    lines += [sentence_of(each) for each in found["voters"] if each["waits"] != ""]
     for each in found["brokers"]:
         for path in each["full_log_dirs"]:
-            texts[0] += f"\nBroker {each['id']} has no room in {printable(path)}: delete records, or free some space."
+            lines.append(f"Broker {each['id']} has no room in {printable(path)}: delete records, or free some space.")
+    texts = ["\n".join(lines)]
+
     if partitions:
         head = ("partition", "leader", "epoch", "replicas", "in sync", "log ends", "high watermark")
         texts.append(table(head, partitions) + more(len(partitions), totals["partitions"], "partitions"))
@@ -92,14 +94,19 @@ def paragraphs(found: Status, limit: int) -> list[str]:
         texts.append(
             table(("group", "state", "members", "lag"), groups) + more(len(groups), totals["groups"], "groups")
         )
+
     counts = "Partitions: {partitions}.  Under-replicated: {under_replicated}.  Without a leader: {leaderless}."
-    return [*texts, counts.format(**totals) + f"  Moving: {totals['moving']}." * bool(totals["moving"])]
+    if totals["moving"]:
+        counts += "  Moving: {moving}."
+    return [*texts, counts.format(**totals)]
 
 
 def row_of(partition: Status) -> tuple[object, ...]:
-    lists = (words(partition["replicas"]), words(sorted(partition["isr"])), words(partition["log_ends"]))
     name = f"{partition['topic']}-{partition['index']}"
-    return name, partition["leader"], partition["leader_epoch"], *lists, partition["high_watermark"]
+    replicas = words(partition["replicas"])
+    isr = words(sorted(partition["isr"]))
+    log_ends = words(partition["log_ends"])
+    return name, partition["leader"], partition["leader_epoch"], replicas, isr, log_ends, partition["high_watermark"]
 
 
 def state_of(broker: Status) -> str:
@@ -109,7 +116,9 @@ def state_of(broker: Status) -> str:
 
 
 def role_of(broker: Status, controller: Status | None) -> str:
-    return f"active in term {controller['epoch']}" if controller and controller["id"] == broker["id"] else ""
+    if controller and controller["id"] == broker["id"]:
+        return f"active in term {controller['epoch']}"
+    return ""
 
 
 def words(numbers: list[int | None]) -> str:

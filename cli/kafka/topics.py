@@ -15,6 +15,7 @@ from minikafka.client.cluster import Address, Cluster, PartitionInfo, Topic
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.types import uuid_text
 
+TOPIC_CONFIG = 1  # the `config_source` of a value that is set for the topic itself
 DEFAULT_CONFIG = 5
 
 EPILOG = """
@@ -182,13 +183,16 @@ def describe(
         described = []
         for topic in found:
             configs = settings[topic.name]
-            least = next((int(each.value or 1) for each in configs if each.name == "min.insync.replicas"), 1)
-            has_headline = not filters and (not topics_with_overrides or any(one.config_source == 1 for one in configs))
-            partitions = [
-                partition
-                for partition in ([] if topics_with_overrides else topic.partitions)
-                if not filters or any(matches(each, partition, cluster, least) for each in filters)
-            ]
+            values = {each.name: each.value for each in configs}
+            min_isr = int(values.get("min.insync.replicas") or 1)
+            has_overrides = any(each.config_source == TOPIC_CONFIG for each in configs)
+            has_headline = not filters and (has_overrides or not topics_with_overrides)
+            partitions = []
+            if not topics_with_overrides:
+                for partition in topic.partitions:
+                    if not filters or any(matches(each, partition, cluster, min_isr) for each in filters):
+                        partitions.append(partition)
+
             if as_json and (has_headline or partitions):
                 own = {each.name: each.value for each in configs if each.config_source != DEFAULT_CONFIG}
                 head = {"name": topic.name, "id": uuid_text(topic.topic_id), "configs": own}
@@ -250,7 +254,8 @@ async def known_topics(cluster: Cluster, names: Sequence[str], if_exists: bool) 
     for error in errors.values():
         if not (if_exists and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
             raise error
-    return [cluster.topics[name] for name in names or sorted(cluster.topics) if name in cluster.topics]
+    names = names or sorted(cluster.topics)
+    return [cluster.topics[name] for name in names if name in cluster.topics]
 
 
 def headline(topic: Topic, configs: list[admin.Config]) -> str:

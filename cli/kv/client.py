@@ -70,7 +70,9 @@ def key_options(*counts: str) -> Callable[[Command], Command]:
     def decorate(function: Command) -> Command:
         for name in reversed(counts):
             function = click.option(f"--{name}", metavar="COUNT", help=f"{name.upper()} of this request.")(function)
-        return click.argument("bucket")(click.argument("key")(type_option(node_option(function))))
+        function = type_option(node_option(function))
+        function = click.argument("key")(function)
+        return click.argument("bucket")(function)
 
     return decorate
 
@@ -200,8 +202,11 @@ def keys(bucket: str, bucket_type: str, node: Address, local: bool, as_json: boo
     field = "keys" if bucket else "buckets"
     path = f"{_bucket_path(bucket_type, bucket)}/{field}?{field}=true&local={local}"
     names = sorted(_document(_ask(node, "GET", path), field)[field])
-    for line in [json.dumps({field: names})] if as_json else map(printable, names):
-        click.echo(line)
+    if as_json:
+        click.echo(json.dumps({field: names}))
+    else:
+        for name in names:
+            click.echo(printable(name))
 
 
 @click.command()
@@ -317,7 +322,7 @@ def leave(node: Address, no_wait: bool) -> None:
     if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
         node = _address("kv-1")
     name = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"]
-    said = ""
+    last_line = ""
     click.echo(f"{name} is leaving")
     while not no_wait:
         try:
@@ -325,9 +330,13 @@ def leave(node: Address, no_wait: bool) -> None:
         except OSError:
             click.echo(f"{name} no longer answers; `mini kv members` on another node shows whether it has left")
             return
-        down = " ".join(sorted(set(stats["ring_members"]) - set(stats["up"])))
-        if (line := count_of(stats["keys"], "keys to hand over") + (down and f"; waiting for {down}")) != said:
-            click.echo(said := line, err=True)
+        line = count_of(stats["keys"], "keys to hand over")
+        down = set(stats["ring_members"]) - set(stats["up"])
+        if down:
+            line += f"; waiting for {' '.join(sorted(down))}"
+        if line != last_line:
+            click.echo(line, err=True)
+            last_line = line
         time.sleep(0.5)
 
 

@@ -23,7 +23,8 @@ def _no_answer(addresses: list[str]) -> click.ClickException:
 
 
 def _read(addresses: list[str]) -> Document:
-    if not (state := read(addresses, PATIENCE_S))["ring"]:
+    state = read(addresses, PATIENCE_S)
+    if not state["ring"]:
         raise _no_answer(addresses)
     return state
 
@@ -44,7 +45,9 @@ def status(addresses: list[str], as_json: bool, watch: bool) -> None:
 
     def text() -> str:
         state = _read(addresses)
-        return json.dumps(state) if as_json else "\n".join([*_status(state), *_unasked(addresses, state["nodes"])])
+        if as_json:
+            return json.dumps(state)
+        return "\n".join([*_status(state), *_unasked(addresses, state["nodes"])])
 
     show(text, watch)
 
@@ -71,7 +74,11 @@ def _node_row(node: Document) -> tuple[Any, ...]:
     def believed(status: str) -> str | None:
         return " ".join(name for name, seen in node["sees"].items() if seen == status) or None
 
-    state = "refilling" if node["refilling"] else "up" if node["state"] == "valid" else node["state"]
+    state = node["state"]
+    if node["refilling"]:
+        state = "refilling"
+    elif state == "valid":
+        state = "up"
     hints = f"{node['hints']:,} for {' '.join(node['hints_for'])}" if node["hints"] else None
     return node["name"], state, f"{node['keys']:,}", hints, believed("suspect"), believed("dead")
 
@@ -111,8 +118,13 @@ def _copies(nodes: list[Document]) -> Iterator[tuple[str, str, str]]:
         if node["answers"]:
             lines = [_sibling(each) for each in node["siblings"][:SIBLINGS_SHOWN]] or ["no copy"]
             more = node["sibling_count"] - SIBLINGS_SHOWN
-            copy = (" ".join(node["seen"]) or "-", *lines, *([f"and {more} more"] if more > 0 else []))
-        holders.setdefault(copy, []).append(node["name"] if node["owner"] else f"({node['name']})")
+            if more > 0:
+                lines.append(f"and {more} more")
+            seen = " ".join(node["seen"]) or "-"
+            copy = (seen, *lines)
+        name = node["name"] if node["owner"] else f"({node['name']})"
+        holders.setdefault(copy, []).append(name)
+
     for (seen, first, *others), names in holders.items():
         yield " ".join(names), seen, first
         yield from (("", "", line) for line in others)

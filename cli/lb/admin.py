@@ -52,13 +52,21 @@ def ask(method: str, *path: str, admin: str, password: str, query: str = "") -> 
 def show(found: Status) -> None:
     """Print the backends of each pool as a table."""
     for pool in found["pools"]:
-        counts = f"{pool['queued']} queued, {pool['retries']} retried{', failed over' * pool['failed_over']}"
+        counts = f"{pool['queued']} queued, {pool['retries']} retried"
+        if pool["failed_over"]:
+            counts += ", failed over"
         click.echo(printable(f"{pool['name']}: {pool['algorithm']}, {counts}"))
         if pool.get("registry_error"):
             click.echo(printable(f"Its registry is down, so no backend is removed: {pool['registry_error']}"))
-        backends = [each | {"state": each["state"] + ", standby" * each["standby"]} for each in pool["backends"]]
-        rows = [(*(each[column] for column in COLUMNS), f"{each['share']:.0%}") for each in backends]
+
+        rows = []
+        for backend in pool["backends"]:
+            cells = {column: backend[column] for column in COLUMNS}
+            if backend["standby"]:
+                cells["state"] += ", standby"
+            rows.append((*cells.values(), f"{backend['share']:.0%}"))
         click.echo(table((*COLUMNS, "share"), rows))
+
     if cache := found.get("cache"):
         counts = ", ".join(f"{cache[name]} {name}" for name in ("hits", "misses", "stale", "revalidated", "objects"))
         click.echo(f"cache: {counts}, {cache['bytes'] / 2**20:.1f} of {cache['size'] / 2**20:.1f} MB")
@@ -93,7 +101,8 @@ def purge(url: str, admin: str, password: str) -> None:
     """
     query = f"?url={quote(url, safe='', errors='surrogateescape')}"
     purged = ask("POST", "cache", "purge", admin=admin, password=password, query=query)["purged"]
-    click.echo(f"purged {purged} response{'s' * (purged != 1)}")
+    noun = "response" if purged == 1 else "responses"
+    click.echo(f"purged {purged} {noun}")
 
 
 def backend_command(name: str, doc: str) -> click.Command:
@@ -107,16 +116,24 @@ def backend_command(name: str, doc: str) -> click.Command:
         address = f"127.0.0.1:{backend}" if backend.isdecimal() else backend
 
         def active_by_pool() -> dict[str, int]:
-            pools = [each for each in ask("GET", "status", **admin)["pools"] if pool in (None, each["name"])]
-            return {
-                each["name"]: row["active"] for each in pools for row in each["backends"] if row["address"] == address
-            }
+            """Return the backend's active requests in each chosen pool that has it."""
+            counts = {}
+            for each in ask("GET", "status", **admin)["pools"]:
+                if pool in (None, each["name"]):
+                    for row in each["backends"]:
+                        if row["address"] == address:
+                            counts[each["name"]] = row["active"]
+            return counts
 
-        if not (pools := active_by_pool()):
+        pools = active_by_pool()
+        if not pools:
             raise click.ClickException(f"there is no backend {address}; `mini lb status` lists them")
         for each in pools:
             ask("POST", "pools", each, "backends", address, name, **admin)
-        while wait and (active := sum(active_by_pool().values())):
+        while wait:
+            active = sum(active_by_pool().values())
+            if not active:
+                break
             click.echo(f"{active} still active", err=True)
             time.sleep(1)
         show(ask("GET", "status", **admin))

@@ -55,8 +55,11 @@ def register(pool: str, address: str, url: RegistryUrl, lease: int, weight: int,
     """
     if not re.fullmatch(POOL_NAME, pool):
         raise click.BadParameter("a name has 1 to 64 letters, digits, dashes and underscores", param_hint="POOL")
+    options = [f"weight={weight}"]
+    if standby:
+        options.append("standby")
     try:
-        backend = registered_backend(address, f"weight={weight}", *["standby"] * standby)
+        backend = registered_backend(address, *options)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="ADDRESS") from None
     logging.basicConfig(format="%(message)s", level=logging.INFO)

@@ -384,4 +384,5 @@ def purge(queue: str, url: str) -> None:
         return (await channel.ask(QueuePurge(queue=queue), QueuePurgeOk)).message_count
 
     count = with_channel(url, work)
-    click.echo(f"{count} message{'s' * (count != 1)} removed from {queue!r}")
+    noun = "message" if count == 1 else "messages"
+    click.echo(f"{count} {noun} removed from {queue!r}")

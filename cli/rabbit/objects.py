@@ -100,7 +100,10 @@ def arguments_of(arguments: dict[str, Any]) -> str:
 def features(thing: dict[str, Any]) -> str:
     """Return words that say how a queue or an exchange was declared."""
     flags = [name.replace("_", "-") for name in ("durable", "auto_delete", "exclusive", "internal") if thing.get(name)]
-    return ", ".join([*flags, *filter(None, [arguments_of(thing.get("arguments") or {})])])
+    arguments = arguments_of(thing.get("arguments") or {})
+    if arguments:
+        flags.append(arguments)
+    return ", ".join(flags)
 
 
 @click.command()
@@ -136,8 +139,12 @@ def table_of_nodes(cluster: dict[str, Any]) -> str:
 
     def state_of(name: str, online: bool) -> str:
         if not cluster["serving"]:
-            return "paused" if name == cluster["node"] else "reachable" if online else "unreachable"
-        return "down" if not online else "online, leader" if name == cluster["leader"] else "online"
+            if name == cluster["node"]:
+                return "paused"
+            return "reachable" if online else "unreachable"
+        if not online:
+            return "down"
+        return "online, leader" if name == cluster["leader"] else "online"
 
     rows = [(node["name"], state_of(node["name"], node["online"])) for node in cluster["nodes"]]
     return table(("node", f"as {cluster['node']} sees it"), rows)
@@ -150,10 +157,16 @@ def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool) -> str:
         is_down = queue.get("state") == "down"
         yield from (queue["vhost"], queue["name"])
         if is_cluster:
-            yield "all members" if queue["type"] == "quorum" else queue["node"] + " (down)" * is_down
+            if queue["type"] == "quorum":
+                yield "all members"
+            elif is_down:
+                yield f"{queue['node']} (down)"
+            else:
+                yield queue["node"]
         yield from ("-" if is_down else queue[name] for name in ("ready", "unacked", "consumers", "dead_lettered"))
 
-    head = ("vhost", "queue", *["on"] * is_cluster, "ready", "unacked", "consumers", "dead-lettered")
+    node_column = ["on"] if is_cluster else []
+    head = ("vhost", "queue", *node_column, "ready", "unacked", "consumers", "dead-lettered")
     return table(head, [tuple(row(queue)) for queue in queues])
 
 
@@ -235,7 +248,8 @@ def export_definitions(file: Path | None, api: str, vhost: str | None) -> None:
 def import_definitions(file: Any, api: str, vhost: str | None) -> None:
     """Declare what FILE holds ("-" for the input); nothing is deleted.  Any RabbitMQ exports such files."""
     try:
-        parse_json(content := file.read())  # the server would say only `not_json`
+        content = file.read()
+        parse_json(content)  # the server would say only `not_json`
     except ValueError as error:
         raise click.ClickException(f"the file is not valid JSON: {error}") from None
     ask(api, "definitions", vhost, content)

@@ -49,15 +49,19 @@ def check(
     else:
         from ratelimit.service.answers import described_rule
 
-        lines = (json.dumps(described_rule(rule)) for rule in read(rules).rules) if as_json else rows_of(rules)
+        if as_json:
+            lines = [json.dumps(described_rule(rule)) for rule in read(rules).rules]
+        else:
+            lines = rows_of(rules)
         click.echo("\n".join(lines))
         return
+
     status = 200
     for status, answer in answers:
         click.echo(json.dumps({**answer, "status": status}) if as_json else line(status, answer))
         if status in (400, 404):
             sys.exit(2)
-    sys.exit(status != 200)
+    sys.exit(0 if status == 200 else 1)
 
 
 def parsed(headers: tuple[str, ...]) -> dict[str, str]:
@@ -124,10 +128,17 @@ def rows_of(file: Path) -> list[str]:
     """Return a table of the policies in a rules file."""
     rules = read(file)
     policies = [(rule, policy) for rule in rules.rules for policy in rule.policies]
-    policies += [(rule, policy) for rule in rules.rules for route in rule.routes for policy in route.policies]
+    for rule in rules.rules:
+        for route in rule.routes:
+            policies += [(rule, policy) for policy in route.policies]
+
     rows = []
     for rule, policy in policies:
-        notes = ["shadow"] * rule.shadow + [f"fails {rule.on_failure}"] * (rule.on_failure != "open")
+        notes = []
+        if rule.shadow:
+            notes.append("shadow")
+        if rule.on_failure != "open":
+            notes.append(f"fails {rule.on_failure}")
         who = "+".join(rule.who.names) or "everyone"
         rows.append((policy.name, who, str(policy.limit), policy.limit.algorithm, ", ".join(notes)))
     lines = table(("policy", "who", "limit", "algorithm", "notes"), rows).splitlines()

@@ -49,21 +49,31 @@ def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | Non
         raise click.BadParameter(f"{', '.join(unknown)}; there are {', '.join(NAMES)}", param_hint="--algorithms")
 
     # Play each trace with each algorithm, and draw all of them over the same whole number of periods.
-    traces = {name: times_of(name, limit, seed) for name in (TRACES if trace == "all" else [trace])}
-    played = [
-        one._replace(name=one.name if len(traces) == 1 else f"{name}, {one.name}" if len(chosen) > 1 else name)
-        for name, times in traces.items()
-        for one in play(times, limit, chosen)
-    ]
+    trace_names = list(TRACES) if trace == "all" else [trace]
+    traces = {name: times_of(name, limit, seed) for name in trace_names}
+    played = []
+    for name, times in traces.items():
+        for one in play(times, limit, chosen):
+            if len(traces) == 1:
+                label = one.name
+            elif len(chosen) == 1:
+                label = name
+            else:
+                label = f"{name}, {one.name}"
+            played.append(one._replace(name=label))
     last_ms = max(max([0, *one.admitted, *one.denied]) for one in played)
-    length_ms = -(-(last_ms + 1) // limit.per_ms) * limit.per_ms
+    periods = last_ms // limit.per_ms + 1
+    length_ms = periods * limit.per_ms
+
     if len(traces) == 1:
-        title = (
-            f"{Path(trace).name}: {count_of(len(traces[trace]), 'requests')} in {time_text(length_ms)}, {limit} allowed"
-        )
+        requests = count_of(len(traces[trace]), "requests")
+        title = f"{Path(trace).name}: {requests} in {time_text(length_ms)}, {limit} allowed"
+    elif len(chosen) == 1:
+        title = f"{NAMES[chosen[0]]}: {limit} allowed"
     else:
-        title = f"{NAMES[chosen[0]] if len(chosen) == 1 else 'every trace'}: {limit} allowed"
-    width = width or min(48, 63 - max(len(one.name) for one in played))
+        title = f"every trace: {limit} allowed"
+    label_width = max(len(one.name) for one in played)
+    width = width or min(48, 63 - label_width)
     click.echo(drawable("\n".join(rows(title, played, limit, length_ms, width))))
     if svg_file:
         svg_file.write_text(svg(title, played, limit, length_ms), encoding="utf-8")

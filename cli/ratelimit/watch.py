@@ -28,8 +28,12 @@ def watch(url: str, top: int, every: float, once: bool, as_json: bool) -> None:
     """Show the keys with the most requests, until Ctrl-C."""
 
     def text() -> str:
-        busiest = asked(url, f"/busiest?top={top}")[1]["busiest"]
-        return json.dumps(busiest) if as_json else "\n".join(picture(busiest, asked(url, "/rules")[1]))
+        _, answer = asked(url, f"/busiest?top={top}")
+        busiest = answer["busiest"]
+        if as_json:
+            return json.dumps(busiest)
+        _, rules = asked(url, "/rules")
+        return "\n".join(picture(busiest, rules))
 
     if once:
         click.echo(text())
