@@ -231,8 +231,9 @@ def worker(
             exit_code = 3
         except ValueError as error:
             raise click.UsageError(str(error)) from None
-        warning_texts = [str(gap.message) for gap in gaps]
-        click.echo("\n".join([chaos.report(), *chaos.summaries, *warning_texts, verdict]))
+        lines = [chaos.report(), *chaos.summaries]
+        lines += [str(gap.message) for gap in gaps]
+        click.echo("\n".join([*lines, verdict]))
     sys.exit(exit_code)
 
 

@@ -119,11 +119,12 @@ class Pool:
         session_id = None if sessions is None else seeker.value_of(sessions.source)
         if sessions is not None and session_id:
             own = sessions.backend_of(session_id, now)
-            if own is not None:
-                may_serve = own in tier or (own not in seeker.tried and self._keeps_sessions(own, now))
+            if own is not None and own not in seeker.tried:
+                may_serve = own in tier or self._keeps_sessions(own, now)
+                is_full = 0 < self.capacity <= own.active
+                if may_serve and is_full:  # the request waits for it
+                    return NoBackend.OWN_FULL
                 if may_serve:
-                    if 0 < self.capacity <= own.active:  # it is full, so the request waits for it
-                        return NoBackend.OWN_FULL
                     return self._remember_session(session_id, own, now)
 
         # Narrow the tier to the candidates: those that have room, and are not held back by a slow start.

@@ -251,7 +251,7 @@ class Server:
         found: list[Listening] = []
         try:
             for frontend in frontends:
-                listening = self._open_socket_for(frontend, taken=found)
+                listening = self._existing_socket_for(frontend, taken=found)
                 if listening is None:
                     listening = Listening(frontend)
                     await listening.open()
@@ -266,7 +266,7 @@ class Server:
             raise
         return found
 
-    def _open_socket_for(self, frontend: Frontend, taken: Sequence[Listening]) -> Listening | None:
+    def _existing_socket_for(self, frontend: Frontend, taken: Sequence[Listening]) -> Listening | None:
         """Return the open socket that `frontend` can take over, or None."""
         for listening in self.listeners:
             if listening not in taken and _socket_of(listening.port.frontend) == _socket_of(frontend):

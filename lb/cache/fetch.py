@@ -122,7 +122,7 @@ class Fetch:
         leader = self.leader
         # A response without a body can confirm the stored one: a 304 to our own conditions, or any response to a HEAD.
         is_about_stored = self._validates if head.status == 304 else self.request.is_head
-        if head.status in ERRORS and (leader is None or leader.stand_in()):  # no client needs to see this error
+        if head.status in ERRORS and (leader is None or leader.stand_in()):  # the leader can get a stale copy
             self._upstream.request_abort()
             self.answer_abort(Failure(head.status, "the backend has answered with an error"))
         elif stored is None or head.status >= 500:

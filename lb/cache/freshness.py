@@ -9,7 +9,7 @@ whether it is still right.
 
 Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
 stores only what a backend offers to it, unless `guess_lifetimes` is set.  Even then it guesses nothing about a request that
-is visibly *personal*: one that has Cookie or Authorization, or whose client is named by an edit.
+is visibly *personal*: one that has Cookie or Authorization, or whose client is named in a field that the balancer adds.
 
 Sources: RFC 9111 §3 (storing), §4.2 (freshness), §5.2 (directives); RFC 5861 (the two stale windows); RFC 9213 (CDNs).
 """

@@ -108,7 +108,7 @@ def _handling_pitfalls(key_path: Place, handling: Handling, listener: ListenerSe
 def _edit_pitfalls(key_path: Place, edits: Edits) -> Pitfalls:
     """Yield a pitfall for each header field with a variable that is not replaced."""
     for name, value in (*edits.set, *edits.add, *edits.fill):
-        # Our own variables work only in `fill`.  Elsewhere they are turned into one of nginx, which VARIABLE finds.
+        # Our own variables work only in `fill`.  Elsewhere they count as foreign ones, so `$host` stands in for them.
         is_filled = (name, value) in edits.fill
         unreplaced = OUR_VARIABLE.sub(b"" if is_filled else b"$host", value)
         if VARIABLE.search(unreplaced):

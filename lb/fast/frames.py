@@ -28,7 +28,7 @@ CONNECTED = (ConnectionState.CLIENT_OPEN, ConnectionState.SERVER_OPEN)
 RECEIVING = (StreamState.OPEN, StreamState.HALF_CLOSED_LOCAL)
 SENDING = (StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE)
 ODD = 1
-"""The remainder of the ids of streams that a client opens."""
+"""The streams that a client opens have odd ids."""
 SWEEP_IDS = 64
 """Closed streams are swept out once in so many ids.  `h2` looks through all streams for each new one."""
 

@@ -72,7 +72,7 @@ class Exchange:
         self._tunnel: Leg | None = None  # the upstream leg, after an upgrade
         self._status = 0  # until the response begins
         self._sent = 0  # bytes of the response's body
-        self._added: Fields = ()
+        self._added: Fields = ()  # `added` without the id
         self._identify(request_id)
 
     def _identify(self, request_id: bytes) -> None:
@@ -357,7 +357,7 @@ class Exchange:
         listener = self.frontend.settings
         forward = self._forward
         if b"x-request-id" in head.values:
-            fields = head.fields + self._added  # the same as `added`, but without our own id
+            fields = head.fields + self._added  # the backend's id stays in place of ours
         else:
             fields = head.fields + self.added
         if b"date" not in head.values:  # RFC 9110 §6.6.1

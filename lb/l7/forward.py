@@ -97,7 +97,7 @@ class Forward(Dispatch[Carrier]):
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
         caller = self._exchange.caller
         connection = None
-        if self.settings.send_proxy is None:  # a PROXY header names one client, so it needs a new connection
+        if self.settings.send_proxy is None:  # only a new connection can begin with this client's PROXY header
             connection = take_idle(backend, used_since, caller)
         if connection is not None:
             self.connected(connection, now)

@@ -252,7 +252,7 @@ class ClientLeg(Leg):
         super().write_eof()
 
     def close(self, why: str = "", seconds: float | None = None) -> None:
-        """Close the connection after its output.  With TLS, the alert close_notify is sent first."""
+        """Close the connection after its output.  With TLS, that output ends with the alert close_notify."""
         if self.tls is not None:
             self._notify_close()
         Leg.close(self, why, seconds)
