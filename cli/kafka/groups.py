@@ -4,7 +4,8 @@ The lag of a partition is what has been written and not yet committed as read: t
 seems slow.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 
@@ -22,6 +23,12 @@ from minikafka.client.offsets import LATEST, TopicPartition, offsets_at
 from minikafka.client.reset_offsets import Target, check_inactive, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
 from serving.clock import SystemClock
+
+NUMBER = r"(?:\d+(?:\.\d*)?|\.\d+)"
+DURATION = re.compile(rf"P(?=.*\d)({NUMBER}D)*(T({NUMBER}[HMS])*)?")
+"""A duration of ISO 8601 with at least one number: days, and after a T hours, minutes and seconds."""
+DURATION_PART = re.compile(rf"({NUMBER})([DHMS])")
+DURATION_UNITS = {"D": timedelta(days=1), "H": timedelta(hours=1), "M": timedelta(minutes=1), "S": timedelta(seconds=1)}
 
 EPILOG = """
 \b
@@ -349,28 +356,14 @@ def moment_of(text: str) -> int:
 
 def ago(text: str) -> int:
     """Return the time in ms that is an ISO 8601 duration before now.  Raises click.BadParameter."""
-    days, _, clock = text.upper().removeprefix("P").partition("T")
-    amounts: Mapping[str, timedelta] = {"D": timedelta(days=1)}
-    of_clock = {"H": timedelta(hours=1), "M": timedelta(minutes=1), "S": timedelta(seconds=1)}
-    total = timedelta()
-    valid = False
-    for part, units in ((days, amounts), (clock, of_clock)):
-        number = ""
-        for letter in part:
-            if letter in units and number:
-                total = total + float(number) * units[letter]
-                number = ""
-                valid = True
-            elif letter.isdigit() or letter == ".":
-                number += letter
-            else:
-                number = "?"
-                break
-        if number:
-            valid = False
-            break
-    if not valid or not text.upper().startswith("P"):
+    if not DURATION.fullmatch(text.upper()):
         raise click.BadParameter(f"{text!r} is not a duration like P1DT2H30M", param_hint="--by-duration")
+    total = timedelta()
+    try:
+        for number, unit in DURATION_PART.findall(text.upper()):
+            total += float(number) * DURATION_UNITS[unit]
+    except OverflowError:
+        raise click.BadParameter(f"{text!r} is too long a duration", param_hint="--by-duration") from None
     return SystemClock().now_ms() - int(total.total_seconds() * 1000)
 
 

@@ -151,6 +151,8 @@ def test_what_cannot_be_written_is_counted_and_ends_in_an_error(mini):
         "groups reset-offsets g --all-topics",
         "groups reset-offsets g --to-latest",
         "groups reset-offsets g --all-topics --by-duration soon",
+        "groups reset-offsets g --all-topics --by-duration P1.2.3D",
+        "groups reset-offsets g --all-topics --by-duration P99999999999D",
         "configs describe",
         "configs alter --topic t",
         "configs alter --topic t --add-config x",
