@@ -231,6 +231,8 @@ def worker(
             exit_code = 3
         except ValueError as error:
             raise click.UsageError(str(error)) from None
+
+        # The report and the warnings are shown whatever the verdict is.
         lines = [chaos.report(), *chaos.summaries]
         lines += [str(gap.message) for gap in gaps]
         click.echo("\n".join([*lines, verdict]))
