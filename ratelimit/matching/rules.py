@@ -129,6 +129,11 @@ class Asked(NamedTuple):
 NOTHING = Asked([], [], [])
 
 
+def within_capacity(asks: Sequence[Ask]) -> list[Ask]:
+    """Return the asks of a shadow rule with costs that fit their limits.  It must not refuse with CostTooHigh either."""
+    return [Ask(limit, key, min(cost, limit.capacity or cost)) for limit, key, cost in asks]
+
+
 def key_of(who: str, rule: str) -> str:
     """Return the key of an ask.  The braces put all keys of one caller in one slot of a Redis Cluster."""
     return f"{{{who}}}:{rule}"
@@ -203,9 +208,8 @@ class RuleSet:
 
             key = "{" + who + key_end  # the same as `key_of` returns
             rule_asks = [Ask(policy.limit, key, rule_cost * cost) for policy in rule_policies]
-            if rule.shadow:  # it must not refuse a request with CostTooHigh either
-                rule_asks = [Ask(limit, key, min(spent, limit.capacity or spent)) for limit, _, spent in rule_asks]
-                shadows.append((rule_policies, rule_asks))
+            if rule.shadow:
+                shadows.append((rule_policies, within_capacity(rule_asks)))
                 continue
             policies += rule_policies
             asks += rule_asks

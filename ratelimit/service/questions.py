@@ -17,7 +17,7 @@ from ..decision import Ask
 from ..matching.callers import Request, hashed, short
 from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import Asked, Rule, RuleSet, key_of
+from ..matching.rules import Asked, Rule, RuleSet, key_of, within_capacity
 
 COST_MOST = 1_000_000
 KEY_MOST = 1000
@@ -127,14 +127,17 @@ def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any
 def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
     """Return the asks that count `key` under the rule or route called `name`.  Raises BadQuestion."""
     for rule in rules.rules:
-        named_policies = [(rule.name, rule.policies)]
-        named_policies += [(route.name, route.policies) for route in rule.routes]
-        for candidate, policies in named_policies:
+        candidates = [(rule.name, rule.policies, rule.cost)]
+        for route in rule.routes:
+            route_cost = rule.cost if route.cost is None else route.cost
+            candidates.append((route.name, route.policies, route_cost))
+
+        for candidate, policies, own_cost in candidates:
             if candidate == name and policies:
                 stored = key_of(who_of(rule, key), name)
-                asks = [Ask(policy.limit, stored, rule.cost * cost) for policy in policies]
+                asks = [Ask(policy.limit, stored, own_cost * cost) for policy in policies]
                 if rule.shadow:
-                    return Asked([], [], [(policies, asks)])
+                    return Asked([], [], [(policies, within_capacity(asks))])
                 return Asked(list(policies), asks, [])
 
     names = [rule.name for rule in rules.rules]

@@ -4,12 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ratelimit import MemoryStore
 from ratelimit.config.rules_file import read_rules
 from ratelimit.decision import Ask
 from ratelimit.limit import Limit
 from ratelimit.matching.callers import Request, hashed
 from ratelimit.service import questions
-from ratelimit.service.questions import BadQuestion, asked_by, batch_of, forwarded_request, json_of
+from ratelimit.service.questions import BadQuestion, asked_by, asked_by_rule, batch_of, forwarded_request, json_of
 
 RULES = read_rules("""
 [client]
@@ -152,3 +153,30 @@ def test_the_request_a_proxy_asks_about(headers, expected):
 def test_whoever_asks_for_another_is_believed_once():
     headers = {"x-forwarded-for": "1.1.1.1, 203.0.113.9"}
     assert forwarded_request(read_rules(""), "192.0.2.1", headers).client == "203.0.113.9"
+
+
+COSTS = """
+[[rules]]
+name = "api"
+who = "ip"
+limit = "100 per minute"
+cost = 10
+shadow = %s
+
+[[rules.routes]]
+name = "search"
+path = "/search"
+limit = "5 per minute"
+cost = 2
+"""
+
+
+def test_a_question_that_names_a_route_pays_the_cost_of_that_route():
+    asked = asked_by_rule(read_rules(COSTS % "false"), "search", "203.0.113.9", cost=2)
+    assert [ask.cost for ask in asked.asks] == [4]
+
+
+def test_a_question_that_names_a_shadow_rule_passes_whatever_it_costs():
+    rules = read_rules(COSTS % "true")
+    asked = asked_by_rule(rules, "api", "203.0.113.9", cost=11)
+    assert rules.decide(asked, MemoryStore()).allowed
