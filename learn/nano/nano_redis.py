@@ -41,7 +41,7 @@ import sys
 import time
 from asyncio import StreamReader, StreamWriter
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -90,7 +90,8 @@ class Keyspace:
                 self.values.pop(key, None)
                 self.expires_at.pop(key, None)
             case ["lpush", key, *items]:
-                self.values.setdefault(key, [])[:0] = reversed(items)
+                stored = self.values.setdefault(key, [])
+                stored[:0] = reversed(items)  # each item goes to the front, so the last one ends up first
             case ["rpush", key, *items]:
                 self.values.setdefault(key, []).extend(items)
             case ["pop", key, index]:
@@ -119,7 +120,9 @@ class Log:
 
     def read(self) -> list[Change]:
         """Return all changes.  A crash may have torn the last line, but nobody got a reply for that one."""
-        lines = self.path.read_bytes().splitlines(keepends=True) if self.path.exists() else []
+        if not self.path.exists():
+            return []
+        lines = self.path.read_bytes().splitlines(keepends=True)
         return [json.loads(line) for line in lines if line.endswith(b"\n")]
 
     def append(self, change: Change) -> None:
@@ -155,7 +158,8 @@ def replace_file(path: Path, data: bytes) -> None:
 def fsync_folder(folder: Path) -> None:
     """Make the names of a folder's files durable.  The fsync of a file covers only its content."""
     if os.name == "posix":  # Windows cannot open a folder
-        os.fsync(descriptor := os.open(folder, os.O_RDONLY))
+        descriptor = os.open(folder, os.O_RDONLY)
+        os.fsync(descriptor)
         os.close(descriptor)
 
 
@@ -178,6 +182,7 @@ class Node:
         for change in self.log.read():
             self.keyspace.apply(change)
         self.save()  # this also removes a torn last line
+
         self.offset = 0  # counts the changes since this process started
         self.replicas: dict[StreamWriter, int] = {}  # up to which of our offsets each one has the changes
         self.clients: set[Client] = set()
@@ -205,10 +210,11 @@ class Node:
         """Return the value of a key or None, and mark the key as recently used."""
         if self.expire_if_due(key) or key not in self.keyspace.values:
             return None
-        if not isinstance(self.keyspace.values[key], expected):
+        value = self.keyspace.values[key]
+        if not isinstance(value, expected):
             raise CommandError("WRONGTYPE Operation against a key holding the wrong kind of value")
         self.keyspace.values.move_to_end(key)
-        return self.keyspace.values[key]
+        return value
 
     def expire_if_due(self, key: str) -> bool:
         """Return whether a key has expired.  Only the master deletes it, so that two clocks cannot make the copies differ."""
@@ -236,20 +242,25 @@ class Node:
         replace_file(self.role_file, json_line(port))
         if self.following:
             self.following.cancel()  # a late change from the old master must not be applied
-        self.following = asyncio.create_task(self.follow(port)) if port else None
-        say(f"is a replica of {port}" if port else "is a master")
+        if port:
+            self.following = asyncio.create_task(self.follow(port))
+            say(f"is a replica of {port}")
+        else:
+            self.following = None
+            say("is a master")
 
     async def follow(self, port: int) -> None:
         """Run the replica's side of replication, and reconnect until `set_master` cancels this task."""
         while True:
             with suppress(OSError, EOFError, ValueError):
+                # A snapshot is one line, so the length of a line must have no limit.
                 reader, writer = await asyncio.open_connection(HOST, port, limit=sys.maxsize)
                 with closing(writer):
                     writer.write(encode(["SYNC"]))
                     while True:
                         masters_offset, change = json.loads(await reader.readuntil())
                         self.commit(change)  # the first is a snapshot, which replaces all our data
-                        writer.write(json_line(masters_offset))
+                        writer.write(json_line(masters_offset))  # the acknowledgement, which WAIT counts
             await asyncio.sleep(0.2)
 
     async def feed(self, reader: StreamReader, replica: StreamWriter) -> None:
@@ -266,7 +277,11 @@ class Node:
 
 
 def saved_master(folder: Path, initial_master: int | None) -> int | None:
-    return json.loads((folder / ROLE_FILE).read_text()) if (folder / ROLE_FILE).exists() else initial_master
+    """Return the port of the master that a node has last followed, or None if it was a master itself."""
+    role_file = folder / ROLE_FILE
+    if not role_file.exists():
+        return initial_master
+    return json.loads(role_file.read_text())
 
 
 # ---- 4. The commands: GET is the method `do_get`, and its parameters are the command's arguments
@@ -290,6 +305,7 @@ class Client:
         if name == "multi" or self.after_multi:  # a client sends a whole transaction at once, and no part of it may run
             self.after_multi = name not in ("exec", "discard")
             raise CommandError("ERR this server has no transactions; send the commands without MULTI")
+
         command = getattr(self, f"do_{name}", None)
         if command is None:
             raise CommandError(f"ERR unknown command {name!r}")
@@ -299,6 +315,7 @@ class Client:
             raise CommandError(f"ERR wrong number of arguments for {name!r} command") from None
         if name in WRITES and self.node.following:
             raise CommandError("READONLY You can't write against a read only replica.")
+
         reply = command(*arguments)
         if name in WRITES:
             self.node.evict()
@@ -314,13 +331,16 @@ class Client:
         return {"server": "nano_redis", "proto": self.protocol}
 
     def do_info(self, *sections: str) -> object:
-        return f"loading:0\r\nrole:{'slave' if self.node.following else 'master'}\r\n"  # clients look for Redis's words
+        role = "slave" if self.node.following else "master"  # clients look for Redis's words
+        return f"loading:0\r\nrole:{role}\r\n"
 
     def do_get(self, key: str) -> object:
         return self.node.lookup(key, str)
 
     def do_set(self, key: str, value: str, *options: str) -> object:
-        match [option.upper() for option in options if option.upper() != "NX"]:
+        """Store a string.  The options EX and PX give it a time to live, and NX stores it only if the key is new."""
+        words = [option.upper() for option in options]
+        match [word for word in words if word != "NX"]:
             case []:
                 expires_at = None
             case ["EX", seconds] if integer(seconds) > 0:
@@ -329,7 +349,7 @@ class Client:
                 expires_at = now_ms() + integer(milliseconds)
             case _:
                 raise CommandError("ERR syntax error")
-        if "NX" in map(str.upper, options) and self.node.lookup(key) is not None:  # NX: only if it does not exist
+        if "NX" in words and self.node.lookup(key) is not None:
             return None
         self.node.commit(["set", key, value, expires_at])
         return OK
@@ -338,9 +358,11 @@ class Client:
         return self.do_incrby(key, "1")
 
     def do_incrby(self, key: str, amount: str) -> object:
-        old = self.node.lookup(key, str)
-        new = (0 if old is None else integer(old)) + integer(amount)
-        self.node.commit(["set", key, str(new), self.node.keyspace.expires_at.get(key)])
+        stored = self.node.lookup(key, str)
+        old = 0 if stored is None else integer(stored)
+        new = old + integer(amount)
+        expires_at = self.node.keyspace.expires_at.get(key)
+        self.node.commit(["set", key, str(new), expires_at])
         return new
 
     def do_del(self, key: str, *more: str) -> object:
@@ -350,18 +372,21 @@ class Client:
         return len(found)
 
     def do_exists(self, key: str, *more: str) -> object:
-        return sum(self.node.lookup(each) is not None for each in (key, *more))
+        found = [each for each in (key, *more) if self.node.lookup(each) is not None]
+        return len(found)
 
     def do_keys(self, pattern: str) -> object:
         """Return the keys that match a pattern of the shell, such as cart:*."""
         keyspace = self.node.keyspace
-        pattern = pattern.replace("[^", "[!")
+        pattern = pattern.replace("[^", "[!")  # "none of these characters", as Redis and as Python write it
         return [key for key in keyspace.values if fnmatchcase(key, pattern) and not keyspace.is_expired(key)]
 
     def do_expire(self, key: str, seconds: str) -> object:
-        if (value := self.node.lookup(key)) is None:
+        value = self.node.lookup(key)
+        if value is None:
             return 0
-        self.node.commit(["set", key, value, now_ms() + 1000 * integer(seconds)])
+        expires_at = now_ms() + 1000 * integer(seconds)
+        self.node.commit(["set", key, value, expires_at])
         return 1
 
     def do_ttl(self, key: str) -> object:
@@ -369,7 +394,9 @@ class Client:
         if self.node.lookup(key) is None:
             return -2
         expires_at = self.node.keyspace.expires_at.get(key)
-        return -1 if expires_at is None else round((expires_at - now_ms()) / 1000)
+        if expires_at is None:
+            return -1
+        return round((expires_at - now_ms()) / 1000)
 
     def do_lpush(self, key: str, item: str, *more: str) -> object:
         return self.push("lpush", key, [item, *more])
@@ -389,7 +416,8 @@ class Client:
         return self.pop(key, -1)
 
     def pop(self, key: str, index: int) -> object:
-        if (items := self.node.lookup(key, list)) is None:
+        items = self.node.lookup(key, list)
+        if items is None:
             return None
         item = items[index]
         self.node.commit(["pop", key, index])
@@ -397,7 +425,8 @@ class Client:
 
     def do_lrange(self, key: str, first: str, last: str) -> object:
         stop = None if integer(last) == -1 else integer(last) + 1  # unlike a slice, the range includes `last`
-        return (self.node.lookup(key, list) or [])[integer(first) : stop]
+        items = self.node.lookup(key, list) or []
+        return items[integer(first) : stop]
 
     def do_subscribe(self, channel: str, *more: str) -> object:
         for each in (channel, *more):
@@ -435,11 +464,13 @@ class Client:
     async def do_wait(self, wanted: str, timeout_ms: str) -> object:
         """Return how many replicas have all changes so far, as soon as `wanted` have them or the time is up."""
         offset = self.node.offset
-        deadline = now_ms() + (integer(timeout_ms) or math.inf)
+        deadline = now_ms() + (integer(timeout_ms) or math.inf)  # 0 means no timeout
         while True:
-            count = sum(acknowledged >= offset for acknowledged in self.node.replicas.values())
-            if count >= integer(wanted) or now_ms() >= deadline or self.reader.at_eof():
-                return count
+            caught_up = [replica for replica, acknowledged in self.node.replicas.items() if acknowledged >= offset]
+            are_enough = len(caught_up) >= integer(wanted)
+            client_has_gone = self.reader.at_eof()
+            if are_enough or now_ms() >= deadline or client_has_gone:
+                return len(caught_up)
             await asyncio.sleep(0.005)
 
     def do_quit(self) -> object:
@@ -459,29 +490,37 @@ def integer(text: str) -> int:
 
 async def read_command(reader: StreamReader) -> list[str]:
     """Read one command.  Latin-1 maps each byte to one character, so binary values pass unchanged."""
+    count = await read_length(reader, b"*")
     words = []
-    for _ in range(await read_length(reader, b"*")):
-        data = await reader.readexactly(await read_length(reader, b"$") + len(b"\r\n"))
-        words.append(data[:-2].decode("latin-1"))
+    for _ in range(count):
+        length = await read_length(reader, b"$")
+        data = await reader.readexactly(length + len(b"\r\n"))
+        words.append(data[:-2].decode("latin-1"))  # without the line end
     return words
 
 
 async def read_length(reader: StreamReader, marker: bytes) -> int:
+    """Read a line such as `$4`, and return its number.  Raises ValueError for any other line."""
     line = await reader.readuntil()
-    if not line.startswith(marker) or not 0 <= int(line[1:]) <= MAX_BYTES:
+    if not line.startswith(marker):
         raise ValueError(line)
-    return int(line[1:])
+    length = int(line.removeprefix(marker))
+    if not 0 <= length <= MAX_BYTES:
+        raise ValueError(line)
+    return length
 
 
 def encode(reply: object, protocol: int = 2) -> bytes:
     """Encode a reply.  Version 3 has types of its own for a map, for nil, and for a push, which is a tuple here."""
     match reply:
+        case tuple() if protocol == 3:
+            return encode_items(f">{len(reply)}", reply)
         case list() | tuple():
-            marker = b">" if protocol == 3 and isinstance(reply, tuple) else b"*"
-            return marker + b"%d\r\n" % len(reply) + b"".join(map(encode, reply))
+            return encode_items(f"*{len(reply)}", reply)
         case dict():
-            head = b"%%%d\r\n" % len(reply) if protocol == 3 else b"*%d\r\n" % (2 * len(reply))
-            return head + b"".join(encode(name) + encode(value) for name, value in reply.items())
+            names_and_values = [item for pair in reply.items() for item in pair]
+            header = f"%{len(reply)}" if protocol == 3 else f"*{len(names_and_values)}"
+            return encode_items(header, names_and_values)
         case Status():
             text = f"+{reply}"
         case CommandError():
@@ -493,6 +532,10 @@ def encode(reply: object, protocol: int = 2) -> bytes:
         case _:
             text = "_" if protocol == 3 else "$-1"  # nil
     return f"{text}\r\n".encode("latin-1")
+
+
+def encode_items(header: str, items: Iterable[object]) -> bytes:
+    return f"{header}\r\n".encode() + b"".join(encode(item) for item in items)
 
 
 def send(writer: StreamWriter, data: bytes) -> None:
@@ -541,6 +584,7 @@ The nodes keep their data and their roles in {folder}.  To begin afresh, end thi
 
 
 def first_master(port: int, peers: list[int]) -> int | None:
+    """Return whom a node follows at its first start.  The first of the peers is the master, and follows nobody."""
     return None if port == peers[0] else peers[0]
 
 
@@ -555,20 +599,29 @@ async def run_node(port: int, folder: Path, peers: list[int]) -> None:
 
 def run_cluster(folder: Path, peers: list[int]) -> None:
     """Run each node as a process, until Ctrl-C or until one of them exits with an error."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    masters = [port for port in peers if not saved_master(folder / f"redis-{port}", first_master(port, peers))]
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # `kill` then acts like Ctrl-C
+    masters = []
+    replicas = []
+    for port in peers:
+        if saved_master(folder / f"redis-{port}", first_master(port, peers)):
+            replicas.append(port)
+        else:
+            masters.append(port)
+
     with ExitStack() as cleanup, suppress(KeyboardInterrupt):
         nodes = []
         for port in peers:
             arguments = ["--port", port, "--dir", folder / f"redis-{port}", "--peers", *peers]
             command = [sys.executable, sys.argv[0], *map(str, arguments)]
-            nodes.append(subprocess.Popen(command))
-            cleanup.callback(nodes[-1].kill)
-            print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
+            process = subprocess.Popen(command)
+            nodes.append(process)
+            cleanup.callback(process.kill)
+            print(f"[{port}] to kill: kill -9 {process.pid}    to restart: {shlex.join(command)}")
         if len(masters) != 1:
             print(f"\nThe last run has left {len(masters)} masters.  The last of these commands makes a replica.")
-        print(TRY_IT.format(*sorted(peers, key=lambda port: port not in masters), folder=folder), flush=True)
-        while all(node.poll() != 1 for node in nodes):
+        print(TRY_IT.format(*masters, *replicas, folder=folder), flush=True)
+
+        while all(node.poll() != 1 for node in nodes):  # status 1 is an error; a node that you kill has another
             time.sleep(0.2)
         sys.exit(1)
 
@@ -579,20 +632,25 @@ def main() -> None:
     parser.add_argument("--dir", type=Path, help="the folder for the data")
     parser.add_argument("--peers", type=int, nargs="+", help="the ports of all nodes; the first is the master")
     options = parser.parse_args()
+
     peers = options.peers or [6400, 6401]
     if options.port and not options.peers:
         print(f"[{options.port}] is on its own.  To make it a replica, send it: REPLICAOF {HOST} MASTER_PORT")
         peers = [options.port]
-    if options.port not in (None, *peers) or (options.port is None and len(peers) < 2):
+    is_cluster = options.port is None
+    peers_fit = len(peers) >= 2 if is_cluster else options.port in peers
+    if not peers_fit:
         parser.error("--port must be one of --peers, and a cluster needs two of those")
     if len(set(peers)) < len(peers):
         parser.error("--peers needs different ports")
-    if options.port is None:
+    if is_cluster:
         return run_cluster(options.dir or Path("nano-data"), peers)
+
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # there is no graceful shutdown: every stop is a crash
     logging.basicConfig(stream=sys.stdout, level=logging.INFO, format=f"[{options.port}] %(message)s")
+    folder = options.dir or Path(f"nano-data/redis-{options.port}")
     try:
-        asyncio.run(run_node(options.port, options.dir or Path(f"nano-data/redis-{options.port}"), peers))
+        asyncio.run(run_node(options.port, folder, peers))
     except (OSError, OverflowError, ValueError) as error:
         sys.exit(f"[{options.port}] cannot start: {error}")
 
