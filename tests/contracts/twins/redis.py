@@ -200,12 +200,12 @@ PLANTED_BUGS = {
     "a base has no functions": (
         RewrittenLog,
         3,
-        Change(rdb.snapshot, 'if parts is None or b"functions" in parts', "if not aof_base"),
+        Change(rdb.snapshot, "if with_functions", "if not aof_base"),
     ),
     "a stream forgets what it has deleted": (
         Snapshot,
         2,
-        Change(rdb_streams.read_stream, "_first_id, stream.max_deleted_id,", "_first_id, _,"),
+        Change(rdb_streams.read_stream, "stream.max_deleted_id =", "_ ="),
     ),
     "a sentinel forgets its vote": (
         OneSentinel,

@@ -63,8 +63,7 @@ BUGS = [
     Bug("redis", 1, "one command for each connection", "stays open",
         {"encode(reply, client.protocol))": "encode(reply, client.protocol)); break"}),
     Bug("redis", 2, "a value is read up to its line end", "any bytes",
-        {'await reader.readexactly(await read_length(reader, b"$") + len(b"\\r\\n"))':
-         "await reader.readline() and await reader.readline()"}),
+        {'await reader.readexactly(length + len(b"\\r\\n"))': "await reader.readline()"}),
     Bug("redis", 3, "one read is taken for the whole value", "in pieces", {"reader.readexactly(": "reader.read("}),
     Bug("redis", 3, "INCR has no lock", "INCR is atomic",
         {'def do_incr(self, key: str) -> object:\n        return self.do_incrby(key, "1")':
@@ -95,7 +94,7 @@ BUGS = [
     Bug("redis", 6, "a full resync is merged into the old data", "catches up",
         {"= OrderedDict(values)": "= self.values | values"}),
     Bug("redis", 7, "WAIT counts the connected replicas", "WAIT returns",
-        {"acknowledged >= offset for": "acknowledged >= 0 for"}),
+        {"acknowledged >= offset": "acknowledged >= 0"}),
     Bug("redis", 7, "a replica acknowledges its own offset", "counts a restarted replica",
         {"json_line(masters_offset)": "json_line(self.offset)"}),
     Bug("redis", 8, "a promoted replica keeps following", "master", {"self.following.cancel()": "pass"}),
