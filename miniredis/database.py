@@ -9,8 +9,8 @@ Every command reaches its data through here, so four duties are met in one place
 
 Only look-ups for reading count as hits and misses.
 
-A large database keeps its dicts in shards (keyspace/shards.py).  So most methods first choose the shard of their key.
-A small database is its own only shard.
+A large database keeps its dicts in shards (keyspace/shards.py).  So most methods first choose the shard of their key, by
+the first byte of its hash.  A small database is its own only shard.
 """
 
 from __future__ import annotations
@@ -76,7 +76,10 @@ class Database:
         self.blocked: dict[bytes, dict[Session, None]] = {}  # in order of arrival; see clients/blocking.py
 
     def _new_index(self) -> Buckets:
-        return (KeysBySlot if self.engine.settings.cluster_enabled else Buckets)(self.engine.bucket_seed)
+        """Return an empty index of keys.  A node of a cluster must also find the keys of each slot."""
+        if self.engine.settings.cluster_enabled:
+            return KeysBySlot(self.engine.bucket_seed)
+        return Buckets(self.engine.bucket_seed)
 
     def __len__(self) -> int:
         return self.keys.count
@@ -126,17 +129,16 @@ class Database:
         engine = self.engine
         shard = self.shards[hash_bytes(key)[0]] if self.shards else self
         value = shard.values.get(key)
-        if value is not None and not (key in shard.expires and self._has_expired(key, shard)):
-            engine.keyspace_hits += 1
-            if engine.touching:
-                shard.touched[key] = (
-                    engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
-                )
-            return value
-        engine.keyspace_misses += 1
-        if engine.notifying:
-            engine.notify("keymiss", key, self.index)
-        return None
+        if value is None or (key in shard.expires and self._has_expired(key, shard)):
+            engine.keyspace_misses += 1
+            if engine.notifying:
+                engine.notify("keymiss", key, self.index)
+            return None
+
+        engine.keyspace_hits += 1
+        if engine.touching:  # for eviction: LFU counts one more use, and LRU notes the time
+            shard.touched[key] = engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
+        return value
 
     def find_to_write(self, key: bytes) -> Value | None:
         """Return the value of any type at `key`, for changing."""
@@ -157,6 +159,7 @@ class Database:
         raise WrongType
 
     def string_to_write(self, key: bytes) -> bytes | bytearray | None:
+        """Return the string at `key`, for changing.  Raises WrongType."""
         value = self.find_to_write(key)
         if value is None or isinstance(value, STRING):
             return value
@@ -222,28 +225,35 @@ class Database:
         shard = self.shards[hash_bytes(key)[0]] if self.shards else self
         values = shard.values
         engine = self.engine
-        if key in shard.expires and (self._has_expired(key, shard) or not keep_ttl):
-            self.persist(key)
+
+        if key in shard.expires:
+            has_expired = self._has_expired(key, shard)  # this also removes an expired key
+            if has_expired or not keep_ttl:
+                self.persist(key)
+
+        # Clients that wait for the key, as in BLPOP, try again after this command.
         if self.blocked and key in self.blocked:
             engine.ready.append((self, key))
-        if key in values:
-            if engine.settings.lazyfree_lazy_server_del:
-                engine.lazy_free.add([values[key]])
+
+        # A new key also joins the index for SCAN, and gets the stamp by which eviction chooses.
+        if key not in values:
             values[key] = value
-            if self.expiring_hashes:
-                self.expiring_hashes.discard(key)
-            if engine.touching:
-                shard.touched[key] = (
-                    engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
-                )
+            shard.touched[key] = engine.first_stamp
+            self.keys.add(key)
+            if shard is self and self.keys.count > SPLIT_KEYS:
+                self._split()
+            if engine.notifying:
+                engine.notify("new", key, self.index)
             return
+
+        # An old key loses its value, and counts as used.
+        if engine.settings.lazyfree_lazy_server_del:
+            engine.lazy_free.add([values[key]])
         values[key] = value
-        shard.touched[key] = engine.first_stamp  # eviction chooses its keys by this stamp
-        self.keys.add(key)
-        if shard is self and self.keys.count > SPLIT_KEYS:
-            self._split()
-        if engine.notifying:
-            engine.notify("new", key, self.index)
+        if self.expiring_hashes:  # the old value may have been a hash whose fields expire
+            self.expiring_hashes.discard(key)
+        if engine.touching:
+            shard.touched[key] = engine.stamp(shard.touched.get(key, 0)) if engine.counting_uses else engine.first_stamp
 
     def reserve(self, count: int) -> Iterator[None]:
         """Prepare for `count` keys, a part at each `next`.  Splitting is cheap while there is nothing to move."""
@@ -298,6 +308,8 @@ class Database:
             self.wake(key)  # the consumers that wait in its groups get an error
         elif self.expiring_hashes:
             self.expiring_hashes.discard(key)
+
+        # Remove the key from the index, and from the tables of eviction and expiry.
         self.keys.discard(key)
         shard.touched.pop(key, None)
         if shard.weights:
@@ -351,7 +363,8 @@ class Database:
     def note_deadlines(self, key: bytes, value: Value) -> None:
         """Tell the expiry cycle when the first field of `value` expires.  Call this if that, or the key, has changed."""
         if type(value) is Hash and value.deadlines:
-            self.expiring_hashes.set(key, value.deadlines.earliest()[0])
+            earliest_ms, _ = value.deadlines.earliest()
+            self.expiring_hashes.set(key, earliest_ms)
         else:
             self.expiring_hashes.discard(key)
 
@@ -413,7 +426,7 @@ class Database:
                 session.transaction_broken = True
 
     def clear(self) -> int:
-        """Remove everything; returns how many keys there were."""
+        """Remove all keys, and return how many there were.  Transactions that watch one of them are aborted."""
         count = len(self.values)
         for key, watching in self.watchers.items():
             for session, expired_then in watching.items():
@@ -424,10 +437,16 @@ class Database:
         return count
 
     def _empty(self) -> None:
-        self.engine.eviction.memory.booked -= sum(sum(shard.weights.values()) for shard in self.all_shards)
-        self.values, self.expires, self.touched, self.weights = {}, {}, {}, {}  # lazy_free.py may keep the old ones
+        """Replace all tables with new ones.  They are not cleared, because lazy_free.py may keep the old ones."""
+        for shard in self.all_shards:
+            self.engine.eviction.memory.booked -= sum(shard.weights.values())
+        self.values = {}
+        self.expires = {}
+        self.touched = {}
+        self.weights = {}
         self.shards = None
-        self.keys, self.expiring = self._new_index(), Buckets(self.engine.bucket_seed)
+        self.keys = self._new_index()
+        self.expiring = Buckets(self.engine.bucket_seed)
         self.expiring_hashes = Deadlines()
         self.expiry_cursor = 0
 
@@ -453,15 +472,16 @@ class Database:
         client could not have seen a difference.
         """
         for key, watching in self.watchers.items():
-            there = key in replacement.values
-            if not there and key not in self.values:
+            exists_before = key in self.values
+            exists_after = key in replacement.values
+            if not exists_before and not exists_after:
                 continue
             for session, expired_then in watching.items():
                 expired_now = replacement.peek_expired(key)
-                if expired_then and (not there or expired_now):
+                if expired_then and (not exists_after or expired_now):
                     continue
-                if not expired_then and key not in self.values and expired_now:
-                    watching[session] = True
+                if not expired_then and not exists_before and expired_now:
+                    watching[session] = True  # so the removal of the expired key will not count as a change either
                     continue
                 session.transaction_broken = True
 
@@ -479,11 +499,12 @@ class Database:
     def _has_expired(self, key: bytes, shard: Shard | Database) -> bool:
         """Return whether `key`, which has a time to live, has expired.  If so, remove it, unless expiring is paused."""
         engine = self.engine
-        if not is_expired(shard.expires[key], engine.now_ms) or engine.replaying:
+        if not is_expired(shard.expires[key], engine.now_ms):
             return False
-        if engine.expiring_paused:
-            return True
-        self.expire(key)
+        if engine.replaying:  # the key lived when this command first ran; its expiry comes as a DEL
+            return False
+        if not engine.expiring_paused:
+            self.expire(key)
         return True
 
     def expire(self, key: bytes) -> None:

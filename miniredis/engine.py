@@ -56,7 +56,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-TO_LOG, TO_REPLICAS = 1, 2
+TO_LOG = 1
+TO_REPLICAS = 2
 """The two targets of a change, as the bits of `redis.set_repl`."""
 
 
@@ -96,7 +97,7 @@ class Engine(Modes):
         self.replaced = False  # the running command has called `propagate_instead`
         self.pending: Unit = []
 
-        # Usually empty.  A script may send a change only to the log, or only to the replicas.
+        # A script may send a change only to the log, or only to the replicas.  This has its targets, by its index in `pending`.
         self.restricted: dict[int, int] = {}
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
         self.replicate_to: Callable[[Unit], None] | None = None  # the stream of a master, once a replica has come
@@ -112,15 +113,15 @@ class Engine(Modes):
         The caller has checked that `session` may run the command, and ends the unit with `end_unit`.
         """
         self.request = request
-        dirty = self.dirty
+        dirty_before = self.dirty
         database = session.database
         self.replaced = False
         outer_session = self.session  # calls nest in EXEC and in scripts
         self.session = session
         try:
-            skip = 2 if command.parent is not None else 1  # the name has one word, or two as in CONFIG GET
+            name_words = 2 if command.parent is not None else 1  # two as in CONFIG GET
             target = session if command.takes_session else database
-            reply = command.handler(target, *request[skip:])  # type: ignore[misc]
+            reply = command.handler(target, *request[name_words:])  # type: ignore[misc]
         except RedisError as error:
             reply = error
         except Exception as error:
@@ -130,7 +131,7 @@ class Engine(Modes):
             self._notify_observers(session, command, request)
 
         # If the command has changed data, the log and the replicas get it.
-        if self.dirty != dirty and command.writes:
+        if self.dirty != dirty_before and command.writes:
             if not self.replaced:
                 self.propagate(database.index, request)
             if self.replication.replica is not None and not self.replaying:
@@ -191,6 +192,7 @@ class Engine(Modes):
             self.replicate_to(replicated)
 
     def _meant_for(self, target: int, unit: Unit) -> Unit:
+        """Return the changes of `unit` that go to `target`, which is TO_LOG or TO_REPLICAS."""
         return [entry for place, entry in enumerate(unit) if self.restricted.get(place, target) & target]
 
     def restrict(self, first: int, targets: int) -> None:
@@ -242,7 +244,9 @@ class Engine(Modes):
         """Evict keys if necessary.  Raises OOM or MISCONF if full memory or a failed disk forbids `command`."""
         if "maxmemory" in self.guards:
             self.eviction.make_room(session, command)
-        if self.write_error is not None and (session.flags_of(command) & Flag.WRITE or command.name == "ping"):
+        if self.write_error is None:
+            return
+        if session.flags_of(command) & Flag.WRITE or command.name == "ping":
             raise RedisError(self.write_error)
 
     @property
@@ -366,7 +370,8 @@ class Engine(Modes):
         self.serve_while_busy: Callable[[], None] = lambda: None  # replies to others while a script runs
 
         # Statistics.
-        self.stats, self.rates = Stats(), Rates()
+        self.stats = Stats()
+        self.rates = Rates()
         self.slowlog = Slowlog(self)
         self.latency = LatencyMonitor(self)
 
@@ -402,12 +407,15 @@ class Engine(Modes):
         """Pass the settings to the parts that cache them.  Called at the start and after CONFIG SET."""
         self.slowlog.threshold_us = settings.slowlog_log_slower_than
         self.slowlog.trim()
+
+        # A command that is faster than all these limits is only counted.
         limits = [EXACT_US]
         if settings.slowlog_log_slower_than >= 0:
             limits.append(settings.slowlog_log_slower_than)
         if settings.latency_monitor_threshold:
             limits.append(settings.latency_monitor_threshold * 1000)
         self.ordinary_us = min(limits)
+
         self.notifications.configure(settings.notify_keyspace_events)
         for session in self.sessions.values():
             session.state_changed()

@@ -125,10 +125,12 @@ class Server:
             return
         if self.bus is not None:
             self.bus.cluster.commit_commands()
+
         self._queue_for_replicas()
         self.persistence.flush()
         if self.failed:
             return
+
         clients = self.answering
         self.answering = {}
         written = self.persistence.written_offset
@@ -152,8 +154,10 @@ class Server:
         """Return how much of the log must be durable before the replies of this turn may leave."""
         if self.persistence.gating and written:
             return written
-        # After a change of `appendfsync`, no reply may overtake those that still wait.
-        return self.gate[-1][0] if self.gate else 0
+        if self.gate:  # after a change of `appendfsync`, no reply may overtake those that still wait
+            last_position, _, _ = self.gate[-1]
+            return last_position
+        return 0
 
     def _hold_at_gate(self, position: int, client: Client, replies: bytes) -> None:
         """Keep replies back until the log is durable up to `position`.  The gate is the queue of such replies."""
@@ -163,8 +167,11 @@ class Server:
     def _open_gate(self) -> None:
         """Send the replies at the gate whose position has become durable.  Called when an fsync has ended."""
         durable = self.persistence.durable_offset
-        while self.gate and self.gate[0][0] <= durable:
-            _, client, replies = self.gate.popleft()
+        while self.gate:
+            position, client, replies = self.gate[0]
+            if position > durable:
+                break
+            self.gate.popleft()
             client.gated -= 1
             client.send_replies(replies)
 
@@ -235,16 +242,19 @@ class Server:
                 self.engine.acl.load_file()
             except ValueError as error:
                 raise StartError(str(error)) from None
+
         self.persistence.begin_loading()  # the first socket has clients while the others are still being opened
         await self.listener.start(self.endpoints if self.endpoints is not None else endpoints_of(self.settings))
         if self.bus is not None:
             await self.bus.listen()
         if self.admin is not None:
             await self.admin.start(self.settings.admin_bind, self.settings.admin_port)
+
         try:
             await self.persistence.start()
         except LoadFailed as error:
             raise StartError(str(error)) from error
+
         self.engine.replication.dial = lambda replica: self.background.start(connect(self, replica), "connect")
         self.background.every(lambda: 1 / self.settings.hz, self._cron, "cron")
         if self.bus is not None:
@@ -264,6 +274,7 @@ class Server:
             await over.wait()
         if not self.failed and not self.ending:
             raise StopRefused("the shutdown was aborted")
+
         self.listener.stop_accepting()
         self.flush_sessions()
         await self.persistence.stop()
@@ -328,9 +339,10 @@ class Server:
         self.connections.use_idle_seconds(settings.timeout)
         for kind in ("normal", "pubsub", UNAUTHENTICATED):
             limits = self.limits[kind]
-            hard, soft, seconds = (
-                UNAUTHENTICATED_LIMIT if kind == UNAUTHENTICATED else settings.client_output_buffer_limit[kind]
-            )
+            if kind == UNAUTHENTICATED:
+                hard, soft, seconds = UNAUTHENTICATED_LIMIT
+            else:
+                hard, soft, seconds = settings.client_output_buffer_limit[kind]
             limits.output_hard_bytes = hard + REPLY_BUFFER if hard else 0
             limits.output_soft_bytes = soft
             limits.output_soft_seconds = seconds

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 POOL_SIZE = 16
 EVICTIONS_MAX = 2_000  # per command: a server that has much to free stays responsive, as in Redis
 EVICTING_US_MAX = 2_000  # the same limit as a time; the count is for the simulator, where computing takes none
+EVICTIONS_PER_CLOCK_READ = 16
 
 
 class Eviction:
@@ -52,7 +53,7 @@ class Eviction:
     def make_room(self, session: Session, command: Command) -> None:
         """Evict keys if there is too much data; called before every command of a client while `maxmemory` is set.
 
-        Raises OutOfMemory if nothing can be evicted and `command` may add data.  The commands of a script are not asked here:
+        Raises OutOfMemory if nothing can be evicted and `command` may add data.  The commands of a script do not come here:
         they are refused if memory was `full` when the script began.
         """
         if not self.allowed:
@@ -64,31 +65,38 @@ class Eviction:
             self.full = not self.evict()
         if not self.full:
             return
-        queued = session.in_transaction and command.name not in ("exec", "discard", "quit", "reset")
-        grows = command.flags & Flag.DENYOOM or queued
+
+        # There is no room.  Reads and deletions still run, but nothing that may need more memory (DENYOOM).
         if command.name == "exec":
-            grows = any(queued_command.flags & Flag.DENYOOM for queued_command, _ in session.transaction)
+            grows = any(Flag.DENYOOM in queued.flags for queued, _ in session.transaction)
+        elif session.in_transaction and command.name not in ("discard", "quit", "reset"):
+            grows = True  # the command would be queued, and the queue takes memory too
+        else:
+            grows = Flag.DENYOOM in command.flags
         if grows:
             raise OutOfMemory
 
     def evict(self) -> bool:
-        """Remove keys until the data fits or the turn is used.  Return False if the policy finds no key to remove."""
+        """Remove keys until the data fits or the time is up.  Return False if the policy finds no key to remove."""
         if self.policy == "noeviction":
             return False
+
         now_us = self.engine.clock.monotonic_us
-        until_us = now_us() + EVICTING_US_MAX
-        for done in range(EVICTIONS_MAX):
+        deadline_us = now_us() + EVICTING_US_MAX
+        for evicted in range(1, EVICTIONS_MAX + 1):
             if self.memory.used() <= self.limit:
                 return True
             victim = self._random_victim() if "random" in self.policy else self._worst_victim()
             if victim is None:
                 return False
-            if victim[1] in self.engine.keys_in_flight:  # MIGRATE is moving it; the next command chooses again
+            database, key = victim
+            if key in self.engine.keys_in_flight:  # MIGRATE is moving it; the next command chooses again
                 return True
-            self._remove(*victim)
-            if done % 16 == 15 and now_us() > until_us:
+            self._remove(database, key)
+            if evicted % EVICTIONS_PER_CLOCK_READ == 0 and now_us() > deadline_us:
                 break
-        self._evict_soon()
+
+        self._evict_soon()  # the rest, after the clients have had their turn
         return True
 
     def _worst_victim(self) -> tuple[Database, bytes] | None:
@@ -96,19 +104,22 @@ class Eviction:
         databases = self.engine.databases
         while True:
             # Take new samples.
-            found = False
+            has_candidates = False
             for database in databases:
                 candidates = self._candidates(database)
                 if len(candidates):
-                    found = True
+                    has_candidates = True
                     self._fill_pool(database, candidates)
-            if not found:
+            if not has_candidates:
                 return None
+
             # The worst key is last in the pool.  It may have been deleted since it was sampled.
             while self.pool:
                 _, index, key = self.pool.pop()
-                if key in (databases[index].values if self._any_key else databases[index].expires):
-                    return databases[index], key
+                database = databases[index]
+                evictable = database.values if self._evicts_any_key else database.expires
+                if key in evictable:
+                    return database, key
 
     def _fill_pool(self, database: Database, candidates: Buckets) -> None:
         """Sort a few random keys into the pool, and keep only its POOL_SIZE worst keys."""
@@ -130,26 +141,30 @@ class Eviction:
         for _ in databases:
             database = databases[self.next_database % len(databases)]
             self.next_database += 1
-            if len(candidates := self._candidates(database)):
+            candidates = self._candidates(database)
+            if len(candidates):
                 return database, candidates.pick(self.engine.random)
         return None
 
     def _candidates(self, database: Database) -> Buckets:
         """Return the keys that may be evicted: all of them, or under a volatile policy those with a time to live."""
-        return database.keys if self._any_key else database.expiring
+        return database.keys if self._evicts_any_key else database.expiring
 
     @property
-    def _any_key(self) -> bool:
+    def _evicts_any_key(self) -> bool:
         return self.policy.startswith("allkeys")
 
     def _remove(self, database: Database, key: bytes) -> None:
         """Evict `key`.  The log and the replicas get a DEL, because they could not repeat a random choice."""
         engine = self.engine
-        database.drop(key, engine.settings.lazyfree_lazy_eviction)
+        lazily = engine.settings.lazyfree_lazy_eviction
+        database.drop(key, lazily)
         database.invalidate(key)
         engine.stats.evicted_keys += 1
         engine.notify("evicted", key, database.index)
-        engine.propagate(database.index, (b"UNLINK" if engine.settings.lazyfree_lazy_eviction else b"DEL", key))
+
+        delete_command = b"UNLINK" if lazily else b"DEL"
+        engine.propagate(database.index, (delete_command, key))
         engine.propagate_pending()
 
     @property
@@ -157,7 +172,9 @@ class Eviction:
         """Whether keys may be evicted now.  If not, commands run as if there were room, as in Redis."""
         engine = self.engine
         left_to_master = engine.settings.replica_ignore_maxmemory and not engine.replication.is_master
-        return not (engine.loading or engine.interrupted or engine.pause.what or left_to_master)
+        is_within_script = engine.interrupted
+        is_paused = engine.pause.what is not None
+        return not (engine.loading or is_within_script or is_paused or left_to_master)
 
     def used(self) -> int:
         """Return the bytes of data."""
@@ -169,10 +186,13 @@ class Eviction:
         """Apply `maxmemory` and its policy, at the start and after CONFIG SET."""
         engine = self.engine
         self.policy: str = engine.settings.maxmemory_policy
-        self.frequency = engine.counting_uses = "lfu" in self.policy
+        self.frequency = "lfu" in self.policy  # whether stamps count uses
+        engine.counting_uses = self.frequency
         self.limit: int = engine.settings.maxmemory
         self.full = False
         self.pool.clear()
+
+        # The guard sends every command along the plain path, which calls `make_room`.
         if self.limit:
             engine.guards.add("maxmemory")
             self.memory.start()
@@ -198,20 +218,24 @@ class Eviction:
 
     def first_stamp(self) -> int:
         """Return the stamp of a key that is created now."""
-        return self.stamp_of_frequency(rules.LFU_INITIAL) if self.frequency else rules.lru_stamp(self.engine.now_ms)
+        if self.frequency:
+            return self.stamp_of_frequency(rules.LFU_INITIAL)
+        return rules.lru_stamp(self.engine.now_ms)
 
     def stamp(self, old: int) -> int:
         """Return the new LFU stamp for a key that is used now and had the stamp `old`."""
         engine = self.engine
         settings = self.engine.settings
         counter = rules.use_counter(old, engine.now_ms, settings.lfu_decay_time)
-        return rules.lfu_stamp(rules.after_a_use(counter, settings.lfu_log_factor, engine.random), engine.now_ms)
+        counter = rules.after_a_use(counter, settings.lfu_log_factor, engine.random)
+        return rules.lfu_stamp(counter, engine.now_ms)
 
     def stamp_of_idle(self, seconds: int) -> int:
         """Return the stamp of a key that was last used `seconds` ago, for RESTORE and RDB files."""
         return rules.lru_stamp(self.engine.now_ms - 1000 * seconds)
 
     def stamp_of_frequency(self, counter: int) -> int:
+        """Return the stamp of a key that has this use counter now."""
         return rules.lfu_stamp(counter, self.engine.now_ms)
 
     def idle_seconds(self, database: Database, key: bytes) -> int:
@@ -220,7 +244,8 @@ class Eviction:
 
     def counter(self, database: Database, key: bytes) -> int:
         """Return the logarithmic use counter of `key`, after decay."""
-        return rules.use_counter(database.touched.get(key, 0), self.engine.now_ms, self.engine.settings.lfu_decay_time)
+        stamp = database.touched.get(key, 0)
+        return rules.use_counter(stamp, self.engine.now_ms, self.engine.settings.lfu_decay_time)
 
     # Former names
 

@@ -48,28 +48,37 @@ MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 EXEC = b"*1\r\n$4\r\nEXEC\r\n"
 ARGUMENT = b"$%d\r\n%b\r\n"
 FORMATS = [b"*%d\r\n" % count + ARGUMENT * count for count in range(6)]
+"""`FORMATS[count]` encodes a command of so many words.  It takes the length and the bytes of each."""
+NO_DATABASE = -1  # no SELECT has been logged, so the next command gets one
 
 SYNC_EVERY_US = 1_000_000
 RETRY_EVERY_US = 1_000_000
 SLOW_FSYNC_US = 2_000_000
 
 
+def _encode_plain(request: Request) -> bytes:
+    """Encode a request of any size: the number of its words, and then each word with its length."""
+    encoded = BytesIO()  # a list of pieces and their `join` would take much more memory
+    encoded.write(b"*%d\r\n" % len(request))
+    for word in request:
+        encoded.write(ARGUMENT % (len(word), word))
+    return encoded.getvalue()
+
+
 def encode(request: Request) -> bytes:
-    """Encode `request` as an array of bulk strings."""
+    """Encode `request` as an array of bulk strings.  The result is that of `_encode_plain`, but usual requests are faster."""
     if len(request) == 3:  # as SET has; its value is often too long for the tables below
         name, key, value = request
         return FORMATS[3] % (len(name), name, len(key), key, len(value), value)
+
     try:
         lines = [ARRAY_HEADERS[len(request)]]
         for word in request:
             lines.append(BULK_HEADERS[len(word)])
             lines.append(word)
     except IndexError:  # the tables have no header for so long a word, or for so many words
-        encoded = BytesIO()  # a list of pieces and their `join` would take much more memory
-        encoded.write(b"*%d\r\n" % len(request))
-        encoded.writelines(ARGUMENT % (len(word), word) for word in request)
-        return encoded.getvalue()
-    lines.append(b"")
+        return _encode_plain(request)
+    lines.append(b"")  # for the last CRLF
     return b"\r\n".join(lines)
 
 
@@ -106,14 +115,15 @@ class Log:
         self.error: OSError | None = None
         self._on_durable = on_durable
         self._on_error = on_error
-        self._appender: Appender | None = None
-        self._shift = 0  # offset - position in the current file
-        self._buffer: list[bytes] = []
-        self._database = -1  # the database of the last SELECT in the log
-        self._second = 0  # of the last annotation
-        self._synced_us = 0  # when the last fsync began
-        self._tried_us = 0  # when the last write failed
-        self._warned_us = 0
+
+        self._appender: Appender | None = None  # writes and syncs the current file
+        self._file_offset = 0  # the offset of the current file's first byte
+        self._buffer: list[bytes] = []  # what is queued
+        self._database = NO_DATABASE  # that of the last SELECT in the log
+        self._annotated_second = 0
+        self._fsync_began_us = 0
+        self._write_failed_us = 0
+        self._slow_fsync_began_us = 0  # of the last one that was reported as slow
 
     # -- offsets --------------------------------------------------------------------------------------------------
 
@@ -123,7 +133,10 @@ class Log:
 
     @property
     def flushed_offset(self) -> int:
-        return self._shift + (self._appender.written if self._appender else 0)
+        """How far the log is written, so that it survives the death of the process."""
+        if self._appender is None:
+            return self._file_offset
+        return self._file_offset + self._appender.written
 
     @property
     def buffered(self) -> int:
@@ -144,24 +157,22 @@ class Log:
         pieces: list[bytes] = []
         if self.settings.aof_timestamp_enabled:
             second = self.clock.now_ms() // 1000
-            if second > self._second:
-                self._second = second
+            if second > self._annotated_second:
+                self._annotated_second = second
                 pieces.append(b"#TS:%d\r\n" % second)
-        if len(unit) == 1:
-            database, request = unit[0]
+
+        is_transaction = len(unit) != 1
+        if is_transaction:
+            pieces.append(MULTI)
+        for database, request in unit:
             if database != self._database:
                 pieces.append(select(database))
                 self._database = database
             pieces.append(encode(request))
-        else:
-            pieces.append(MULTI)
-            for database, request in unit:
-                if database != self._database:
-                    pieces.append(select(database))
-                    self._database = database
-                pieces.append(encode(request))
+        if is_transaction:
             pieces.append(EXEC)
-        data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+
+        data = b"".join(pieces)
         self._buffer.append(data)
         self.written_offset += len(data)
 
@@ -172,46 +183,52 @@ class Log:
         appender = self._appender
         if appender is None:
             return
-        if self._buffer and not appender.broken and (self.error is None or self._retry_due()):
-            data = self._buffer[0] if len(self._buffer) == 1 else b"".join(self._buffer)
+
+        has_bytes_to_write = self._buffer and not appender.broken
+        if has_bytes_to_write and (self.error is None or self._retry_due()):
+            data = b"".join(self._buffer)
             try:
                 appender.append(data)
             except OSError as error:
                 self._buffer = [data]
-                self._tried_us = self.clock.monotonic_us()
+                self._write_failed_us = self.clock.monotonic_us()
                 self._fail(error)
                 return
             self._buffer.clear()
-            if not self.incomplete:
+            if not self.incomplete:  # a good write ends the error of a failed write, but not that of a failed fsync
                 self._recover()
+
         if sync and appender.durable < appender.written:
             if not appender.syncing:
-                self._synced_us = self.clock.monotonic_us()
+                self._fsync_began_us = self.clock.monotonic_us()
             appender.sync()
 
     def _retry_due(self) -> bool:
-        return self.clock.monotonic_us() - self._tried_us >= RETRY_EVERY_US
+        return self.clock.monotonic_us() - self._write_failed_us >= RETRY_EVERY_US
 
     def every_second(self) -> None:
         """Start the fsync of `everysec` if it is due.  Call this several times a second."""
         appender = self._appender
         if appender is None or appender.durable == appender.written or appender.broken:
             return
-        since_us = self.clock.monotonic_us() - self._synced_us
-        if since_us < SYNC_EVERY_US:
+        elapsed_us = self.clock.monotonic_us() - self._fsync_began_us
+        if elapsed_us < SYNC_EVERY_US:
             return
+
         if appender.syncing:
-            if since_us > SLOW_FSYNC_US and self._warned_us != self._synced_us:
-                self._warned_us = self._synced_us
+            is_reported = self._slow_fsync_began_us == self._fsync_began_us
+            if elapsed_us > SLOW_FSYNC_US and not is_reported:
+                self._slow_fsync_began_us = self._fsync_began_us
                 self.delayed_fsyncs += 1
                 logger.warning("an fsync of the append-only file takes long: is the disk busy?")
             return
-        self._synced_us = self.clock.monotonic_us()
+
+        self._fsync_began_us = self.clock.monotonic_us()
         appender.sync()
 
     def flush_now(self) -> None:
         """Make all queued bytes durable, and block until they are: before a rewrite or a stop.  Raises OSError."""
-        self._tried_us = self.clock.monotonic_us() - RETRY_EVERY_US
+        self._write_failed_us = self.clock.monotonic_us() - RETRY_EVERY_US  # so a failed write is retried at once
         self.flush(sync=False)
         if self.error is not None:
             raise self.error
@@ -223,16 +240,17 @@ class Log:
     def open(self, file: File) -> None:
         """Continue the log in `file`.  The previous file must have been flushed, unless it is no longer needed."""
         self.close()
-        position = file.size()
-        shift = self._shift - position
+
+        # The appender counts positions in its file.  The end of that file gets the offset that the log has reached.
+        file_offset = self.flushed_offset - file.size()
         appender = Appender(
             file,
-            on_durable=lambda durable: self._advance_durable(appender, shift + durable),
+            on_durable=lambda position: self._advance_durable(appender, file_offset + position),
             on_broken=lambda error: self._mark_broken(appender, error),
         )
         self._appender = appender
-        self._shift = shift
-        self._database = -1
+        self._file_offset = file_offset
+        self._database = NO_DATABASE
         if not self.incomplete:
             self._advance_durable(appender, self.flushed_offset)
 
@@ -242,7 +260,7 @@ class Log:
         The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
         """
         self.close()
-        self._shift = self.written_offset
+        self._file_offset = self.written_offset
         self._buffer.clear()
         self.incomplete = True
         self.open(file)
@@ -253,23 +271,25 @@ class Log:
         if appender is not None and not appender.broken:
             self.incomplete = False
             self._recover()
-            self._advance_durable(appender, self._shift + appender.durable)
+            self._advance_durable(appender, self._file_offset + appender.durable)
 
     def close(self) -> None:
+        """Close the current file.  The offsets keep their values."""
         if self._appender is not None:
-            self._shift = self.flushed_offset
+            self._file_offset = self.flushed_offset
             self._appender.close()
             self._appender = None
 
     # -- the disk reports -----------------------------------------------------------------------------------------
 
     def _advance_durable(self, appender: Appender, offset: int) -> None:
-        """Record that an fsync has made the log durable up to `offset`, and report that."""
+        """Record and report that the log is durable up to `offset`.  A late fsync of an earlier file does not count."""
         if appender is self._appender and not self.incomplete and offset > self.durable_offset:
             self.durable_offset = offset
             self._on_durable()
 
     def _mark_broken(self, appender: Appender, error: OSError) -> None:
+        """Record that the current file can no longer be trusted, as after a failed fsync."""
         if appender is self._appender:
             self.incomplete = True
             self._fail(error)

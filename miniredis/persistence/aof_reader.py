@@ -10,7 +10,7 @@ that loaded past it would serve a state that never existed.  So there are two ki
 A unit between MULTI and EXEC is carried out at EXEC, so an unfinished one has left no trace.  Before the commands there
 may be a snapshot (`aof-use-rdb-preamble` of Redis 4 to 6, and every base since 7).
 
-Commands are parsed as in wire/requests.py: split once at CRLF, then check each length.
+Commands are parsed as in wire/fast.py: split once at CRLF, then check each length.
 
 Source: Redis 7.2 `aof.c`, loadSingleAppendOnlyFile; `redis-check-aof.c`.
 """
@@ -34,7 +34,7 @@ from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.persistence.unsupported import CHECKED, why_unsupported
 from miniredis.session import Session
 from miniredis.wire.fast import COUNTS, LENGTHS
-from miniredis.wire.requests import Request
+from miniredis.wire.requests import ARGUMENTS_MAX, CRLF_SIZE, Request
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -45,7 +45,8 @@ CHUNK = 64 * 1024  # bytes that are read and parsed at once
 SPLIT_MAX = 1024 * 1024  # bytes; more means one huge command, and splitting that might take ten times its size
 STEP = 8  # commands between two pauses
 ERRORS_LOGGED = 5
-NEVER = -1
+NEVER = -1  # in place of a number of missing bytes: the file ends before the command does
+NUMBER_LINE_MAX = 32  # bytes
 SNAPSHOT = b"REDIS"  # how a snapshot begins
 
 
@@ -82,7 +83,7 @@ class Replay:
         self.commands = 0
         self.keys_loaded = 0  # from the snapshot that it begins with
         self.errors = 0  # commands that replied with an error
-        self._unit: list[tuple[Command, Request, int]] | None = None  # since MULTI
+        self._unit: list[tuple[Command, Request, int]] | None = None  # the commands since MULTI, each with its end
 
     def steps(self) -> Iterator[None]:
         """Load a few commands at each `next`.  Raises AofError, RdbError or OSError, and keeps what was loaded."""
@@ -104,32 +105,27 @@ class Replay:
         reader = RdbReader.of_file(file, self.engine.settings, verify=self.engine.settings.rdbchecksum)
         loading = rdb.Loading(self.engine, reader, keep_expired=True)
         for _ in loading.steps():
-            self.position, self.keys_loaded = loading.position, loading.keys_loaded
+            self.position = loading.position
+            self.keys_loaded = loading.keys_loaded
             yield
         for notice in loading.notices:
             logger.warning("%s: %s", basename(self.path), notice)
         self.position = loading.position
 
     def _load_commands(self, file: File, size: int) -> Iterator[None]:
-        start = self.position
-        held = b""
-        missing = CHUNK
-        while missing != NEVER and (data := file.pread(max(missing, CHUNK, len(held)), start + len(held))):
-            held += data
-            requests, used, missing = cut(held, start, size)
+        for requests, parsed_to in _read_chunks(file, self.position, size):
             for done, (request, end) in enumerate(requests, 1):
                 self._replay(request, end)
                 if done % STEP == 0:
                     yield
-            start += used
             if self._unit is None:
-                self.position = start  # annotations at the end included
-            held = held[used:]
+                self.position = parsed_to  # annotations at the end included
             yield
 
     def _replay(self, request: Request, end: int) -> None:
-        # What clients said is in the log as they said it, so renamed commands have their new names there.  What the server
-        # wrote by itself (DEL of an expired key) has the original names.
+        """Run the command that ends at the position `end`, or queue it until its EXEC.  Raises Damage or AofError."""
+        # A client's command is logged as it was sent, so a renamed command has its new name there.  What the server
+        # wrote by itself (DEL of an expired key) has the original name.
         command = self.engine.commands.get(request[0])
         if command is None or command.subcommands:
             command = find(request, self.engine.commands) or find(request)
@@ -140,8 +136,12 @@ class Replay:
         if not command.accepts(len(request)):
             raise Damage(f"Wrong number of arguments for {command.name!r}", self._start_of(request, end))
         name = command.name
-        if name in CHECKED and (reason := why_unsupported(command, request, self.engine.settings)):
-            raise AofError(self.path, reason, self._start_of(request, end))
+        if name in CHECKED:
+            reason = why_unsupported(command, request, self.engine.settings)
+            if reason:
+                raise AofError(self.path, reason, self._start_of(request, end))
+
+        # `position` stays before a MULTI until its EXEC, so that an unfinished transaction is truncated whole.
         unit = self._unit
         if name == "multi":
             if unit is not None:
@@ -165,7 +165,7 @@ class Replay:
         reply = self.engine.call(self.session, command, request)
         self.commands += 1
         if isinstance(reply, RedisError):
-            if command.name == "select":
+            if command.name == "select":  # the next commands would change the wrong database
                 raise Damage(reply.text, self._start_of(request, end))
             self.errors += 1  # not fatal: the command also failed without effect when it first ran
             if self.errors <= ERRORS_LOGGED:
@@ -173,7 +173,11 @@ class Replay:
 
     @staticmethod
     def _start_of(request: Request, end: int) -> int:
-        return end - sum(len(word) + len(b"%d" % len(word)) + 5 for word in request) - len(b"%d" % len(request)) - 3
+        """Return the position at which `request` begins in the file, if it ends at `end`."""
+        size = len(b"*%d\r\n" % len(request))
+        for word in request:
+            size += len(b"$%d\r\n" % len(word)) + len(word) + CRLF_SIZE
+        return end - size
 
     def _truncate_torn_tail(self, size: int) -> None:
         """Truncate the torn tail after `position`.  Raises AofError if the file may not have one."""
@@ -207,22 +211,38 @@ def ends_whole(disk: Disk, path: str) -> bool:
     file = disk.open(path)
     try:
         size = file.size()
-        start = 0
-        held = b""
-        missing = CHUNK
+        position = 0
         in_unit = False
-        while missing != NEVER and (data := file.pread(max(missing, CHUNK, len(held)), start + len(held))):
-            held += data
-            requests, used, missing = cut(held, start, size)
+        for requests, parsed_to in _read_chunks(file, 0, size):
+            position = parsed_to
             for request, _ in requests:
                 name = request[0].upper()
-                in_unit = name == b"MULTI" or (in_unit and name != b"EXEC")
-            start, held = start + used, held[used:]
-        return start == size and not in_unit
+                if name == b"MULTI":
+                    in_unit = True
+                elif name == b"EXEC":
+                    in_unit = False
+        return position == size and not in_unit
     except Damage:
         return False
     finally:
         file.close()
+
+
+def _read_chunks(file: File, start: int, size: int) -> Iterator[tuple[list[tuple[Request, int]], int]]:
+    """Read a file from `start` on.  Yield the whole commands of each chunk, and how far the file is parsed after it."""
+    unparsed = b""
+    missing = CHUNK
+    while missing != NEVER:
+        # An unfinished command is parsed again from its start.  Each read at least doubles it, so that happens seldom.
+        read_size = max(missing, CHUNK, len(unparsed))
+        data = file.pread(read_size, start + len(unparsed))
+        if not data:
+            return
+        unparsed += data
+        requests, used, missing = cut(unparsed, start, size)
+        start += used
+        unparsed = unparsed[used:]
+        yield requests, start
 
 
 def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], int, int]:
@@ -235,35 +255,12 @@ def cut(data: bytes, start: int, size: int) -> tuple[list[tuple[Request, int]], 
     parsed, annotations included.  The next command needs at least `missing` more bytes, or NEVER if the file is too
     short.
     """
-    requests: list[tuple[Request, int]] = []
-
-    # The fast path splits at every CRLF.  It stops at the first command whose lengths do not match the pieces.
-    tokens = data.split(b"\r\n") if len(data) <= SPLIT_MAX else [data]
-    sums = list(accumulate(map(len, tokens)))  # so finding a command's end takes one look-up
-    whole = len(tokens) - 1
-    index = 0
-    while index < whole:
-        token = tokens[index]
-        count = COUNTS.get(token)
-        if count is None:
-            if token[:1] != b"#":
-                break
-            index += 1
-            continue
-        end = index + 2 * count + 1
-        if end > whole:
-            break
-        request = tokens[index + 2 : end : 2]
-        if list(map(LENGTHS.get, tokens[index + 1 : end : 2])) != list(map(len, request)):
-            break
-        requests.append((request, start + sums[end - 1] + 2 * end))
-        index = end
+    requests, at = _cut_fast(data, start)
 
     # The plain path parses the rest, such as arguments that contain CRLF.
-    at = sums[index - 1] + 2 * index if index else 0
     while at < len(data):
         found = cut_one(data, at, start, size)
-        if isinstance(found, int):
+        if isinstance(found, int):  # so many bytes are missing
             return requests, at, found
         words, at = found
         if words:
@@ -278,17 +275,23 @@ def cut_one(data: bytes, at: int, start: int, size: int) -> tuple[Request, int] 
     """
     line_end = data.find(b"\r\n", at)
     if data[at : at + 1] == b"#":
-        return 1 if line_end < 0 else ([], line_end + 2)
+        if line_end < 0:
+            return 1
+        return [], line_end + CRLF_SIZE
+
+    # A command begins with `*count`.
     if data[at : at + 1] != b"*":
         raise Damage(f"Expected prefix '*', got: {data[at : at + 1].decode('latin-1')!r}", start + at)
     if line_end < 0:
         return too_long(data, at, start)
     count = parse_integer(data[at + 1 : line_end])
-    if count is None or not 1 <= count < 1 << 31:
+    if count is None or not 1 <= count <= ARGUMENTS_MAX:
         raise Damage(f"Expected a number of arguments, got: {data[at + 1 : line_end][:32]!r}", start + at)
+    at = line_end + CRLF_SIZE
+
     request: list[bytes] = []
-    at = line_end + 2
     for _ in range(count):
+        # Each argument begins with `$length`.
         if at >= len(data):
             return 1
         if data[at : at + 1] != b"$":
@@ -299,19 +302,54 @@ def cut_one(data: bytes, at: int, start: int, size: int) -> tuple[Request, int] 
         length = parse_integer(data[at + 1 : line_end])
         if length is None or length < 0:
             raise Damage(f"Expected a length, got: {data[at + 1 : line_end][:32]!r}", start + at)
-        at = line_end + 2
-        end = at + length
-        if end + 2 > len(data):
-            return NEVER if start + end + 2 > size else end + 2 - len(data)
-        if data[end : end + 2] != b"\r\n":
-            raise Damage(f"Expected \\r\\n, got: {data[end : end + 2].hex()}", start + end)
-        request.append(data[at:end])
-        at = end + 2
+
+        # Its bytes follow, and then a CRLF.
+        word_start = line_end + CRLF_SIZE
+        word_end = word_start + length
+        at = word_end + CRLF_SIZE
+        if at > len(data):
+            return NEVER if start + at > size else at - len(data)
+        if data[word_end:at] != b"\r\n":
+            raise Damage(f"Expected \\r\\n, got: {data[word_end:at].hex()}", start + word_end)
+        request.append(data[word_start:word_end])
     return request, at
 
 
 def too_long(data: bytes, at: int, start: int) -> int:
     """Return 1, to ask for more bytes of an unfinished number.  Raises Damage if it is already too long for a number."""
-    if len(data) - at > 32:
-        raise Damage(f"Expected \\r\\n after a number, got: {data[at : at + 32]!r}", start + at)
+    if len(data) - at > NUMBER_LINE_MAX:
+        raise Damage(f"Expected \\r\\n after a number, got: {data[at : at + NUMBER_LINE_MAX]!r}", start + at)
     return 1
+
+
+def _cut_fast(data: bytes, start: int) -> tuple[list[tuple[Request, int]], int]:
+    """Split `data` at every CRLF.  Return the first commands whose lengths match the pieces, and the bytes parsed."""
+    requests: list[tuple[Request, int]] = []
+    if len(data) > SPLIT_MAX:
+        return requests, 0
+    tokens = data.split(b"\r\n")
+    bytes_before = list(accumulate(map(len, tokens), initial=0))  # for each token, without the CRLFs
+    whole = len(tokens) - 1  # the last one has no CRLF behind it
+
+    index = 0
+    while index < whole:
+        token = tokens[index]
+        count = COUNTS.get(token)
+        if count is None:
+            if not token.startswith(b"#"):
+                break
+            index += 1  # an annotation
+            continue
+
+        # After the count, each argument has a header and a word.
+        end = index + 2 * count + 1
+        if end > whole:
+            break
+        headers = tokens[index + 1 : end : 2]
+        request = tokens[index + 2 : end : 2]
+        if list(map(LENGTHS.get, headers)) != list(map(len, request)):
+            break
+        end_position = start + bytes_before[end] + CRLF_SIZE * end
+        requests.append((request, end_position))
+        index = end
+    return requests, bytes_before[index] + CRLF_SIZE * index

@@ -35,6 +35,15 @@ COUNT_UNKNOWN = 0xFFFF
 OVERHEAD_MAX = 10  # bytes that an entry takes beside its text
 LONG_HEAD = 5  # bytes before a text of 4096 bytes or more
 
+# The lowest first byte of each row of the table above.
+STRING_6_BITS = 0x80
+INTEGER_13_BITS = 0xC0
+STRING_12_BITS = 0xE0
+STRING_32_BITS = 0xF0
+
+HIGHEST_DIGIT = ord("9")
+"""A text that begins with a higher byte is no integer, and need not be parsed.  The minus sign is below the digits."""
+
 PADDED_BACK_LENGTHS = {
     2**14 - 1: b"\x00\xff\xff",
     2**21 - 1: b"\x00\xff\xff\xff",
@@ -47,9 +56,10 @@ Each of them crashes on the other's form.  We read both forms, and write the sho
 UNPORTABLE_LENGTHS = frozenset(size - LONG_HEAD for size in PADDED_BACK_LENGTHS)
 """The lengths of the texts that have such an entry."""
 
-_SMALL = [b"%d" % number for number in range(128)]
-_WIDE = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}
-_WIDTHS = [(1 << 8 * width - 1, bytes([kind]), width) for kind, width in _WIDE.items()]
+_SMALL_NUMBERS = [b"%d" % number for number in range(128)]
+_INTEGER_WIDTHS = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # in bytes, by the entry's first byte
+_INTEGER_FORMS = [(2 ** (8 * width - 1), bytes([kind]), width) for kind, width in _INTEGER_WIDTHS.items()]
+"""For each width: the lowest positive number that does not fit, the first byte, and the width."""
 
 
 # -- writing -----------------------------------------------------------------------------------
@@ -64,30 +74,36 @@ def join(entries: list[bytes]) -> bytes:
     """Return a listpack of entries that come from `encode_entry`."""
     body = b"".join(entries)
     total = (EMPTY_SIZE + len(body)).to_bytes(4, "little")
-    return total + min(len(entries), COUNT_UNKNOWN).to_bytes(2, "little") + body + END
+    count = min(len(entries), COUNT_UNKNOWN).to_bytes(2, "little")
+    return total + count + body + END
 
 
 def encode_entry(value: bytes | bytearray) -> bytes:
     """Return the entry for `value`, which is encoded as an integer if it spells one."""
-    if value and value[0] < 0x3A and (number := parse_integer(value)) is not None:
-        return encode_integer(number)
+    if value and value[0] <= HIGHEST_DIGIT:
+        number = parse_integer(value)
+        if number is not None:
+            return encode_integer(number)
+
     size = len(value)
-    if size < 64:
-        return b"%c%b%c" % (0x80 | size, bytes(value), size + 1)
-    if size < 4096:
-        entry = b"%c%c%b" % (0xE0 | size >> 8, size & 0xFF, bytes(value))
+    if size < 2**6:
+        back_length = 1 + size
+        return b"%c%b%c" % (STRING_6_BITS | size, bytes(value), back_length)
+    if size < 2**12:
+        entry = b"%c%c%b" % (STRING_12_BITS | (size >> 8), size & 0xFF, bytes(value))
     else:
-        entry = b"\xf0" + size.to_bytes(4, "little") + value
+        entry = b"%c%b" % (STRING_32_BITS, size.to_bytes(4, "little")) + value
     return entry + _back_length(len(entry))
 
 
 def encode_integer(number: int) -> bytes:
-    """Return the entry for a signed integer of 64 bits at most."""
-    if 0 <= number < 128:
+    """Return the entry for a signed integer of 64 bits at most.  Its last byte is the back length."""
+    if 0 <= number < 2**7:
         return b"%c\x01" % number
-    if -4096 <= number < 4096:
-        return (0xC000 | number & 0x1FFF).to_bytes(2, "big") + b"\x02"
-    for limit, kind, width in _WIDTHS:
+    if -(2**12) <= number < 2**12:
+        bits = number & 0x1FFF  # two's complement in 13 bits
+        return ((INTEGER_13_BITS << 8) | bits).to_bytes(2, "big") + b"\x02"
+    for limit, kind, width in _INTEGER_FORMS:
         if -limit <= number < limit:
             return kind + number.to_bytes(width, "little", signed=True) + b"%c" % (width + 1)
     raise AssertionError(f"{number} does not fit 64 bits")
@@ -106,25 +122,31 @@ def _back_length(size: int) -> bytes:
 def entry_size(value: bytes | bytearray) -> int:
     """Return the bytes that `value` takes in a listpack, back length included: exactly `len(encode_entry(value))`."""
     size = len(value)
-    if size and value[0] < 0x3A and (number := parse_integer(value)) is not None:
-        return integer_size(number)
-    if size < 64:
-        return size + 2
-    size += 2 if size < 4096 else 5
-    return size + (1 if size < 1 << 7 else 2 if size < 1 << 14 else 3 if size < 1 << 21 else 4 if size < 1 << 28 else 5)
+    if size and value[0] <= HIGHEST_DIGIT:
+        number = parse_integer(value)
+        if number is not None:
+            return integer_size(number)
+
+    if size < 2**6:
+        return size + 2  # one byte before the text, and one after it
+    size += 2 if size < 2**12 else LONG_HEAD
+    back_length_bytes = (size.bit_length() + 6) // 7  # seven bits in each, rounded up
+    return size + back_length_bytes
 
 
 def integer_size(number: int) -> int:
     """Return the bytes that an integer takes in a listpack, back length included."""
-    if 0 <= number < 128:
+    if 0 <= number < 2**7:
         return 2
-    if -4096 <= number < 4096:
+    if -(2**12) <= number < 2**12:
         return 3
-    if -0x8000 <= number < 0x8000:
+    if -(2**15) <= number < 2**15:
         return 4
-    if -0x800000 <= number < 0x800000:
+    if -(2**23) <= number < 2**23:
         return 5
-    return 6 if -0x80000000 <= number < 0x80000000 else 10
+    if -(2**31) <= number < 2**31:
+        return 6
+    return 10
 
 
 def size_of(values: Iterable[bytes | bytearray]) -> int:
@@ -138,37 +160,45 @@ def size_of(values: Iterable[bytes | bytearray]) -> int:
 def decode(data: bytes) -> list[bytes]:
     """Return the elements of a listpack.  Every length and back length is checked.  Raises Damaged."""
     end = len(data) - 1
-    if end < HEADER or int.from_bytes(data[:4], "little") != end + 1:
+    stated_size = int.from_bytes(data[:4], "little")
+    if end < HEADER or stated_size != len(data):
         raise Damaged("a listpack whose size is not the size it states", 0)
-    if data[end] != 0xFF:
+    if not data.endswith(END):
         raise Damaged("a listpack without its end mark", end)
+
     values: list[bytes] = []
     append = values.append
     at = HEADER
     while at < end:
         # Decode the entry by its first byte (see the table at the top).
         kind = data[at]
-        if kind < 0x80:
-            append(_SMALL[kind])
+        if kind < STRING_6_BITS:  # the byte is the number
+            append(_SMALL_NUMBERS[kind])
             after = at + 1
-        elif kind < 0xC0:
-            after = at + 1 + (kind & 0x3F)
+        elif kind < INTEGER_13_BITS:  # a string with a length of 6 bits
+            length = kind - STRING_6_BITS
+            after = at + 1 + length
             append(data[at + 1 : after])
-        elif kind < 0xE0:
-            number = (kind & 0x1F) << 8 | data[at + 1]
-            append(b"%d" % (number - 8192 if number >= 4096 else number))
+        elif kind < STRING_12_BITS:  # an integer of 13 bits, in two's complement
+            number = ((kind - INTEGER_13_BITS) << 8) | data[at + 1]
+            if number >= 2**12:
+                number -= 2**13
+            append(b"%d" % number)
             after = at + 2
-        elif kind < 0xF0:
-            after = at + 2 + ((kind & 0x0F) << 8 | data[at + 1])
+        elif kind < STRING_32_BITS:  # a string with a length of 12 bits
+            length = ((kind - STRING_12_BITS) << 8) | data[at + 1]
+            after = at + 2 + length
             append(data[at + 2 : after])
-        elif kind == 0xF0:
-            after = at + 5 + int.from_bytes(data[at + 1 : at + 5], "little")
-            append(data[at + 5 : after])
-        elif (width := _WIDE.get(kind)) is not None:
-            after = at + 1 + width
+        elif kind == STRING_32_BITS:
+            start = at + LONG_HEAD
+            after = start + int.from_bytes(data[at + 1 : start], "little")
+            append(data[start:after])
+        elif kind in _INTEGER_WIDTHS:
+            after = at + 1 + _INTEGER_WIDTHS[kind]
             append(b"%d" % int.from_bytes(data[at + 1 : after], "little", signed=True))
         else:
             raise Damaged(f"a listpack entry of unknown kind {kind:#04x}", at)
+
         # Check the back length.  This also catches an entry that reaches past the end.
         size = after - at
         if size < 128:
@@ -178,7 +208,7 @@ def decode(data: bytes) -> list[bytes]:
         else:
             is_padded = size in PADDED_BACK_LENGTHS and data.startswith(b"\x00", after)
             back = PADDED_BACK_LENGTHS[size] if is_padded else _back_length(size)
-            if after + len(back) > end or data[after : after + len(back)] != back:
+            if not data.startswith(back, after, end):
                 raise Damaged("a listpack entry that does not end in its length", at)
             at = after + len(back)
 

@@ -22,6 +22,9 @@ from miniredis.persistence.damage import Damaged
 BLOCK = 16 * 1024  # bytes whose slots are computed at once
 LITERAL_MAX = 32  # bytes in one literal run
 MATCH_MAX = 264  # bytes in one back reference
+LONG_MATCH_MIN = 9  # from this length on, a back reference has its long form
+UNROLLED = 16  # bytes that liblzf compares without looking at its limit
+UNROLLED_END = 3 + UNROLLED  # the length of a match in which all of them are equal
 WINDOW = 8192  # how far back a reference reaches
 MARGIN = 4  # bytes that must be saved, or the string is stored as it is
 EXPANSION_MAX = 88  # three bytes can stand for 264
@@ -34,6 +37,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
     size = len(data)
     if size <= MARGIN or (size >= SAMPLED_FROM and looks_random(data)):
         return None
+
     data = bytes(data)
     seen: dict[int, int] = {}  # slot -> where in `data` its three bytes were seen last
     get = seen.get
@@ -47,32 +51,36 @@ def compress(data: bytes | bytearray) -> bytes | None:
                 if at >= start - 2:  # of what a match covers, only its last two positions are remembered
                     seen[slot] = at
                 continue
+
             # Look for an earlier occurrence of these three bytes within the window.
             reference = get(slot)
             seen[slot] = at
-            if (
-                not reference  # in liblzf the very first position is not referred to either
-                or at - reference > WINDOW
-                or data[reference : reference + 3] != data[at : at + 3]
-            ):
+            # liblzf never refers to position 0, so that counts as none.
+            if not reference or at - reference > WINDOW:
                 continue
+            if data[reference : reference + 3] != data[at : at + 3]:  # only their hashes are equal
+                continue
+
             # There is a match.  Output the literals before it, and then the back reference.
             if start < at:
                 _append_literals(out, data, start, at)
             if len(out) + 4 >= limit:
                 return None
             length = _match_length(data, reference, at, min(last - at, MATCH_MAX))
-            distance = at - reference - 1
-            if length < 9:
-                out += bytes(((length - 2) << 5 | distance >> 8, distance & 0xFF))
+            offset = at - reference - 1  # `o` in the table at the top
+            offset_high = offset >> 8
+            offset_low = offset & 0xFF
+            if length < LONG_MATCH_MIN:
+                length_bits = (length - 2) << 5
+                out += bytes((length_bits | offset_high, offset_low))
             else:
-                out += bytes((0xE0 | distance >> 8, length - 9, distance & 0xFF))
+                out += bytes((0b111_00000 | offset_high, length - LONG_MATCH_MIN, offset_low))
             start = at + length
 
     # The rest goes out as literals, if the result is still short enough.
     literals = max(last - start, 0)
-    reckoned = len(out) + 1 + literals + literals // LITERAL_MAX  # as liblzf does before it writes the last bytes
-    if reckoned + 3 > limit:
+    estimate = len(out) + 1 + literals + literals // LITERAL_MAX  # as in liblzf, before it writes the last bytes
+    if estimate + 3 > limit:
         return None
     _append_literals(out, data, start, size)
     return bytes(out)
@@ -86,24 +94,30 @@ def _slots(data: bytes) -> list[int]:
     multiplies and adds in C.  255 - b stands for -b, so that no lane borrows from the next; that moves every slot by
     the same amount.
     """
-    count = len(data) - 2
-    first = _lanes(data)
-    others = _lanes(data.translate(_COMPLEMENT))
-    total = first * 256 + (others >> 32) * 1279 + (others >> 64) * 5
-    lanes = memoryview(total.to_bytes(4 * len(data) + 4, "little")).cast("H")
-    return lanes[: 2 * count : 2].tolist()
+    complements = _lanes(data.translate(_COMPLEMENT))
+    a = _lanes(data)
+    minus_b = complements >> 32  # a shift by one lane puts the next byte into each lane
+    minus_c = complements >> 64
+    hashes = 256 * a + 1279 * minus_b + 5 * minus_c
+
+    # The lower half of a lane is its hash mod 2**16.
+    hash_bytes = hashes.to_bytes(4 * len(data) + 4, "little")
+    lower_halves = memoryview(hash_bytes).cast("H")[::2]
+    return lower_halves[: len(data) - 2].tolist()
 
 
 def _lanes(data: bytes) -> int:
+    """Return an integer in which each byte of `data` has 32 bits.  The first byte has the lowest."""
     lanes = bytearray(4 * len(data))
     lanes[::4] = data
     return int.from_bytes(lanes, "little")
 
 
-_COMPLEMENT = bytes(range(255, -1, -1))
+_COMPLEMENT = bytes(range(255, -1, -1))  # translates each byte b to 255 - b
 
 
 def _append_literals(out: bytearray, data: bytes, start: int, end: int) -> None:
+    """Append `data[start:end]` to `out` as literal runs."""
     for begin in range(start, end, LITERAL_MAX):
         run = data[begin : min(begin + LITERAL_MAX, end)]
         out.append(len(run) - 1)
@@ -117,12 +131,15 @@ def _match_length(data: bytes, reference: int, at: int, longest: int) -> int:
     result can exceed the limit by two bytes, here as well.
     """
     length = 3
-    if longest > 16 and data[reference + 3 : reference + 19] == data[at + 3 : at + 19]:
-        length = 19
-        if data[reference + 19 : reference + longest] == data[at + 19 : at + longest]:
-            return max(longest, 19)
-    elif longest > 16:
-        longest = 19
+    if longest > UNROLLED:
+        # Slices compare faster than single bytes, so they first find the part in which the match ends.
+        if data[reference + length : reference + UNROLLED_END] != data[at + length : at + UNROLLED_END]:
+            longest = UNROLLED_END
+        else:
+            length = UNROLLED_END
+            if data[reference + length : reference + longest] == data[at + length : at + longest]:
+                return max(longest, length)
+
     while length < longest and data[reference + length] == data[at + length]:
         length += 1
     return length
@@ -142,12 +159,13 @@ def decompress(data: bytes, size: int) -> bytes:
     """
     if size > len(data) * EXPANSION_MAX:
         raise Damaged(f"{len(data)} compressed bytes cannot expand to {size}", 0)
+
     out = bytearray()
     at = 0
     end = len(data)
     while at < end:
         control = data[at]
-        if control < 32:
+        if control < LITERAL_MAX:
             # A literal run is copied from the input.
             after = at + control + 2
             if after > end:
@@ -157,14 +175,14 @@ def decompress(data: bytes, size: int) -> bytes:
         else:
             # A back reference is copied from the output.  Its long form has an extra byte of length.
             length = (control >> 5) + 2
-            low = at + 1
-            if length == 9:
-                low += 1
-            if low >= end:
+            is_long = length == LONG_MATCH_MIN
+            last = at + 2 if is_long else at + 1
+            if last >= end:
                 raise Damaged("a back reference is cut off", at)
-            if length == 9:
+            if is_long:
                 length += data[at + 1]
-            distance = ((control & 31) << 8 | data[low]) + 1
+            offset_high = control & 0b11111
+            distance = ((offset_high << 8) | data[last]) + 1
             begin = len(out) - distance
             if begin < 0:
                 raise Damaged("a back reference goes before the beginning of the string", at)
@@ -172,8 +190,10 @@ def decompress(data: bytes, size: int) -> bytes:
                 out += out[begin : begin + length]
             else:  # it overlaps what it produces: a pattern that repeats
                 pattern = out[begin:]
-                out += (pattern * (length // distance + 1))[:length]
-            at = low + 1
+                repeats = length // distance + 1
+                out += (pattern * repeats)[:length]
+            at = last + 1
+
         # Check after each step, so that corrupt input cannot fill the memory.
         if len(out) > size:
             raise Damaged(f"the compressed string is longer than the {size} bytes announced", at)

@@ -30,6 +30,11 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine
     from miniredis.scripting.functions import Functions
 
+KEY_BYTES_MIN = 3  # in a file: the type, and the lengths of an empty name and an empty value
+REPLICATION_FIELDS = (b"repl-id", b"repl-offset", b"repl-stream-db")
+REPLICATION_VALUES = re.compile(rb"(?P<id>\w{40}) (?P<offset>\d{1,18}) (?P<database>\d{1,9})")
+"""Valid values of these three fields, with a space between them."""
+
 
 def snapshot(
     engine: Engine,
@@ -52,17 +57,22 @@ def snapshot(
     """
     settings = engine.settings
     progress = progress or Progress()
-    if parts is None and any(database.expiring_hashes for database in engine.databases):
+    with_keys = parts is None
+    with_functions = parts is None or b"functions" in parts
+    databases = engine.databases if with_keys else []
+    if any(database.expiring_hashes for database in databases):
         version = VERSION_FIELD_EXPIRY
+
     aux = aux_fields(engine.version, engine.now_ms, engine.eviction.used(), aof_base=aof_base)
     if position is not None:
         aux |= {"repl-stream-db": position.database, "repl-id": position.id, "repl-offset": position.offset}
+
     return write(
-        [_keyspace(database, progress) for database in engine.databases if database.values and parts is None],
+        [_keyspace(database, progress) for database in databases if database.values],
         aux=aux,
         encoding=Encoding.of(settings)._replace(version=version),
         checksum=settings.rdbchecksum,
-        libraries=engine.functions.codes() if parts is None or b"functions" in parts else (),
+        libraries=engine.functions.codes() if with_functions else (),
     )
 
 
@@ -71,19 +81,21 @@ def _keyspace(database: Database, progress: Progress) -> Keyspace:
     eviction = database.engine.eviction
     policy = database.engine.settings.maxmemory_policy
     return Keyspace(
-        database.index,
-        len(database.values),
-        len(database.expires),
-        _counted(database, progress),
+        database=database.index,
+        keys=len(database.values),
+        expiring=len(database.expires),
+        entries=_counted(database, progress),
         idle_seconds=partial(eviction.idle_seconds, database) if policy.endswith("lru") else None,
         frequency=partial(eviction.counter, database) if policy.endswith("lfu") else None,
     )
 
 
 def _counted(database: Database, progress: Progress) -> Iterator[tuple[bytes, Any, int | None]]:
-    """Yield the entries of `database`, and count them shard by shard."""
+    """Yield each key of `database` with its value and its deadline or None.  The keys are counted shard by shard."""
     for shard in database.all_shards:
-        yield from zip(shard.values, shard.values.values(), map(shard.expires.get, shard.values), strict=True)
+        keys = shard.values.keys()
+        deadlines = map(shard.expires.get, keys)
+        yield from zip(keys, shard.values.values(), deadlines, strict=True)
         progress.keys += len(shard.values)
 
 
@@ -114,19 +126,21 @@ class Loading:
         self.keys_loaded = 0
         self.keys_expired = 0  # skipped because they had expired
         self.notices: list[str] = []  # lines for the log
+
         self._databases, self._functions = beside or (engine.databases, engine.functions)
-        self._is_merging = any(self._databases)
-        self._weighs = beside is None
-        self._aux: dict[bytes, bytes] = {}
+        self._is_merging = any(self._databases)  # some database has keys already
+        self._counts_for_maxmemory = beside is None
+        self._aux: dict[bytes, bytes] = {}  # the file's fields about replication
 
     @property
     def history(self) -> Position | None:
         """Where the file is in the stream of replication, or None if it does not say so."""
-        said = b" ".join(self._aux.get(name, b"") for name in (b"repl-id", b"repl-offset", b"repl-stream-db"))
-        found = re.fullmatch(rb"(\w{40}) (\d{1,18}) (\d{1,9})", said)
-        if found is None or int(found[3]) >= len(self._databases):
+        values = b" ".join(self._aux.get(name, b"") for name in REPLICATION_FIELDS)
+        found = REPLICATION_VALUES.fullmatch(values)
+        if found is None:
             return None
-        return Position(found[1].decode(), int(found[2]), int(found[3]))
+        position = Position(found["id"].decode(), int(found["offset"]), int(found["database"]))
+        return position if position.database < len(self._databases) else None
 
     @property
     def position(self) -> int:
@@ -135,54 +149,53 @@ class Loading:
 
     def steps(self) -> Iterator[None]:
         """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
-        databases = self._databases
         now_ms = self.engine.now_ms
-        runs = not (self.replace or self._is_merging)
-        for event in self.reader.events(runs):
+        in_runs = not (self.replace or self._is_merging)  # with no old keys to look for, many can be stored at once
+        for event in self.reader.events(in_runs):
             if type(event) is Entry:
-                expires_at_ms = event.expires_at_ms
-                if expires_at_ms is not None and is_expired(expires_at_ms, now_ms) and not self.keep_expired:
-                    self.keys_expired += 1
-                else:
-                    if type(event.value) is not bytes:
-                        yield from index_in_steps(event.value, self.engine.bucket_seed)
-                    self._store(databases[event.database], event)
-                if runs and self.reader.source.fast_paths and self.keys_loaded + self.keys_expired >= RUNS_FROM:
-                    yield from self._load_runs(databases[event.database], now_ms)
+                yield from self._load_key(event, now_ms)
+                if in_runs:
+                    yield from self._load_runs(self._databases[event.database], now_ms)
             elif type(event) is Strings:
-                self._put(databases[event.database], event.pairs)
+                self._put(self._databases[event.database], event.pairs)
             elif type(event) is TableSizes:
-                # The numbers may be corrupt, but a key takes at least three bytes.  Keys that expire may be left out.
-                expected = min(event.keys - event.expiring, (self.reader.size or 0) // 3)
-                yield from databases[event.database].reserve(expected)
+                yield from self._reserve(event)
             elif type(event) is LibraryCode:
-                try:
-                    self._functions.load(event.code, replace=self.replace)
-                except RedisError as error:
-                    raise RdbError(f"a library of functions cannot be loaded: {error.text}", self.position) from None
+                self._load_library(event.code)
+            elif type(event) is Aux:
+                self._note_aux(event)
             elif type(event) is Notice:
                 self.notices.append(event.text)
-            elif type(event) is Aux and event.name.startswith(b"repl-"):
-                self._aux[event.name] = event.value
-                self.keep_expired |= self.history is not None  # the master deletes them, and tells its replicas
             yield
 
-    def _store(self, database: Database, entry: Entry) -> None:
-        """Put one key into `database`, with its time to live and its stamp."""
+    # -- keys -------------------------------------------------------------------------------------------------------
+
+    def _load_key(self, entry: Entry, now_ms: int) -> Iterator[None]:
+        """Put one key into its database, unless it has expired.  A large collection takes several steps."""
+        expires_at_ms = entry.expires_at_ms
+        if expires_at_ms is not None and is_expired(expires_at_ms, now_ms) and not self.keep_expired:
+            self.keys_expired += 1
+            return
+
+        database = self._databases[entry.database]
         key = entry.key
+        value = entry.value
+        if type(value) is not bytes:
+            yield from index_in_steps(value, self.engine.bucket_seed)
+
         if self.replace:
             database.delete(key)
         elif self._is_merging and key in database.values:  # the key that is there must stay as it is
             raise RdbError(f"database {database.index} has the key {key[:100]!r} twice", self.position)
-        self._put(database, (key, entry.value))
-        database.note_deadlines(key, entry.value)
+        self._put(database, (key, value))
+        database.note_deadlines(key, value)
         database.wake(key)
-        self._annotate(database, key, entry.expires_at_ms, entry.idle_seconds, entry.frequency)
+        self._annotate(database, key, expires_at_ms, entry.idle_seconds, entry.frequency)
 
     def _annotate(
         self, database: Database, key: bytes, expires_at_ms: int | None, idle_seconds: int | None, frequency: int | None
     ) -> None:
-        """Give a loaded key its time to live and its stamp."""
+        """Give a loaded key its time to live, and the stamp that the eviction policy uses, if the file has that."""
         if expires_at_ms is not None:
             database.set_expiry(key, expires_at_ms)
         eviction = self.engine.eviction
@@ -194,24 +207,56 @@ class Loading:
     def _put(self, database: Database, pairs: Sequence[Any]) -> None:
         """Put alternating keys and values into `database`.  Raises RdbError if one of the keys is there already."""
         count = len(pairs) // 2
-        before = database.keys.count
+        expected_total = database.keys.count + count
         database.put_quietly(pairs)
-        if database.keys.count != before + count:
+        if database.keys.count != expected_total:
+            first_key = pairs[0]
             which = "the key" if count == 1 else "one of the keys after"
-            raise RdbError(f"database {database.index} has {which} {pairs[0][:100]!r} twice", self.position)
-        if self.engine.weighing and self._weighs:
+            raise RdbError(f"database {database.index} has {which} {first_key[:100]!r} twice", self.position)
+
+        if self.engine.weighing and self._counts_for_maxmemory:
             for key in pairs[::2]:
                 self.engine.weigh(database, key)
         self.keys_loaded += count
 
+    # -- the other records ------------------------------------------------------------------------------------------
+
+    def _reserve(self, sizes: TableSizes) -> Iterator[None]:
+        """Prepare a database for the number of keys that the file announces."""
+        lasting = sizes.keys - sizes.expiring  # the others may have expired, and are then left out
+        possible = (self.reader.size or 0) // KEY_BYTES_MIN  # a corrupt number must not fill the memory
+        return self._databases[sizes.database].reserve(min(lasting, possible))
+
+    def _load_library(self, code: bytes) -> None:
+        """Load a library of Lua functions.  Raises RdbError."""
+        try:
+            self._functions.load(code, replace=self.replace)
+        except RedisError as error:
+            raise RdbError(f"a library of functions cannot be loaded: {error.text}", self.position) from None
+
+    def _note_aux(self, field: Aux) -> None:
+        """Keep an auxiliary field of the file, if it is about replication."""
+        if field.name.startswith(b"repl-"):
+            self._aux[field.name] = field.value
+            if self.history is not None:
+                self.keep_expired = True  # the master deletes such keys, and tells its replicas
+
     # -- the fast path for small keys (fast/runs.py) ----------------------------------------------------------------
 
     def _load_runs(self, database: Database, now_ms: int) -> Iterator[None]:
-        """Load the small keys that come next, one run at each `next`."""
-        while not database.blocked and (run := read_run(self.reader.source, self.reader.limits)).values:
+        """Load the small keys that come next in a large file, one run at each `next`."""
+        keys_read = self.keys_loaded + self.keys_expired
+        if not self.reader.source.fast_paths or keys_read < RUNS_FROM:
+            return
+
+        while not database.blocked:  # only `_load_key` wakes the clients that wait for a key
+            run = read_run(self.reader.source, self.reader.limits)
+            if not run.values:
+                return
             if not self.keep_expired:
                 self._drop_expired(run, now_ms)
-            self._put(database, list(chain.from_iterable(run.values.items())))
+            pairs = list(chain.from_iterable(run.values.items()))
+            self._put(database, pairs)
             for key, (expires_at_ms, idle_seconds, frequency) in run.annotations.items():
                 self._annotate(database, key, expires_at_ms, idle_seconds, frequency)
             yield
@@ -220,5 +265,6 @@ class Loading:
         """Remove the keys of `run` that have expired, and count them."""
         for key, (expires_at_ms, _, _) in list(run.annotations.items()):
             if expires_at_ms is not None and is_expired(expires_at_ms, now_ms):
-                del run.values[key], run.annotations[key]
+                del run.values[key]
+                del run.annotations[key]
                 self.keys_expired += 1

@@ -122,7 +122,8 @@ MODULE_NAME_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123
 
 def module_name(number: int) -> str:
     """Return the name in a module's 64-bit number: nine characters of six bits, then ten bits of version."""
-    return "".join(MODULE_NAME_ALPHABET[number >> shift & 63] for shift in range(58, 9, -6))
+    shifts = range(58, 9, -6)
+    return "".join(MODULE_NAME_ALPHABET[(number >> shift) & 0b111111] for shift in shifts)
 
 
 class Position(NamedTuple):

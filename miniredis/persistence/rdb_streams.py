@@ -29,7 +29,7 @@ from collections.abc import Generator, Iterator
 from functools import partial
 from itertools import chain, islice
 
-from miniredis.numbers import parse_integer
+from miniredis.numbers import INT64_MAX, parse_integer
 from miniredis.persistence import listpack
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
@@ -42,7 +42,10 @@ from miniredis.values.stream_groups import UNKNOWN, Consumer, Delivery, Group
 from miniredis.values.stream_ids import PART_MAX, StreamId, format_id, make_id, split_id
 from miniredis.values.streams import Stream
 
-DELETED, SAME_NAMES = 1, 2  # the flags of an entry
+# The flags of an entry.
+DELETED = 1
+SAME_NAMES = 2
+
 ID_BYTES = 16
 STEP = 256  # pending entries that are read between two pauses
 IDMP_DEFAULTS = (100, 100)  # for how many seconds Redis 8 remembers the ids of a producer, and how many
@@ -57,15 +60,26 @@ def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool = T
     yield length(len(blocks))
     for block in blocks:
         packed = fast_streams.listpack_of(block) if fast_paths else None
-        yield text(block.first_id.to_bytes(ID_BYTES)) + text(packed or _listpack_of(block))
-    ids = (*split_id(stream.last_id), *split_id(stream.first_id), *split_id(stream.max_deleted_id))
-    yield _numbers(stream.length, *ids, stream.entries_added, len(stream.groups))
+        if packed is None:
+            packed = _listpack_of(block)
+        yield text(block.first_id.to_bytes(ID_BYTES)) + text(packed)
+
+    yield _numbers(
+        stream.length,
+        *split_id(stream.last_id),
+        *split_id(stream.first_id),
+        *split_id(stream.max_deleted_id),
+        stream.entries_added,
+        len(stream.groups),
+    )
+
     for group in stream.sorted_groups():
         yield text(group.name)
         yield _numbers(*split_id(group.last_id), group.entries_read, len(group.pending))
         for entry_id in group.pending_ids:
             delivery = group.pending[entry_id]
             yield entry_id.to_bytes(ID_BYTES) + _time(delivery.at_ms) + length(delivery.count)
+
         yield length(len(group.consumers))
         for consumer in group.sorted_consumers():
             yield text(consumer.name) + _time(consumer.seen_ms)
@@ -76,17 +90,24 @@ def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool = T
 
 
 def _listpack_of(block: Block) -> bytes:
+    """Return the listpack of a block, as the top of this file draws it."""
     number = listpack.encode_integer
     text = listpack.encode_entry
     names = list(block.names)
-    elements = [number(block.length), number(0), number(len(names)), *map(text, names), number(0)]
-    for entry_id, entry in zip(*block.read(), strict=True):
-        fields = fields_of(entry)
+    deleted = 0
+    elements = [number(block.length), number(deleted), number(len(names)), *map(text, names), number(0)]
+
+    ids, entries = block.read()
+    for entry_id, entry in zip(ids, entries, strict=True):
+        fields = fields_of(entry)  # names and values alternate
+        entry_names = fields[::2]
         ms, sequence = distance(entry_id, block.first_id)
-        if fields[::2] == names:
-            parts = [number(SAME_NAMES), number(ms), number(sequence), *map(text, fields[1::2])]
+        if entry_names == names:
+            parts = [number(SAME_NAMES), number(ms), number(sequence)]
+            parts += map(text, fields[1::2])
         else:
-            parts = [number(0), number(ms), number(sequence), number(len(fields) // 2), *map(text, fields)]
+            parts = [number(0), number(ms), number(sequence), number(len(entry_names))]
+            parts += map(text, fields)
         elements += parts
         elements.append(number(len(parts)))
     return listpack.join(elements)
@@ -121,6 +142,8 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
             stream.append_block(block)
             newest_id = block.last_id
         yield
+
+    # The stream's own numbers follow the blocks.
     stated_length = source.length()
     stream.last_id = _read_id(source)
     if stated_length != stream.length:
@@ -131,21 +154,34 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> 
     stream.find_first_id()
     stream.entries_added = stream.length
     if kind != rdb.STREAM:
-        _first_id, stream.max_deleted_id, stream.entries_added = _read_id(source), _read_id(source), source.length()
+        _read_id(source)  # the first id, which the entries have told already
+        stream.max_deleted_id = _read_id(source)
+        stream.entries_added = source.length()
+
+    # Then come the consumer groups.
     for _ in range(source.length()):
         group = Group(source.string(), _read_id(source))
         _require(group.name not in stream.groups, "with the same group twice")
         entries_read = stream.entries_up_to(group.last_id) if kind == rdb.STREAM else source.length()
-        group.entries_read = entries_read if entries_read < 2**63 else UNKNOWN
+        group.entries_read = entries_read if entries_read <= INT64_MAX else UNKNOWN  # see `_numbers`
         yield from _read_members(kind, source, group)
         stream.groups[group.name] = group
+
     if kind >= rdb.STREAM_4:
-        settings = (source.length(), source.length())
-        producers = source.length()
-        if producers or settings != IDMP_DEFAULTS:
-            raise _refused("idempotent producers or their settings (XADD IDMP, XCFGSET)", source)
-        source.length(), source.length()  # only statistics
+        _skip_producers(source)
     return stream
+
+
+def _skip_producers(source: Source) -> None:
+    """Read the part about idempotent producers.  Raises RdbRefused if the stream uses them."""
+    seconds = source.length()
+    ids_max = source.length()
+    producers = source.length()
+    if producers or (seconds, ids_max) != IDMP_DEFAULTS:
+        raise _refused("idempotent producers or their settings (XADD IDMP, XCFGSET)", source)
+    # The two counters are only statistics.
+    source.length()
+    source.length()
 
 
 def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
@@ -154,7 +190,8 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
     elements = iter(listpack.decode(data))
 
     def number() -> int:
-        if (value := parse_integer(next(elements, b""))) is None:
+        value = parse_integer(next(elements, b""))
+        if value is None:
             raise Damaged("a stream with a block in which a number is missing", 0)
         return value
 
@@ -163,24 +200,39 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
         _require(0 <= count <= len(data), "with an impossible number of fields")
         return tuple(islice(elements, count))
 
+    # Read the header.
     live = number()
     deleted = number()
-    block = Block(int.from_bytes(id_bytes), texts(number()))
-    _require(number() == 0 and deleted >= 0, "with a block whose header is corrupt")
+    names = texts(number())
+    block = Block(int.from_bytes(id_bytes), names)
+    end_of_header = number()
+    _require(end_of_header == 0 and deleted >= 0, "with a block whose header is corrupt")
     _require(block.first_id > previous_id or not live, "whose blocks are not in order")
+
+    # Read the entries.  The parts of an id wrap around at 64 bits.
     first_ms, first_sequence = split_id(block.first_id)
     for _ in range(live + deleted):
         flags = number()
-        entry_id = make_id((first_ms + number()) & PART_MAX, (first_sequence + number()) & PART_MAX)
-        stored = texts(len(block.names) if flags & SAME_NAMES else 2 * number())
-        _require(number() == len(stored) + (3 if flags & SAME_NAMES else 4), "with an entry that misstates its length")
+        ms = (first_ms + number()) & PART_MAX
+        sequence = (first_sequence + number()) & PART_MAX
+        entry_id = make_id(ms, sequence)
+        if flags & SAME_NAMES:
+            values = texts(len(names))
+            fields = tuple(chain.from_iterable(zip(names, values, strict=False)))
+            count = 3 + len(values)  # with the flags and the two parts of the id
+        else:
+            fields = texts(2 * number())
+            count = 4 + len(fields)  # also with the number of fields
+        _require(number() == count, "with an entry that misstates its length")
+
         if not flags & DELETED:
             _require(entry_id > previous_id and entry_id >= block.first_id, "whose entries are not in order")
-            fields = tuple(chain(*zip(block.names, stored, strict=True))) if flags & SAME_NAMES else stored
             block.append(entry_id, encode_entry(format_id(entry_id), fields), fields)
             previous_id = entry_id
+
     _require(block.length == live and next(elements, None) is None, "with a block that misstates its number of entries")
-    block.added, block.listpack_bytes = live + deleted, len(data)
+    block.added = live + deleted
+    block.listpack_bytes = len(data)
     return block
 
 
@@ -190,9 +242,13 @@ def _read_members(kind: int, source: Source, group: Group) -> Iterator[None]:
     for index in range(source.length()):
         id_bytes = source.take(ID_BYTES)
         _require(id_bytes not in unowned, "with the same pending entry twice")
-        unowned[id_bytes] = _read_time(source), source.length()
+        delivered_ms = _read_time(source)
+        deliveries = source.length()
+        unowned[id_bytes] = (delivered_ms, deliveries)
         if index % STEP == 0:
             yield
+
+    # Each consumer names the pending entries that it owns.
     for _ in range(source.length()):
         consumer = Consumer(source.string(), _read_time(source))
         consumer.active_ms = _read_time(source) if kind >= rdb.STREAM_3 else consumer.seen_ms
@@ -201,10 +257,12 @@ def _read_members(kind: int, source: Source, group: Group) -> Iterator[None]:
         for index in range(source.length()):
             id_bytes = source.take(ID_BYTES)
             _require(id_bytes in unowned, "with a consumer whose entry is not pending in its group")
-            group.deliver(int.from_bytes(id_bytes), Delivery(consumer, *unowned.pop(id_bytes)))
+            delivered_ms, deliveries = unowned.pop(id_bytes)
+            group.deliver(int.from_bytes(id_bytes), Delivery(consumer, delivered_ms, deliveries))
             if index % STEP == 0:
                 yield
         yield
+
     if kind == rdb.STREAM_5 and source.length():
         raise _refused("released entries (XNACK)", source)
     _require(not unowned, "with a pending entry that has no consumer")

@@ -1,4 +1,4 @@
-"""Writing an RDB file: the keyspace in, chunks of bytes out, the checksum last.
+"""Writing a snapshot as an RDB file: the keyspace in, chunks of bytes out, the checksum last.  rdb_format.py draws the file.
 
 A value is written in the shape that Redis keeps in memory, which is why a snapshot is fast there: a small hash is one
 blob, copied.  We keep plain Python collections and make the blob here, from the value's `encoding`.
@@ -32,6 +32,7 @@ from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
 VERSION = 10
+VERSION_OF_REDIS_7_2 = 11
 CHUNK = 64 * 1024  # bytes; a chunk ends at the first whole item past it
 
 _DOUBLE = struct.Struct("<d")
@@ -53,7 +54,7 @@ class Encoding(NamedTuple):
 
     version: int = VERSION  # 10, 11 or 12
     compress: bool = True  # rdbcompression
-    list_fill: int = -2  # list-max-listpack-size
+    list_fill: int = -2  # list-max-listpack-size; see quicklist.py
     packed_threshold: int = quicklist.PACKED_THRESHOLD
     fast_paths: bool = True
 
@@ -99,51 +100,66 @@ def write(
     checksum   rdbchecksum: 0 is written instead when it is off
     libraries  the texts of the libraries of functions
     """
-    total = 0
-    for chunk in _in_chunks(_pieces(databases, aux, encoding, libraries)):
+    pieces = _pieces(databases, aux, encoding, libraries)
+    crc = 0
+    for chunk in _in_chunks(pieces):
         if checksum:
-            total = crc64(chunk, total)
+            crc = crc64(chunk, crc)
         yield chunk
-    yield total.to_bytes(8, "little")
+    yield crc.to_bytes(8, "little")
 
 
 def _in_chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    waiting = bytearray()
+    """Join small pieces into chunks of at least CHUNK bytes.  The last chunk has the rest."""
+    chunk = bytearray()
     for piece in pieces:
-        waiting += piece
-        if len(waiting) >= CHUNK:
-            yield bytes(waiting)
-            waiting.clear()
-    yield bytes(waiting)
+        chunk += piece
+        if len(chunk) >= CHUNK:
+            yield bytes(chunk)
+            chunk.clear()
+    yield bytes(chunk)
 
 
 def _pieces(
     databases: Iterable[Keyspace], aux: Mapping[str, str | int], encoding: Encoding, libraries: Iterable[bytes]
 ) -> Iterator[bytes]:
+    """Yield the file up to its checksum.  Each record begins with one byte (`%c`): an opcode, or the type of a value."""
     if encoding.version not in (10, 11, 12):
         raise ValueError(f"RDB version {encoding.version} is not written, only 10 to 12")
     compress = encoding.compress
     fast_paths = encoding.fast_paths
+
+    # The header says who has written the file, and has the Lua functions.
     yield b"%b%04d" % (rdb.MAGIC, encoding.version)
     for name, field in aux.items():
-        yield b"%c%b%b" % (rdb.AUX, encoding.string(name.encode()), encoding.string(str(field).encode()))
+        text = str(field).encode()
+        yield b"%c%b%b" % (rdb.AUX, encoding.string(name.encode()), encoding.string(text))
     yield library_records(libraries, encoding)
-    for database, keys, expiring, entries, idle_seconds, frequency in databases:
-        yield b"%c%b" % (rdb.SELECT, length(database))
-        yield b"%c%b%b" % (rdb.TABLE_SIZES, length(keys), length(expiring))
-        for key, value, expires_at_ms in entries:
+
+    for keyspace in databases:
+        yield b"%c%b" % (rdb.SELECT, length(keyspace.database))
+        yield b"%c%b%b" % (rdb.TABLE_SIZES, length(keyspace.keys), length(keyspace.expiring))
+        idle_seconds = keyspace.idle_seconds
+        frequency = keyspace.frequency
+
+        for key, value, expires_at_ms in keyspace.entries:
+            # What expiry and eviction know about a key comes before it.
             if expires_at_ms is not None:
                 yield b"%c%b" % (rdb.EXPIRES_MS, expires_at_ms.to_bytes(8, "little", signed=True))
             if idle_seconds is not None:
                 yield b"%c%b" % (rdb.IDLE, length(idle_seconds(key)))
             if frequency is not None:
                 yield b"%c%c" % (rdb.FREQUENCY, frequency(key))
+
+            # Then come the type, the key and the value.  A string, whose type is 0, takes a shortcut.
+            encoded_key = string(key, compress, fast_paths)
             if isinstance(value, STRING):
-                yield b"\x00%b%b" % (string(key, compress, fast_paths), string(value, compress, fast_paths))
+                yield b"\x00%b%b" % (encoded_key, string(value, compress, fast_paths))
             else:
                 kind = type_of(value, encoding)
-                yield b"%c%b" % (kind, string(key, compress, fast_paths))
+                yield b"%c%b" % (kind, encoded_key)
                 yield from _BODIES[kind](value, encoding)
+
     yield b"%c" % rdb.END
 
 
@@ -166,6 +182,7 @@ _TYPES = {
     (SortedSet, "listpack"): rdb.ZSET_LISTPACK,
     (SortedSet, "skiplist"): rdb.ZSET,
 }
+"""The type byte for each class of collection, and for each name that OBJECT ENCODING can give it."""
 
 
 def type_of(value: Any, encoding: Encoding) -> int:
@@ -173,16 +190,20 @@ def type_of(value: Any, encoding: Encoding) -> int:
     if isinstance(value, STRING):
         return rdb.STRING
     if type(value) is Stream:
-        return rdb.STREAM_2 if encoding.version < 11 else rdb.STREAM_3
+        return rdb.STREAM_2 if encoding.version < VERSION_OF_REDIS_7_2 else rdb.STREAM_3
     if type(value) is Hash and value.deadlines:
         return rdb.HASH_EXPIRING if value.encoding == "hashtable" else rdb.HASH_LISTPACK_EXPIRING
-    number = _TYPES[type(value), value.encoding]
-    return rdb.SET if number == rdb.SET_LISTPACK and encoding.version < 11 else number
+
+    kind = _TYPES[type(value), value.encoding]
+    if kind == rdb.SET_LISTPACK and encoding.version < VERSION_OF_REDIS_7_2:
+        return rdb.SET
+    return kind
 
 
 def body(value: Any, encoding: Encoding) -> Iterator[bytes]:
     """Yield `value` without its type: one piece for what Redis keeps in a block, otherwise one per element."""
-    return _BODIES[type_of(value, encoding)](value, encoding)
+    write_body = _BODIES[type_of(value, encoding)]
+    return write_body(value, encoding)
 
 
 def _string(value: bytes | bytearray, encoding: Encoding) -> Iterator[bytes]:
@@ -190,6 +211,10 @@ def _string(value: bytes | bytearray, encoding: Encoding) -> Iterator[bytes]:
 
 
 def _list(value: List, encoding: Encoding) -> Iterator[bytes]:
+    """Yield a list as the nodes of a quicklist.
+
+    A small list is one listpack, unless it has an element that Redis 7 and 8 would pack differently (see listpack.py).
+    """
     if value.encoding == "listpack" and listpack.UNPORTABLE_LENGTHS.isdisjoint(map(len, value)):
         nodes = [(quicklist.PACKED, encoding.listpack(value))]
     else:
@@ -229,26 +254,36 @@ def _hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
 
 
 def _packed_expiring_hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
-    flat = (part for field in value.in_order() for part in (field, value[field], b"%d" % (value.deadline(field) or 0)))
-    yield _earliest_ms(value).to_bytes(8, "little") + encoding.string(encoding.listpack(flat))
+    """Yield the earliest deadline, and a listpack with the name, the value and the deadline or 0 of each field."""
+    elements: list[bytes] = []
+    for field in value.in_order():
+        deadline_ms = value.deadline(field) or 0
+        elements += (field, value[field], b"%d" % deadline_ms)
+    yield _earliest_ms(value).to_bytes(8, "little") + encoding.string(encoding.listpack(elements))
 
 
 def _expiring_hash(value: Hash, encoding: Encoding) -> Iterator[bytes]:
+    """Yield the earliest deadline, and then each field with a deadline that is relative to it."""
     earliest_ms = _earliest_ms(value)
     yield earliest_ms.to_bytes(8, "little") + length(len(value))
     for field, content in value.items():
-        at_ms = value.deadline(field)
-        yield length(at_ms - earliest_ms + 1 if at_ms else 0) + encoding.string(field) + encoding.string(content)
+        deadline_ms = value.deadline(field)
+        relative_ms = deadline_ms - earliest_ms + 1 if deadline_ms else 0  # from 1 on, because 0 means no deadline
+        yield length(relative_ms) + encoding.string(field) + encoding.string(content)
 
 
 def _earliest_ms(value: Hash) -> int:
     assert value.deadlines
-    return value.deadlines.earliest()[0]
+    deadline_ms, _ = value.deadlines.earliest()
+    return deadline_ms
 
 
 def _packed_sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:
-    flat = (part for score, member in value.order for part in (member, packed_score(score)))
-    yield encoding.string(encoding.listpack(flat))
+    elements: list[bytes] = []
+    for score, member in value.order:
+        elements.append(member)
+        elements.append(packed_score(score))
+    yield encoding.string(encoding.listpack(elements))
 
 
 def _sorted_set(value: SortedSet, encoding: Encoding) -> Iterator[bytes]:

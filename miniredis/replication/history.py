@@ -1,8 +1,8 @@
-"""The history of a server's data: a stream of commands, in which an id and an offset name one state.
+"""The history of a server's data: a stream of commands, in which a replication id and an offset name one state.
 
 A master appends each change to the stream, and its replicas append the same bytes to theirs.  The *offset* counts these
 bytes.  So two servers with the same id and offset have the same data, and a replica that was away needs only the bytes
-after its offset.  The *backlog* keeps the newest bytes for that purpose.
+after its offset: a *partial resync*.  The *backlog* keeps the newest bytes for that purpose.
 
 A replica that is promoted takes a new id, because the old master may go on writing under the old one.  It keeps the old
 id as its *second id*, which is valid only up to the offset of the promotion:
@@ -40,7 +40,7 @@ class History:
         self.active = False
         self.id = self.new_id()
         self.second_id = NO_ID
-        self.second_until = -1
+        self.second_until = -1  # the offset of the promotion, or -1 without a second id
         self.start = 0  # the offset at which the backlog begins
         self.backlog = bytearray()
         self.database = -1  # the number in the stream's last SELECT; after -1 the next command gets a SELECT
@@ -51,6 +51,7 @@ class History:
         return self.start + len(self.backlog)
 
     def new_id(self) -> str:
+        """Return a random replication id of 40 hexadecimal digits."""
         return f"{self._random.getrandbits(160):040x}"
 
     def begin(self, replication_id: str, offset: int, database: int = -1) -> None:

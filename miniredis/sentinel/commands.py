@@ -15,6 +15,13 @@ from miniredis.sentinel.session import COMMANDS, Session, command, fits
 from miniredis.wire.replies import NO_REPLY, NULL_ARRAY, OK, Encoded, Status, Verbatim
 from serving.config import SettingError, UnknownOption
 
+DIGITS_MAX = 18  # any such number fits into 64 bits
+RUN_ID_LENGTH = 40
+
+
+def _is_number(text: str) -> bool:
+    return text.isdecimal() and len(text) <= DIGITS_MAX
+
 
 def _pairs(words: tuple[str, ...]) -> list[tuple[str, str]]:
     if len(words) % 2:
@@ -28,12 +35,16 @@ def _pairs(words: tuple[str, ...]) -> list[tuple[str, str]]:
 @command("SENTINEL GET-MASTER-ADDR-BY-NAME master")
 def master_address(session: Session, name: str) -> object:
     group = session.sentinel.groups.get(name)
-    return [group.master.address.host, str(group.master.address.port)] if group else NULL_ARRAY
+    if group is None:
+        return NULL_ARRAY
+    address = group.master.address
+    return [address.host, str(address.port)]
 
 
 @command("SENTINEL MASTER master")
 def master(session: Session, name: str) -> dict[str, str]:
-    return _describe(session.sentinel, session.group(name), session.group(name).master)
+    group = session.group(name)
+    return _describe(session.sentinel, group, group.master)
 
 
 @command("SENTINEL MASTERS")
@@ -61,7 +72,9 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
     under_way = group.failover
 
     def ago(time: int | None) -> int | None:
-        return None if time is None else 0 if time == NEVER else sentinel.now - time
+        if time is None:
+            return None
+        return 0 if time == NEVER else sentinel.now - time
 
     flags = {
         "s_down": instance.is_down,
@@ -90,22 +103,32 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
         "o-down-time": ago(group.agreed_down_since) if kind == MASTER else None,
         "down-after-milliseconds": settings.down_after_milliseconds,
     }
+
+    # The other fields depend on the kind of the instance.
     if kind == SENTINEL:
         fields["last-hello-message"] = ago(instance.hello_heard_at)
-        fields |= {"voted-leader": instance.voted_for or "?", "voted-leader-epoch": instance.vote_epoch}
+        fields["voted-leader"] = instance.voted_for or "?"
+        fields["voted-leader-epoch"] = instance.vote_epoch
     else:
         fields["info-refresh"] = ago(instance.info_at)
-        fields |= {"role-reported": instance.role, "role-reported-time": ago(instance.role_since)}
+        fields["role-reported"] = instance.role
+        fields["role-reported-time"] = ago(instance.role_since)
     if kind == MASTER:
-        fields |= {"config-epoch": group.config_epoch, "num-slaves": len(group.replicas)}
-        fields |= {"num-other-sentinels": len(group.sentinels), "quorum": settings.quorum}
-        fields |= {"failover-timeout": settings.failover_timeout, "parallel-syncs": settings.parallel_syncs}
+        fields["config-epoch"] = group.config_epoch
+        fields["num-slaves"] = len(group.replicas)
+        fields["num-other-sentinels"] = len(group.sentinels)
+        fields["quorum"] = settings.quorum
+        fields["failover-timeout"] = settings.failover_timeout
+        fields["parallel-syncs"] = settings.parallel_syncs
     elif kind == REPLICA:
         follows = instance.follows
         fields["master-link-down-time"] = instance.link_down_ms
         fields["master-link-status"] = "ok" if instance.link_is_up else "err"
-        fields |= {"master-host": follows.name if follows else "?", "master-port": follows.port if follows else 0}
-        fields |= {"slave-priority": instance.priority, "slave-repl-offset": instance.offset, "replica-announced": 1}
+        fields["master-host"] = follows.name if follows else "?"
+        fields["master-port"] = follows.port if follows else 0
+        fields["slave-priority"] = instance.priority
+        fields["slave-repl-offset"] = instance.offset
+        fields["replica-announced"] = 1
     return {name: str(value) for name, value in fields.items() if value is not None}
 
 
@@ -114,14 +137,21 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
 
 @command("SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch candidate")
 def is_master_down(session: Session, host: str, port: str, epoch: str, candidate: str) -> list[object]:
-    """Say whether this sentinel suspects the master.  Unless `candidate` is "*", vote, and say for whom."""
+    """Reply with 1 if this sentinel suspects the master or else 0, with its vote, and with the epoch of that vote.
+
+    If `candidate` is "*", no vote is asked for, and none is shown.
+    """
     sentinel = session.sentinel
-    if not (epoch.isdecimal() and len(epoch) <= 18):
+    if not _is_number(epoch):
         raise NotAnInteger
     address = sentinel.address(host, port)
     group = next((group for group in sentinel.groups.values() if group.has_master_at(address)), None)
-    down = int(group is not None and group.master.is_down and sentinel.tilt_since is None)
-    if group is None or not (candidate.isalnum() and len(candidate) <= 40):
+    if group is None:
+        return [0, "*", 0]
+
+    down = 1 if group.master.is_down and sentinel.tilt_since is None else 0
+    asks_for_vote = candidate.isalnum() and len(candidate) <= RUN_ID_LENGTH
+    if not asks_for_vote:
         return [down, "*", 0]
     election.vote(sentinel, group, int(epoch), candidate)
     return [down, group.voted_for or "*", group.vote_epoch]
@@ -146,14 +176,18 @@ def own_id(session: Session) -> str:
 
 @command("SENTINEL CKQUORUM master")
 def check_quorum(session: Session, name: str) -> Status:
+    """Check that enough sentinels are reachable for a failover."""
     group = session.group(name)
-    usable = 1 + sum(not other.is_down for other in group.sentinels.values())
-    needs = {
-        "the specified quorum for this master": group.settings.quorum,
-        "the majority and authorize a failover": group.majority,
-    }
-    if lacks := [f"Not enough available Sentinels to reach {what}" for what, count in needs.items() if usable < count]:
-        raise RedisError(f"NOQUORUM {usable} usable Sentinels. {'. '.join(lacks)}")
+    others = [other for other in group.sentinels.values() if not other.is_down]
+    usable = 1 + len(others)
+
+    problems = []
+    if usable < group.settings.quorum:
+        problems.append("Not enough available Sentinels to reach the specified quorum for this master")
+    if usable < group.majority:
+        problems.append("Not enough available Sentinels to reach the majority and authorize a failover")
+    if problems:
+        raise RedisError(f"NOQUORUM {usable} usable Sentinels. {'. '.join(problems)}")
     return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
 
@@ -172,7 +206,8 @@ def force_failover(session: Session, name: str) -> Status:
 @command("SENTINEL MONITOR master ip port quorum")
 def monitor(session: Session, name: str, host: str, port: str, quorum: str) -> Status:
     """Watch one more master.  Unlike a name in the file, this one must resolve; server.py has waited for the answer."""
-    if (address := session.sentinel.address(host, port)) and not address.ip:
+    address = session.sentinel.address(host, port)
+    if address and not address.ip:
         raise RedisError("ERR Invalid IP address or hostname specified")
     try:
         group = saved_state.monitor(session.sentinel, name, host, port, quorum)
@@ -211,21 +246,24 @@ def reset(session: Session, pattern: str) -> int:
 @command("SENTINEL SET master option value [option value ...]")
 def set_options(session: Session, name: str, option: str, value: str, *more: str) -> Status:
     group = session.group(name)
-    (changes, renames) = _split_changes((option, value, *more))
+    changes, renames = _split_changes((option, value, *more))
     try:
         group.settings.set(changes)
     except UnknownOption as error:
         raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL SET '{error.name}'") from None
     except SettingError as error:
         lacking = group.settings.table.named[error.name.lower()].lacking
-        raise RedisError(
-            f"ERR {lacking or f'Invalid argument {error.value!r} for SENTINEL SET {error.name!r}'}"
-        ) from None
+        reason = lacking or f"Invalid argument {error.value!r} for SENTINEL SET {error.name!r}"
+        raise RedisError(f"ERR {reason}") from None
+
     for option, value in changes:
-        is_credential = option.lower().startswith("auth-")
-        for instance in group.instances if is_credential else ():
-            instance.disconnect()  # to authenticate again
-        session.sentinel.publish_about("+set", group, group.master, f" {option} {'******' if is_credential else value}")
+        shown = value
+        if option.lower().startswith("auth-"):
+            shown = "******"
+            for instance in group.instances:
+                instance.disconnect()  # to authenticate again
+        session.sentinel.publish_about("+set", group, group.master, f" {option} {shown}")
+
     for old, new in renames:
         group.renamed[old.upper()] = new
         if old.upper() == new.upper():
@@ -240,17 +278,21 @@ def _split_changes(words: tuple[str, ...]) -> tuple[list[tuple[str, str]], list[
     renames = []
     at = 0
     while at < len(words):
-        match words[at].lower() == "rename-command", words[at + 1 : at + 3]:
-            case True, (old, new):
-                if not (old and new):
-                    raise RedisError(f"ERR Invalid argument '' for SENTINEL SET '{words[at]}'")
-                renames.append((old, new))
-                at += 3
-            case False, (value, *_):
-                changes.append((words[at], value))
-                at += 2
-            case _:
-                raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL SET '{words[at]}'")
+        option = words[at]
+        is_rename = option.lower() == "rename-command"
+        count = 2 if is_rename else 1
+        arguments = words[at + 1 : at + 1 + count]
+        if len(arguments) < count:
+            raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL SET '{option}'")
+        at += 1 + count
+
+        if is_rename:
+            old, new = arguments
+            if not (old and new):
+                raise RedisError(f"ERR Invalid argument '' for SENTINEL SET '{option}'")
+            renames.append((old, new))
+        else:
+            changes.append((option, arguments[0]))
     return changes, renames
 
 
@@ -283,37 +325,68 @@ def flush_config(session: Session) -> Status:
 
 @command("SENTINEL DEBUG [period milliseconds ...]")
 def debug(session: Session, *words: str) -> object:
+    """Set the periods of the sentinel's timers.  Without arguments, show them."""
     periods = asdict(session.sentinel.periods)
+    if not words:
+        return {field.upper().replace("_", "-"): str(value) for field, value in periods.items()}
+
     for name, value in _pairs(words):
-        if name.lower().replace("-", "_") not in periods:
+        field = name.lower().replace("-", "_")
+        if field not in periods:
             raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL DEBUG '{name}'")
-        if not (value.isdecimal() and len(value) <= 18 and int(value)):
+        if not _is_number(value) or int(value) == 0:
             raise RedisError(f"ERR Invalid argument '{value}' for SENTINEL DEBUG '{name}'")
-        setattr(session.sentinel.periods, name.lower().replace("-", "_"), int(value))
-    return OK if words else {name.upper().replace("_", "-"): str(value) for name, value in periods.items()}
+        setattr(session.sentinel.periods, field, int(value))
+    return OK
 
 
 @command("SENTINEL HELP")
 def help_lines(session: Session) -> list[Status]:
-    return [Status(usage) for name, (usage, *_) in sorted(COMMANDS.items()) if name.startswith("sentinel|")]
+    lines = []
+    for name in sorted(COMMANDS):
+        if name.startswith("sentinel|"):
+            usage, _, _ = COMMANDS[name]
+            lines.append(Status(usage))
+    return lines
 
 
 @command("INFO [section ...]")
 def info(session: Session, *wanted: str) -> Verbatim:
     sentinel = session.sentinel
+    sections = {
+        "Server": [f"redis_version:{REDIS_VERSION}", "redis_mode:sentinel", f"tcp_port:{sentinel.settings.port}"],
+        "Sentinel": _sentinel_section(sentinel),
+    }
+    names = {name.lower() for name in wanted}
+    shows_all = not names or names & {"all", "default", "everything"}
+    texts = []
+    for title, lines in sections.items():
+        if shows_all or title.lower() in names:
+            texts.append("\r\n".join([f"# {title}", *lines, ""]))
+    return Verbatim("\r\n".join(texts))
+
+
+def _sentinel_section(sentinel: Sentinel) -> list[str]:
+    """Return the lines of INFO about this sentinel, and a line for each master that it watches."""
     tilt_s = -1 if sentinel.tilt_since is None else (sentinel.now - sentinel.tilt_since) // 1000
-    lines = [f"sentinel_masters:{len(sentinel.groups)}", f"sentinel_tilt:{int(tilt_s >= 0)}"]
-    lines += [f"sentinel_tilt_since_seconds:{tilt_s}", "sentinel_running_scripts:0", "sentinel_scripts_queue_length:0"]
-    lines += ["sentinel_simulate_failure_flags:0"]
+    lines = [
+        f"sentinel_masters:{len(sentinel.groups)}",
+        f"sentinel_tilt:{1 if tilt_s >= 0 else 0}",
+        f"sentinel_tilt_since_seconds:{tilt_s}",
+        "sentinel_running_scripts:0",
+        "sentinel_scripts_queue_length:0",
+        "sentinel_simulate_failure_flags:0",
+    ]
     for number, group in enumerate(sentinel.groups.values()):
-        status = "odown" if group.agreed_down_since is not None else "sdown" if group.master.is_down else "ok"
+        if group.agreed_down_since is not None:
+            status = "odown"  # objectively down: the quorum agrees
+        elif group.master.is_down:
+            status = "sdown"  # subjectively down: this sentinel suspects it
+        else:
+            status = "ok"
         counts = f"slaves={len(group.replicas)},sentinels={len(group.sentinels) + 1}"
         lines.append(f"master{number}:name={group.name},status={status},address={group.master.address},{counts}")
-    server = [f"redis_version:{REDIS_VERSION}", "redis_mode:sentinel", f"tcp_port:{sentinel.settings.port}"]
-    names = {name.lower() for name in wanted} or {"all"}
-    sections = {"Server": server, "Sentinel": lines}
-    shown = [title for title in sections if names & {title.lower(), "all", "default", "everything"}]
-    return Verbatim("\r\n".join("\r\n".join([f"# {title}", *sections[title], ""]) for title in shown))
+    return lines
 
 
 @command("ROLE")

@@ -27,5 +27,9 @@ def is_elected(votes: int, sentinels: int, quorum: int) -> bool:
 
 
 def promotion_rank(priority: int, offset: int, run_id: str) -> tuple[int, int, str]:
-    """Return the place of a replica among those that could be promoted.  The lowest one becomes the master."""
+    """Return the place of a replica among those that could be promoted.  The lowest one becomes the master.
+
+    The operator's priority decides first.  Then the highest offset wins, because that replica lacks the fewest writes.
+    The run id only breaks a tie.
+    """
     return priority, -offset, run_id

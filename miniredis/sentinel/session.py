@@ -22,7 +22,7 @@ from miniredis.wire.requests import Request
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
 """The usage line, function and signature of each command.  A subcommand has a name such as `sentinel|masters`."""
-CONTAINERS = (b"sentinel", b"client")
+CONTAINERS = (b"sentinel", b"client")  # the commands that have subcommands
 BEFORE_LOGIN = ("auth", "hello", "quit")
 WHILE_SUBSCRIBED = ("subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit")
 SUBSCRIPTIONS_MAX = 200
@@ -33,8 +33,9 @@ def command(usage: str) -> Callable[[Handler], Handler]:
     """Declare a command.  Its function gets the session, and the arguments as texts."""
 
     def declare(function: Handler) -> Handler:
-        words = usage.lower().split()
-        name = "|".join(words[:2]) if words[0].encode() in CONTAINERS else words[0]
+        name, *words = usage.lower().split()
+        if name.encode() in CONTAINERS and words:
+            name = f"{name}|{words[0]}"
         COMMANDS[name] = usage, function, inspect.signature(function)
         return function
 
@@ -65,36 +66,47 @@ class Session:
 
     def execute(self, request: Request) -> bytes:
         """Run one request, and return its reply."""
-        size = 2 if request[0].lower() in CONTAINERS and len(request) > 1 else 1
-        name = b"|".join(request[:size]).lower().decode(errors="replace")
-        arguments = [word.decode(errors="surrogateescape") for word in request[size:]]
-        skipped = self.reply_mode == "skip"
+        has_subcommand = request[0].lower() in CONTAINERS and len(request) > 1
+        name_words = 2 if has_subcommand else 1
+        name = b"|".join(request[:name_words]).lower().decode(errors="replace")
+        arguments = [word.decode(errors="surrogateescape") for word in request[name_words:]]
+
+        skipped = self.reply_mode == "skip"  # CLIENT REPLY SKIP lasts for one command
         if skipped:
             self.reply_mode = "on"
+
         try:
-            if request[0].lower() in CONTAINERS and size == 1:
+            if name.encode() in CONTAINERS:  # the subcommand is missing
                 raise wrong_arity(name)
             if name not in COMMANDS:
-                raise unknown_subcommand(request) if size == 2 else unknown_command(request)
-            _, function, signature = COMMANDS[name]
-            try:
-                signature.bind(self, *arguments)
-            except TypeError:
-                raise wrong_arity(name) from None
-            if not self.authenticated and name not in BEFORE_LOGIN:
-                raise RedisError("NOAUTH Authentication required.")
-            if self.only_listens and name not in WHILE_SUBSCRIBED:
-                allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-                raise RedisError(f"ERR Can't execute '{name}': {allowed}")
-            reply = function(self, *arguments)
+                raise unknown_subcommand(request) if has_subcommand else unknown_command(request)
+            reply = self._call(name, arguments)
         except RedisError as error:
             reply = error
+
         silent = self.reply_mode != "on" or (skipped and name != "client|reply")
         is_subscription = type(reply) is Encoded  # those are always confirmed
-        return b"" if silent and not is_subscription else self.encode(reply)
+        if silent and not is_subscription:
+            return b""
+        return self.encode(reply)
+
+    def _call(self, name: str, arguments: list[str]) -> object:
+        """Check that this client may run a command with these arguments, and run it.  Raises RedisError."""
+        _, function, signature = COMMANDS[name]
+        try:
+            signature.bind(self, *arguments)
+        except TypeError:
+            raise wrong_arity(name) from None
+        if not self.authenticated and name not in BEFORE_LOGIN:
+            raise RedisError("NOAUTH Authentication required.")
+        if self.only_listens and name not in WHILE_SUBSCRIBED:
+            allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+            raise RedisError(f"ERR Can't execute '{name}': {allowed}")
+        return function(self, *arguments)
 
     @property
     def only_listens(self) -> bool:
+        """Whether this is a subscriber in RESP2, where a reply could not be told from a message."""
         return self.protocol == 2 and bool(self.channels or self.patterns)
 
     def encode(self, reply: object) -> bytes:
@@ -136,8 +148,13 @@ def auth(session: Session, first: str, second: str | None = None) -> Status:
             "ERR AUTH <password> called without any password configured for the default user. "
             "Are you sure your configuration is correct?"
         )
-    user, password = ("default", first) if second is None else (first, second)
-    passwords = session.users.get(user, set())
+    if second is None:
+        user = "default"
+        password = first
+    else:
+        user = first
+        password = second
+    passwords = session.users.get(user, set())  # None if the user needs no password
     if passwords is not None and digest(password) not in passwords:
         raise RedisError("WRONGPASS invalid username-password pair or user is disabled.")
     session.authenticated = True
@@ -148,19 +165,29 @@ def auth(session: Session, first: str, second: str | None = None) -> Status:
 def hello(session: Session, protocol: str = "", *options: str) -> dict[str, object]:
     if protocol not in ("", "2", "3"):
         raise RedisError("NOPROTO unsupported protocol version")
-    while options:
-        if options[0].lower() == "auth" and len(options) >= 3:
-            auth(session, *options[1:3])
-            options = options[3:]
-        elif options[0].lower() == "setname" and len(options) >= 2:
-            session.name, options = options[1], options[2:]
-        else:
-            raise RedisError(f"ERR Syntax error in HELLO option '{options[0]}'")
+
+    words = list(options)
+    while words:
+        match words:
+            case [option, user, password, *rest] if option.lower() == "auth":
+                auth(session, user, password)
+            case [option, name, *rest] if option.lower() == "setname":
+                session.name = name
+            case _:
+                raise RedisError(f"ERR Syntax error in HELLO option '{words[0]}'")
+        words = rest
+
     if not session.authenticated:
         raise RedisError("NOAUTH HELLO must be called with the client already authenticated, or with its option AUTH")
     session.protocol = int(protocol or session.protocol)
-    facts = {"server": "redis", "version": REDIS_VERSION, "proto": session.protocol, "id": session.number}
-    return facts | {"mode": "sentinel", "modules": []}
+    return {
+        "server": "redis",
+        "version": REDIS_VERSION,
+        "proto": session.protocol,
+        "id": session.number,
+        "mode": "sentinel",
+        "modules": [],
+    }
 
 
 @command("QUIT")
@@ -192,7 +219,11 @@ def tracking(session: Session, switch: str, *options: str) -> Status:
     _one_of(switch, "on", "off")
     words = iter(options)
     for word in words:
-        if word.lower() not in ("redirect", "prefix") or next(words, None) is None:
+        if word.lower() in ("redirect", "prefix"):
+            argument = next(words, None)
+            if argument is None:
+                raise SyntaxFault
+        else:
             _one_of(word, "bcast", "optin", "optout", "noloop")
     return OK
 
@@ -212,8 +243,9 @@ def no_evict(session: Session, switch: str) -> Status:
 
 @command("CLIENT REPLY <ON | OFF | SKIP>")
 def set_reply_mode(session: Session, mode: str) -> Status:
-    if _one_of(mode, "on", "off", "skip") == "on" or session.reply_mode != "off":
-        session.reply_mode = mode.lower()
+    mode = _one_of(mode, "on", "off", "skip")
+    if mode == "on" or session.reply_mode != "off":  # only ON ends OFF
+        session.reply_mode = mode
     return OK
 
 
@@ -251,15 +283,26 @@ def punsubscribe(session: Session, *names: str) -> Encoded:
 
 def _change_subscriptions(session: Session, verb: str, subscribed: dict[str, None], names: list[str]) -> Encoded:
     """Add or remove names, and return a confirmation for each."""
-    adding = "un" not in verb
+
+    def confirmation(name: str | None) -> bytes:
+        count = len(session.channels) + len(session.patterns)
+        return session.encode(Push([verb, name, count]))
+
+    if not names:  # UNSUBSCRIBE from a client that has no subscription
+        return Encoded(confirmation(None))
+
+    adding = verb in ("subscribe", "psubscribe")
+    if adding:
+        total = len(subscribed.keys() | names)
+        longest = max(map(len, names))
+        if total > SUBSCRIPTIONS_MAX or longest > NAME_MAX:
+            raise RedisError(f"ERR a client may have {SUBSCRIPTIONS_MAX} subscriptions of up to {NAME_MAX} characters")
+
     replies = []
-    if adding and (len(subscribed.keys() | names) > SUBSCRIPTIONS_MAX or max(map(len, names)) > NAME_MAX):
-        raise RedisError(f"ERR a client may have {SUBSCRIPTIONS_MAX} subscriptions of up to {NAME_MAX} characters")
     for name in names:
         if adding:
             subscribed[name] = None
         else:
             subscribed.pop(name, None)
-        replies.append([verb, name, len(session.channels) + len(session.patterns)])
-    nothing: list[object] = [verb, None, len(session.channels) + len(session.patterns)]
-    return Encoded(b"".join(session.encode(Push(reply)) for reply in replies or [nothing]))
+        replies.append(confirmation(name))
+    return Encoded(b"".join(replies))

@@ -12,7 +12,7 @@ three ways to read, each the fallback of the one above:
 The plain reader gets the rest: values with CRLF, long values, cut requests, inline commands, and every error.
 """
 
-from miniredis.wire.requests import Request, RequestReader
+from miniredis.wire.requests import CRLF_SIZE, Request, RequestReader
 
 HEADERS = [b"$%d" % length for length in range(4096)]
 LENGTHS = {header: length for length, header in enumerate(HEADERS)}
@@ -31,42 +31,48 @@ class FastReader(RequestReader):
         if self._arguments_left:  # the plain reader finishes its request, and keeps the bytes after it for us
             finished = self._read(data, 0, [], only_one=True)
             return finished + self.receive(b"") if finished else []
+
         tokens = data.split(b"\r\n")
         count = COUNTS.get(tokens[0])
         if count is None:
             return self._read(data, 0, [])
-        if len(tokens) == 2 * count + 2 and not tokens[-1]:
-            at = 2 * count
-            while at and LENGTHS.get(tokens[at - 1]) == len(
-                tokens[at]
-            ):  # quicker than `_lengths_match` for a few words
+
+        # A single request has its count, a header and a word for each argument, and nothing after the last CRLF.
+        # For a few words, this loop is quicker than `_lengths_match`.
+        at = 2 * count  # the last word
+        if len(tokens) == at + 2 and not tokens[-1]:
+            while at and LENGTHS.get(tokens[at - 1]) == len(tokens[at]):
                 at -= 2
             if not at:
                 return [tokens[2::2]]
+
         requests, used = _read_rows(tokens, count)
         rest = tokens[used:]
         if rest == [b""]:
             return requests
-        return self._read(data, len(data) - sum(map(len, rest)) - 2 * (len(rest) - 1), requests)
+        rest_size = sum(map(len, rest)) + CRLF_SIZE * (len(rest) - 1)
+        return self._read(data, len(data) - rest_size, requests)
 
 
 def _read_rows(tokens: list[bytes], first_count: int) -> tuple[list[Request], int]:
     """Return the first requests whose `tokens` have the announced lengths, and the number of their tokens."""
     requests: list[Request] = []
     whole = len(tokens) - 1  # the last one has no CRLF behind it
-    width = 2 * first_count + 1
+    width = 2 * first_count + 1  # the tokens of the first request
     rows = whole // width
     position = 0
 
     # If all requests have the same width, check them all at once.
-    if rows > 2 and tokens[0 : rows * width : width].count(tokens[0]) == rows:
-        table = tokens[: rows * width]
+    table_end = rows * width
+    if rows > 2 and tokens[:table_end:width].count(tokens[0]) == rows:
+        table = tokens[:table_end]
         del table[::width]  # the counts
         headers = table[::2]
         words = table[1::2]
         if _lengths_match(headers, words):
+            # `zip` gets the same iterator several times, and so puts that many consecutive words into each request.
             requests.extend(zip(*[iter(words)] * first_count, strict=True))
-            position = rows * width
+            position = table_end
 
     # Check the remaining requests one by one.
     while position < whole:

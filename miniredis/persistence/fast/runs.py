@@ -62,10 +62,10 @@ class Window:
     def length(self) -> int:
         first = self.data[self.at]
         self.at += 1
-        if first < 0x40:
+        if first < 0x40:  # 6 bits; rdb_format.py draws the forms
             return first
-        if first < 0x80:
-            return (first & 0x3F) << 8 | self.byte()
+        if first < 0x80:  # 14 bits
+            return ((first & 0x3F) << 8) | self.byte()
         if first == rdb.LENGTH32:
             return int.from_bytes(self.take(4), "big")
         raise Unusual
@@ -81,15 +81,19 @@ class Window:
         data = self.data
         start = self.at + 1
         first = data[start - 1]
-        if first < 0x40:
+        if first < 0x40:  # a length of 6 bits
             self.at = end = start + first
             return data[start:end]  # `read_run` notices if this is cut off
-        if first < 0x80:
+        if first < 0x80:  # a length of 14 bits
             self.at = start + 1
-            return self.take((first & 0x3F) << 8 | data[start])
+            size = ((first & 0x3F) << 8) | data[start]
+            return self.take(size)
+
         self.at = start
         if rdb.INT8 <= first <= rdb.INT32:
-            return b"%d" % int.from_bytes(self.take(1 << (first - rdb.INT8)), "little", signed=True)
+            width = 1 << (first - rdb.INT8)  # 1, 2 or 4 bytes
+            return b"%d" % int.from_bytes(self.take(width), "little", signed=True)
+
         if first != rdb.LZF:
             raise Unusual
         packed_size = self.length()

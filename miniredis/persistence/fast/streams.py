@@ -8,6 +8,7 @@ The plain path converts it row by row, with some twenty calls for each.  Here a 
 of the work runs in C.  Both functions return None for any other block.
 """
 
+from collections.abc import Iterable, Sequence
 from operator import lt
 
 from miniredis.numbers import parse_integer
@@ -21,6 +22,21 @@ ID_BYTES = 16
 SAME_NAMES = b"2"  # the flags of a live entry that has the names of the header
 PART_LIMIT = 1 << 62  # below it, no sum or difference of the parts of two ids overflows
 
+# The columns of the table.  The values follow each other, and the count is last.
+FLAGS_COLUMN = 0
+MS_COLUMN = 1
+SEQUENCE_COLUMN = 2
+FIRST_VALUE_COLUMN = 3
+FIXED_COLUMNS = 4  # those that are no value
+
+# In memory, an entry is kept as its reply.  These are the lines of one with a single field:
+#     *2   $3   1-0   *2   $4   name   $5   value
+WORD_COUNT_LINE = 3
+FIRST_NAME_LINE = 5
+FIRST_VALUE_LINE = 7
+LINES_BEFORE_FIELDS = 4
+LINES_PER_FIELD = 4
+
 
 def listpack_of(block: Block) -> bytes | None:
     """Return the listpack of a block that is not empty."""
@@ -28,14 +44,21 @@ def listpack_of(block: Block) -> bytes | None:
     names = block.names
     rows = len(ids)
 
-    # An entry is stored as its reply: four lines, and then a header and a word for each name and each value.
+    # All entries must have the same number of lines.  Then `lines[n::height]` is line n of each entry.
     lines = b"".join(entries).split(b"\r\n")
-    height = 4 + 4 * len(names)
-    has_even_rows = len(lines) == rows * height + 1 and {entry.count(b"\r\n") for entry in entries} == {height}
-    if not has_even_rows or set(lines[3::height]) != {b"*%d" % (2 * len(names))}:
+    height = LINES_BEFORE_FIELDS + LINES_PER_FIELD * len(names)
+    heights = {entry.count(b"\r\n") for entry in entries}
+    if heights != {height} or len(lines) != rows * height + 1:
         return None
-    if any(set(lines[5 + 4 * index :: height]) != {name} for index, name in enumerate(names)):
+
+    # They must also have the block's field names.
+    word_count = b"*%d" % (2 * len(names))
+    if set(lines[WORD_COUNT_LINE::height]) != {word_count}:
         return None
+    for index, name in enumerate(names):
+        name_line = FIRST_NAME_LINE + LINES_PER_FIELD * index
+        if set(lines[name_line::height]) != {name}:
+            return None
 
     # An id is written as its differences to the block's first id.
     first_ms, first_sequence = split_id(block.first_id)
@@ -44,16 +67,22 @@ def listpack_of(block: Block) -> bytes | None:
     if max(ms[-1], first_sequence, *sequences) >= PART_LIMIT:
         return None
 
-    # Fill the table column by column.
-    width = len(names) + 4
+    # Fill the whole table with the flags, and then overwrite the other columns.
+    width = FIXED_COLUMNS + len(names)
+    count = width - 1  # of a row's other elements, and so also the index of the count's own column
     table = [plain_listpack.encode_entry(SAME_NAMES)] * (rows * width)
-    table[1::width] = map(plain_listpack.encode_integer, ms)
-    table[2::width] = map(plain_listpack.encode_integer, sequences)
+    table[MS_COLUMN::width] = map(plain_listpack.encode_integer, ms)
+    table[SEQUENCE_COLUMN::width] = map(plain_listpack.encode_integer, sequences)
     for index in range(len(names)):
-        table[3 + index :: width] = listpack.entries_of(lines[7 + 4 * index :: height])
-    table[width - 1 :: width] = [plain_listpack.encode_integer(width - 1)] * rows
-    header = listpack.entries_of([b"%d" % rows, b"0", b"%d" % len(names), *names, b"0"])
-    return listpack.join(header + table)
+        value_line = FIRST_VALUE_LINE + LINES_PER_FIELD * index
+        table[FIRST_VALUE_COLUMN + index :: width] = listpack.entries_of(lines[value_line::height])
+    table[count::width] = [plain_listpack.encode_integer(count)] * rows
+    return listpack.join(listpack.entries_of(_header(rows, names)) + table)
+
+
+def _header(rows: int, names: Sequence[bytes]) -> list[bytes]:
+    """Return the elements before the table: the numbers of live entries, deleted entries and names, the names, and 0."""
+    return [b"%d" % rows, b"0", b"%d" % len(names), *names, b"0"]
 
 
 def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | None:
@@ -65,31 +94,41 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
     except (Damaged, IndexError, ValueError):
         return None
 
-    # Check the header, and the two columns that are the same in every row.
+    if len(id_bytes) != ID_BYTES or rows < 1 or name_count < 1:
+        return None
+
+    # The header must be the one that we would write.
     names = elements[3 : 3 + name_count]
-    table = elements[4 + name_count :]
-    width = name_count + 4
-    if len(id_bytes) != ID_BYTES or rows < 1 or name_count < 1 or len(table) != rows * width:
+    header = _header(rows, names)
+    if elements[: len(header)] != header:
         return None
-    if elements[: 4 + name_count] != [b"%d" % rows, b"0", b"%d" % name_count, *names, b"0"]:
+
+    # The flags and the count must be the same in every row.
+    table = elements[len(header) :]
+    width = FIXED_COLUMNS + name_count
+    count = width - 1
+    if len(table) != rows * width:
         return None
-    if set(table[::width]) != {SAME_NAMES} or set(table[width - 1 :: width]) != {b"%d" % (width - 1)}:
+    if set(table[FLAGS_COLUMN::width]) != {SAME_NAMES} or set(table[count::width]) != {b"%d" % count}:
         return None
 
     # The ids must ascend.
     first_id = int.from_bytes(id_bytes)
     first_ms, first_sequence = split_id(first_id)
-    ms = _id_parts(first_ms, table[1::width])
-    sequences = _id_parts(first_sequence, table[2::width])
+    ms = _id_parts(first_ms, table[MS_COLUMN::width])
+    sequences = _id_parts(first_sequence, table[SEQUENCE_COLUMN::width])
     if ms is None or sequences is None:
         return None
-    ids = [each_ms << SEQUENCE_BITS | sequence for each_ms, sequence in zip(ms, sequences, strict=True)]
-    if not previous_id < first_id <= ids[0] or not all(map(lt, ids, ids[1:])):
+    ids = [(each_ms << SEQUENCE_BITS) | sequence for each_ms, sequence in zip(ms, sequences, strict=True)]
+    each_is_below_the_next = all(map(lt, ids, ids[1:]))
+    if not (previous_id < first_id <= ids[0] and each_is_below_the_next):
         return None
 
     # Build the entries from the columns.
     id_texts = [b"%d-%d" % parts for parts in zip(ms, sequences, strict=True)]
-    columns = [id_texts, *(table[3 + index :: width] for index in range(name_count))]
+    columns = [id_texts]
+    for index in range(name_count):
+        columns.append(table[FIRST_VALUE_COLUMN + index :: width])
     block = Block(first_id, tuple(names))
     block.fill(ids, _replies(names, columns), len(data))
     return block
@@ -97,15 +136,28 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
 
 def _id_parts(first: int, column: list[bytes]) -> list[int] | None:
     """Return `first` plus each difference in `column`, or None unless all are integers that give a usual part of an id."""
-    differences = {text: parse_integer(text) for text in set(column)}
-    parts = [first + difference for text in column if (difference := differences[text]) is not None]
-    return parts if len(parts) == len(column) and min(parts) >= 0 and max(parts) <= PART_MAX else None
+    parts = {}
+    for text in set(column):  # a difference that repeats is parsed only once
+        difference = parse_integer(text)
+        if difference is None:
+            return None
+        parts[text] = first + difference
+    if min(parts.values()) < 0 or max(parts.values()) > PART_MAX:
+        return None
+    return [parts[text] for text in column]
 
 
 def _replies(names: list[bytes], columns: list[list[bytes]]) -> list[bytes]:
     """Return each row as `encode_entry` does.  The first column has the ids, and the others the values for `names`."""
-    word = b"$%d\r\n%b\r\n"  # takes a length and a text
-    fields = [(word % (len(name), name)).replace(b"%", b"%%") + word for name in names]
-    template = b"".join([b"*2\r\n", word, b"*%d\r\n" % (2 * len(names)), *fields])
-    arguments = [part for column in columns for part in (map(len, column), column)]
+    # The template is a reply with the names filled in, and with gaps for the id and the values.
+    gap = b"$%d\r\n%b\r\n"  # takes a length and a text
+    pieces = [b"*2\r\n", gap, b"*%d\r\n" % (2 * len(names))]
+    for name in names:
+        encoded_name = gap % (len(name), name)
+        pieces += [encoded_name.replace(b"%", b"%%"), gap]
+    template = b"".join(pieces)
+
+    arguments: list[Iterable[int | bytes]] = []
+    for column in columns:
+        arguments += [map(len, column), column]
     return [template % row for row in zip(*arguments, strict=True)]
