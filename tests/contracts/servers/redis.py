@@ -609,7 +609,7 @@ PLANTED_BUGS = {
     "FAIRNESS": ("wide publish", Change(Session._postpone, "self.connection is None", "True")),
     "FULL_DISK": ("log", Change(Rewriter.can_free_room, "self.short_of_room", "False")),
     "MEMORY_LIMIT": ("noeviction", Change(Eviction.make_room, "if grows:", "if command.writes:")),
-    "STOPS": ("a promotion after the stop", Change(Shutdown.delay, "and seconds", "and False")),
+    "STOPS": ("a promotion after the stop", Change(Shutdown.delay, "seconds > 0", "False")),
     "STOPS, snapshot dropped": ("a replica that loads", Change(Replica.lose, "if self.is_loading:", "if False:")),
     "STOPS, promoted early": ("a replica that loads", Change(Replication.check, "self.is_loading", "False")),
     "CLOCKS": ("alone", Change(Engine.monotonic_ms, "monotonic_us", "now_us")),
