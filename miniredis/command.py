@@ -22,6 +22,12 @@ from miniredis.wire.requests import Request
 
 KEY_NAMES = {"key", "source", "destination", "newkey", "key1", "key2", "destkey", "sourcekey"}
 
+# The parts of a usage line.
+USAGE_TOKEN = re.compile(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+")  # a bracket, a bar, three dots, or a word
+OPTIONAL_PART = re.compile(r"\[[^\[\]]*\]")  # [GET], without brackets inside
+REPEATED_PART = re.compile(r"\[[^\[\]]*\.\.\.\s*\]")  # [key value ...]
+REPEATED_WORDS = re.compile(r"\[\s*(?P<words>(?:[^\[\]]*\s)?)\.\.\.\s*\]")  # finds `key value` in such a part
+
 
 class Flag(enum.IntFlag):
     """What COMMAND INFO shows, and what decides who may call a command, and when."""
@@ -49,18 +55,26 @@ class Flag(enum.IntFlag):
     ASKING = enum.auto()  # runs as if the client had said ASKING
 
 
-WRITE, READONLY, DENYOOM, ADMIN = Flag.WRITE, Flag.READONLY, Flag.DENYOOM, Flag.ADMIN
-PUBSUB, NOSCRIPT, BLOCKING, LOADING, STALE = (
-    Flag.PUBSUB,
-    Flag.NOSCRIPT,
-    Flag.BLOCKING,
-    Flag.LOADING,
-    Flag.STALE,
-)
-SKIP_MONITOR, SKIP_SLOWLOG, FAST, NO_AUTH = Flag.SKIP_MONITOR, Flag.SKIP_SLOWLOG, Flag.FAST, Flag.NO_AUTH
-MAY_REPLICATE, ALLOW_BUSY, NO_MULTI = Flag.MAY_REPLICATE, Flag.ALLOW_BUSY, Flag.NO_MULTI
-MOVABLEKEYS, NO_ASYNC_LOADING = Flag.MOVABLEKEYS, Flag.NO_ASYNC_LOADING
-NO_MANDATORY_KEYS, TOUCHES_ARBITRARY_KEYS = Flag.NO_MANDATORY_KEYS, Flag.TOUCHES_ARBITRARY_KEYS
+WRITE = Flag.WRITE
+READONLY = Flag.READONLY
+DENYOOM = Flag.DENYOOM
+ADMIN = Flag.ADMIN
+PUBSUB = Flag.PUBSUB
+NOSCRIPT = Flag.NOSCRIPT
+BLOCKING = Flag.BLOCKING
+LOADING = Flag.LOADING
+STALE = Flag.STALE
+SKIP_MONITOR = Flag.SKIP_MONITOR
+SKIP_SLOWLOG = Flag.SKIP_SLOWLOG
+FAST = Flag.FAST
+NO_AUTH = Flag.NO_AUTH
+MAY_REPLICATE = Flag.MAY_REPLICATE
+ALLOW_BUSY = Flag.ALLOW_BUSY
+NO_MULTI = Flag.NO_MULTI
+MOVABLEKEYS = Flag.MOVABLEKEYS
+NO_ASYNC_LOADING = Flag.NO_ASYNC_LOADING
+NO_MANDATORY_KEYS = Flag.NO_MANDATORY_KEYS
+TOUCHES_ARBITRARY_KEYS = Flag.TOUCHES_ARBITRARY_KEYS
 
 KeyFinder = Callable[[Request], Sequence[bytes]]
 Handler = Callable[..., Any]
@@ -105,7 +119,8 @@ class Command:
         self.runs_program = name.startswith(("eval", "fcall"))
         self.since = "1.0.0"
         self.arity = -2  # n exactly, -n at least, the name included
-        self.fewest, self.most = 1, 0  # the arity as a range, for the hot path; empty for a container
+        self.fewest = 1  # with `most`, the arity as a range, for the hot path; empty for a container
+        self.most = 0
         self.first_key = self.last_key = self.key_step = 0
         self.find_keys: KeyFinder | None = None
         self.has_one_key = False  # at `first_key`, and never another; for the hot path of a cluster node
@@ -122,7 +137,9 @@ class Command:
 
     def accepts(self, count: int) -> bool:
         """Return whether a request of `count` words, the name included, has the right number."""
-        return count == self.arity or count >= -self.arity > 0
+        if self.arity < 0:
+            return count >= -self.arity
+        return count == self.arity
 
     def keys(self, request: Request) -> Sequence[bytes]:
         """Return the keys that `request` names, in order."""
@@ -164,42 +181,30 @@ def command(
     """
 
     def enter(handler: Declared) -> Declared:
-        words = usage.split()
-        group_name = group or handler.__module__.rpartition(".")[2]
-        row = Command(words[0].lower(), group_name)
-        if len(words) > 1 and re.fullmatch(r"[A-Z][A-Z-]+", words[1]):
-            # Register a subcommand, and create its container if necessary.
-            parent = COMMANDS.get(words[0].encode())
-            if parent is None:
-                parent = Command(words[0].lower(), group_name)
-                _register(COMMANDS, parent, words[0].encode())
-            row.name = f"{words[0]}|{words[1]}".lower()
-            row.parent = parent
-            parent.fewest = 1
-            parent.most = 0
-            _register(parent.subcommands, row, words[1].encode())
+        name, *words = usage.split()
+        _, _, module_name = handler.__module__.rpartition(".")
+        if words and re.fullmatch(r"[A-Z][A-Z-]+", words[0]):
+            row = _add_subcommand(name, words[0], group or module_name)
         else:
-            # Register a command.  If it is a container too, it keeps the subcommands that were declared before it.
-            if (existing := COMMANDS.get(words[0].encode())) is not None:
-                row.subcommands = existing.subcommands
-                for child in row.subcommands.values():
-                    child.parent = row
-            _register(COMMANDS, row, words[0].encode())
+            row = _add_command(name, group or module_name)
 
-        # Fill in the row from the declaration and the handler.
         row.usage = usage
         row.flags = flags
         row.since = since
-        row.writes, row.reads = bool(flags & Flag.WRITE), bool(flags & Flag.READONLY)
+        row.writes = bool(flags & Flag.WRITE)
+        row.reads = bool(flags & Flag.READONLY)
         row.arity = arity_of(usage) if arity is None else arity
         if not row.subcommands:
-            row.fewest, row.most = abs(row.arity), row.arity if row.arity > 0 else 2**31
-        counted = usage.find(" numkeys ")  # the keys after `numkeys` have no fixed positions
-        row.first_key, row.last_key, row.key_step = key_range_of(usage if counted < 0 else usage[:counted])
+            row.fewest = abs(row.arity)
+            row.most = row.arity if row.arity > 0 else 2**31
+
+        fixed_part, _, _ = usage.partition(" numkeys ")  # the keys after `numkeys` have no fixed positions
+        row.first_key, row.last_key, row.key_step = key_range_of(fixed_part)
         row.find_keys = keys
-        row.has_one_key = keys is None and row.first_key == row.last_key > 0
+        row.has_one_key = keys is None and row.first_key > 0 and row.first_key == row.last_key
         if keys is not None:
             row.flags |= Flag.MOVABLEKEYS
+
         row.handler = handler
         row.redact = redact
         row.takes_session = _first_parameter(handler) == "session"
@@ -207,6 +212,29 @@ def command(
         return handler
 
     return enter
+
+
+def _add_command(name: str, group: str) -> Command:
+    """Add an empty row, and return it.  If it is a container too, it keeps the subcommands that were declared before it."""
+    row = Command(name.lower(), group)
+    existing = COMMANDS.get(name.encode())
+    if existing is not None:
+        row.subcommands = existing.subcommands
+        for child in row.subcommands.values():
+            child.parent = row
+    _register(COMMANDS, row, name.encode())
+    return row
+
+
+def _add_subcommand(container: str, name: str, group: str) -> Command:
+    """Add an empty row to a container, which is created if necessary, and return the row."""
+    parent = COMMANDS.get(container.encode()) or _add_command(container, group)
+    parent.fewest = 1  # an empty range, so that the fast path never runs the container itself
+    parent.most = 0
+    row = Command(f"{container}|{name}".lower(), group)
+    row.parent = parent
+    _register(parent.subcommands, row, name.encode())
+    return row
 
 
 def _register(table: CommandTable, row: Command, name: bytes) -> None:
@@ -224,10 +252,14 @@ def find(request: Request, commands: CommandTable = COMMANDS) -> Command | None:
 
     If only the subcommand is unknown, the container is returned, and the caller reports the error.
     """
-    row = commands.get(request[0]) or commands.get(request[0].upper())
-    if row is not None and row.subcommands and len(request) > 1:
-        return row.subcommands.get(request[1]) or row.subcommands.get(request[1].upper()) or row
-    return row
+    name = request[0]
+    row = commands.get(name) or commands.get(name.upper())
+    if row is None or not row.subcommands or len(request) == 1:
+        return row
+
+    second_word = request[1]
+    subcommand = row.subcommands.get(second_word) or row.subcommands.get(second_word.upper())
+    return subcommand or row
 
 
 def named(name: bytes, commands: CommandTable = COMMANDS) -> Command | None:
@@ -251,17 +283,21 @@ def commands_of(renames: Iterable[tuple[str, str]]) -> CommandTable:
     for old, new in renames:
         if commands is COMMANDS:
             commands = dict(COMMANDS)
-        row = commands.get(_encode_name(old).upper())
-        if row is None and _encode_name(old).lower() in absent_commands.NAMES:
+        old_name = _encode_name(old).upper()
+        row = commands.get(old_name)
+        if row is None and old_name.lower() in absent_commands.NAMES:
             continue  # nobody can call it under any name
         if row is None:
             raise ValueError("No such command in rename-command")
-        del commands[_encode_name(old).upper()], commands[_encode_name(old).lower()]
+        del commands[old_name]
+        del commands[old_name.lower()]
+
         if new:
-            name = _encode_name(new).upper()
-            if name in commands or COMMANDS.get(name, row) is not row:
+            new_name = _encode_name(new).upper()
+            belongs_to_another = new_name in COMMANDS and COMMANDS[new_name] is not row
+            if new_name in commands or belongs_to_another:
                 raise ValueError("Target command name already exists")
-            _register(commands, row, _encode_name(new))
+            _register(commands, row, new_name)
     return commands
 
 
@@ -271,27 +307,29 @@ def arity_of(usage: str) -> int:
     >>> arity_of("GET key"), arity_of("SADD key member [member ...]"), arity_of("SET key value [NX | XX] [GET]")
     (2, -3, -3)
     """
-    words = iter(re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", usage))
+    words = iter(USAGE_TOKEN.findall(usage))
 
     def required(end: str) -> int:
         """Return how many of the words up to `end` are required.  Among alternatives, the shortest counts."""
-        shortest = None
+        alternatives = []
         count = 0
         for word in words:
             if word == end:
                 break
             if word == "[":
-                required("]")
+                required("]")  # only skips the optional part
             elif word == "<":
                 count += required(">")
             elif word == "|":
-                shortest = min(count, count if shortest is None else shortest)
+                alternatives.append(count)
                 count = 0
             elif word != "...":
                 count += 1
-        return count if shortest is None else min(count, shortest)
+        return min([*alternatives, count])
 
-    return -required("") if "[" in usage or "..." in usage else required("")
+    count = required(end="")
+    more_may_follow = "[" in usage or "..." in usage
+    return -count if more_may_follow else count
 
 
 def key_range_of(usage: str) -> tuple[int, int, int]:
@@ -300,21 +338,25 @@ def key_range_of(usage: str) -> tuple[int, int, int]:
     >>> key_range_of("MSET key value [key value ...]"), key_range_of("BLPOP key [key ...] timeout")
     ((1, -1, 2), (1, -2, 1))
     """
-    plain = re.sub(r"\[[^\[\]]*\.\.\.\s*\]", " ... ", usage)  # [key value ...] repeats the words before it
-    plain = re.sub(r"\[[^\[\]]*\]", " ", plain)
+    # Keep only the required words, and three dots for a repetition.  Optional parts may be nested.
+    plain = REPEATED_PART.sub(" ... ", usage)
     while "[" in plain:
-        plain = re.sub(r"\[[^\[\]]*\]", " ", plain)
+        plain = OPTIONAL_PART.sub(" ", plain)
     words = plain.split()
     positions = [index for index, word in enumerate(words) if word in KEY_NAMES]
     if not positions:
         return 0, 0, 0
     first = positions[0]
-    repeated = re.search(r"\[\s*((?:[^\[\]]*\s)?)\.\.\.\s*\]", usage)
-    group = repeated.group(1).split() if repeated else []
-    if any(word in KEY_NAMES for word in group):
-        after = len(words) - 1 - words.index("...")
-        return first, -1 - after, len(group)
-    return first, positions[-1], positions[1] - first if len(positions) > 1 else 1
+
+    # If keys repeat, the last one is counted from the end.
+    repeated = REPEATED_WORDS.search(usage)
+    repeated_words = repeated["words"].split() if repeated else []
+    if any(word in KEY_NAMES for word in repeated_words):
+        words_after = words[words.index("...") + 1 :]
+        return first, -1 - len(words_after), len(repeated_words)
+
+    step = positions[1] - first if len(positions) > 1 else 1
+    return first, positions[-1], step
 
 
 def _first_parameter(handler: Callable[..., Any]) -> str:

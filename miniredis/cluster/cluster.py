@@ -1,4 +1,4 @@
-"""One node of a cluster.  It opens no socket and no file, and has three entrances:
+"""One node of a cluster.  It opens no socket and no file, and has three entry points:
 
     tick       ten times a second: dial, ping, suspect, and go on with a failover
     receive    a message has come over the bus
@@ -74,7 +74,9 @@ class Cluster:
         self._running = RunningTime(engine.monotonic_ms, step_max=2 * TICK_MS)
         self._wall_ahead_ms = 0  # how far the wall clock is ahead of `running_ms`
         self.links: dict[Link, None] = {}
-        self.gossip, self.failures, self.failover = Gossiping(self), Failures(self), Failover(self)
+        self.gossip = Gossiping(self)
+        self.failures = Failures(self)
+        self.failover = Failover(self)
         self.fast = FastRouting()
         self.serves: Callable[[Command, Request], bool] = self.fast.serves
         self.is_running = False  # the data is loaded, and the server is not stopping
@@ -84,7 +86,7 @@ class Cluster:
         # What `settle` has last acted on.
         self._stored = ""
         self._announced: Any = None
-        self._routes = Routes(False, view.shard_master, 0, 0)
+        self._routes = Routes(is_up=False, master=view.shard_master, slots=0, moving=0)
         self._has_uncommitted_commands = False
 
         # Counters for CLUSTER INFO.
@@ -120,7 +122,12 @@ class Cluster:
 
     def endpoint(self, node: Node) -> str | None:
         """Return the host under which clients reach `node`.  None tells them to use the host that they have asked."""
-        return {"ip": node.ip, "hostname": node.hostname or "?"}.get(self.settings.cluster_preferred_endpoint_type)
+        match self.settings.cluster_preferred_endpoint_type:
+            case "ip":
+                return node.ip
+            case "hostname":
+                return node.hostname or "?"
+        return None
 
     # -- what the engine asks ---------------------------------------------------------------------------------------
 
@@ -135,7 +142,7 @@ class Cluster:
     def is_in_manual_failover(self) -> bool:
         return self.failover.manual is not None
 
-    # -- the entrances ----------------------------------------------------------------------------------------------
+    # -- the entry points -------------------------------------------------------------------------------------------
 
     def start(self) -> None:
         """Begin to take part, because the data is loaded."""
@@ -151,7 +158,7 @@ class Cluster:
         self.tick()
 
     def _account_for_keys(self) -> None:
-        """Make sure that no loaded key is out of sight.  Its slot is taken if it is free, and else left open for `fix`."""
+        """Give each loaded key an owner.  A free slot is taken, and another's is marked as importing, for `--cluster fix`."""
         view = self.view
         for slot in self.keys.by_slot:
             if (owner := view.owner_of(slot)) is None:
@@ -171,14 +178,17 @@ class Cluster:
         self.gossip.tick()
         self.failures.tick()
         self.failover.tick()
+
         oldest = self.running_ms() - self.timeout_ms - SILENT_LINK_MS
-        for link in [link for link in self.links if link.is_inbound and link.heard_at < oldest]:
+        silent_links = [link for link in self.links if link.is_inbound and link.heard_at < oldest]
+        for link in silent_links:
             link.close()
+
         self.settle()
         self.save()
 
     def receive(self, link: Link, message: Message) -> None:
-        """Act on a message.  A stranger is heard only if it says PING, PONG or MEET."""
+        """Act on a message.  From an unknown node, only PING, PONG and MEET are accepted."""
         self.received[message.type] += 1
         sender = self.gossip.identify(link, message)
         if message.type in messages.GOSSIPING:
@@ -187,7 +197,8 @@ class Cluster:
             return
         elif message.type in messages.PUBLISHING:
             pubsub = self.engine.pubsub
-            (pubsub.publish if message.type == Type.PUBLISH else pubsub.publish_shard)(message.channel, message.payload)
+            publish = pubsub.publish if message.type == Type.PUBLISH else pubsub.publish_shard
+            publish(message.channel, message.payload)
             return
         elif message.type == Type.UPDATE:
             self.gossip.receive_update(message)
@@ -203,13 +214,21 @@ class Cluster:
         myself = self.view.myself
         master = self.view.shard_master
         return Message(
-            type_, myself.id, self.view.current_epoch, master.config_epoch, self.engine.replication_offset, master.slots,
+            type=type_,
+            sender=myself.id,
+            current_epoch=self.view.current_epoch,
+            config_epoch=master.config_epoch,
+            offset=self.engine.replication_offset,
+            slots=master.slots,
             master="" if master is myself else master.id,
-            ip=self.settings.cluster_announce_ip, port=myself.port, bus_port=myself.bus_port,
-            flags=myself.flags | messages.MYSELF, is_down=not self.is_up,
+            ip=self.settings.cluster_announce_ip,
+            port=myself.port,
+            bus_port=myself.bus_port,
+            flags=myself.flags | messages.MYSELF,
+            is_down=not self.is_up,
             message_flags=messages.KNOWS_EXTENSIONS | self.failover.message_flags,
             **body,
-        )  # fmt: skip
+        )
 
     def send(self, nodes: Iterable[Node], type_: Type, **body: Any) -> None:
         """Send a message to each of `nodes` that has a link.  Nothing is sent again if it gets lost."""
@@ -221,12 +240,15 @@ class Cluster:
 
     def publish(self, channel: bytes, payload: bytes, *, to_shard: bool) -> None:
         """Pass a published message to all other nodes, or only to the master and the replicas of this shard."""
-        master = self.view.shard_master
-        nodes = [node for node in self.view.others if not to_shard or master in (node, node.master)]
-        self.send(nodes, Type.PUBLISHSHARD if to_shard else Type.PUBLISH, channel=channel, payload=payload)
+        if to_shard:
+            master = self.view.shard_master
+            shard = [node for node in self.view.others if node is master or node.master is master]
+            self.send(shard, Type.PUBLISHSHARD, channel=channel, payload=payload)
+        else:
+            self.send(self.view.others, Type.PUBLISH, channel=channel, payload=payload)
 
     def log_bad_peer(self, ip: str, reason: str) -> None:
-        """Log why a link is closed, but at most once a minute, or a stranger could fill the disk."""
+        """Log why a link is closed, but at most once a minute, or any peer could fill the disk."""
         if self.running_ms() - self._bad_peer_logged_at > 60_000:
             self._bad_peer_logged_at = self.running_ms()
             logger.warning("A connection of the cluster bus with %s is closed: %s", ip, reason)
@@ -265,7 +287,11 @@ class Cluster:
         """Delete the keys of `slots`, which belong to another master."""
         engine = self.engine
         database = self.engine.databases[0]
-        lost = [key for slot, keys in self.keys.by_slot.items() if slots >> slot & 1 for key in keys]
+        lost: list[bytes] = []
+        for slot, keys in self.keys.by_slot.items():
+            if slots & (1 << slot):
+                lost += keys
+
         for key in lost:
             database.displace(key)
             database.invalidate(key)
@@ -304,7 +330,8 @@ class Cluster:
         self._update_state()
 
         moving = sum(1 << slot for slot in {*view.migrating, *view.importing})
-        self.fast.use(myself.slots & ~moving if self.is_up else 0)
+        stable = myself.slots & ~moving
+        self.fast.use(stable if self.is_up else 0)
         routes = Routes(self.is_up, view.shard_master, view.shard_master.slots, moving)
         if routes != self._routes:
             self._tell_waiting_clients(self._routes, routes)
@@ -326,7 +353,8 @@ class Cluster:
 
     def save(self, *, always: bool = False) -> None:
         """Make the view durable, if it has changed."""
-        if (text := nodes_file.file_text(self.view)) != self._stored or always:
+        text = nodes_file.file_text(self.view)
+        if always or text != self._stored:
             self.store(text)
             self._stored = text
 
@@ -337,7 +365,8 @@ class Cluster:
         myself.ip = settings.cluster_announce_ip or myself.ip
         myself.port = settings.cluster_announce_port or settings.port
         myself.bus_port = settings.cluster_announce_bus_port or self.bus_port
-        myself.hostname, myself.no_failover = settings.cluster_announce_hostname, settings.cluster_replica_no_failover
+        myself.hostname = settings.cluster_announce_hostname
+        myself.no_failover = settings.cluster_replica_no_failover
 
     def _follow_master(self) -> None:
         """Follow this replica's master to a new address.  If that has become a replica itself, follow its master."""
@@ -356,11 +385,15 @@ class Cluster:
         now = self.running_ms()
         reachable = [node for node in view.voters if not node.is_suspected and not node.has_failed]
         in_majority = len(reachable) >= view.majority
-        is_covered = sum(node.slots for node in view.voters if not node.has_failed) == ALL_SLOTS
         if view.voters and not in_majority:
-            self._down_until = now + min(max(self.timeout_ms, REJOIN_DELAY_MS[0]), REJOIN_DELAY_MS[1])
+            shortest_ms, longest_ms = REJOIN_DELAY_MS
+            self._down_until = now + min(max(self.timeout_ms, shortest_ms), longest_ms)
         must_wait = view.myself.is_master and not self.is_up and now < self._down_until
-        is_up = in_majority and (is_covered or not self.settings.cluster_require_full_coverage) and not must_wait
+
+        served_slots = sum(node.slots for node in view.voters if not node.has_failed)
+        has_enough_slots = served_slots == ALL_SLOTS or not self.settings.cluster_require_full_coverage
+
+        is_up = in_majority and has_enough_slots and not must_wait
         if is_up != self.is_up:
             self.is_up = is_up
             text = "Cluster state changed: %s (port %d)"

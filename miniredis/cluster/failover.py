@@ -101,36 +101,58 @@ class Failover:
 
     def _advance(self) -> None:
         """Take the next step of an election, if this node is a replica that should replace its master."""
-        view = self.view
         now = self.engine.monotonic_ms()
         if self.manual is not None and now > self.manual.ends_at:
             logger.warning("Manual failover timed out")
             self.reset()
         if not self._should_run():
             return
+
+        # An election lasts for `duration`.  If it brings no majority, the next one is scheduled after twice that time.
         duration = max(2 * self.cluster.timeout_ms, ELECTION_MS_MIN)
         if self.election is None or now > self.election.starts_at + 2 * duration:
             self.election = self._schedule(now)
         election = self.election
-        if election.epoch is None and not self.manual and (rank := self._rank()) > election.rank:
-            election.starts_at += (rank - election.rank) * RANK_DELAY_MS
-            election.rank = rank
+
+        # While it waits, this replica may learn that others have more of the stream.  Those go first.
+        has_asked = election.epoch is not None
+        if not has_asked and not self.manual:
+            rank = self._rank()
+            if rank > election.rank:
+                election.starts_at += (rank - election.rank) * RANK_DELAY_MS
+                election.rank = rank
+
         if not election.starts_at <= now <= election.starts_at + duration:
             return
-        if election.epoch is None:
-            election.epoch = view.current_epoch = view.current_epoch + 1
-            election.majority = view.majority
-            self.cluster.save()
-            text = "Starting a failover election for epoch %d: the replica on port %d asks for votes"
-            logger.info(text, election.epoch, view.myself.port, extra={"event": "election-started"})
-            self.cluster.send(view.others, Type.AUTH_REQ)
-        elif len(election.votes.intersection(view.voters)) >= max(election.majority, view.majority):
+        if has_asked:
+            self._count_votes(election)
+        else:
+            self._ask_for_votes(election)
+
+    def _ask_for_votes(self, election: Election) -> None:
+        """Begin a new epoch, make it durable, and send AUTH_REQ to all nodes."""
+        view = self.view
+        view.current_epoch += 1
+        election.epoch = view.current_epoch
+        election.majority = view.majority
+        self.cluster.save()
+        text = "Starting a failover election for epoch %d: the replica on port %d asks for votes"
+        logger.info(text, election.epoch, view.myself.port, extra={"event": "election-started"})
+        self.cluster.send(view.others, Type.AUTH_REQ)
+
+    def _count_votes(self, election: Election) -> None:
+        """Replace the master if a majority has voted for this replica."""
+        assert election.epoch is not None
+        view = self.view
+        valid_votes = election.votes.intersection(view.voters)
+        if len(valid_votes) >= max(election.majority, view.majority):
             text = "Failover election won: the replica on port %d is the new master, in epoch %d"
             logger.info(text, view.myself.port, election.epoch, extra={"event": "election-won"})
             view.myself.config_epoch = election.epoch
             self.replace_master()
 
     def _should_run(self) -> bool:
+        """Return whether this node is a candidate: in a manual failover, or with recent data of a failed master."""
         master = self.view.myself.master
         settings = self.cluster.settings
         if master is None or not master.slots:
@@ -139,6 +161,7 @@ class Failover:
             return True
         if not master.has_failed or settings.cluster_replica_no_failover:
             return False
+
         factor = settings.cluster_replica_validity_factor
         limit_ms = 1000 * settings.repl_ping_replica_period + (factor + 1) * self.cluster.timeout_ms
         obstacle = "its data is too old" if factor and self._data_age_ms() > limit_ms else ""
@@ -150,20 +173,26 @@ class Failover:
     def _data_age_ms(self) -> float:
         """Return how long ago this replica last heard its master.  If it has not done so since its start, that is forever."""
         replica = self.engine.replication.replica
-        since_s = None if replica is None else replica.heard_s if replica.state == CONNECTED else replica.down_since_s
+        if replica is None:
+            return math.inf
+        since_s = replica.heard_s if replica.state == CONNECTED else replica.down_since_s
         return math.inf if since_s is None else self.engine.monotonic_ms() - 1000 * since_s
 
     def _schedule(self, now: int) -> Election:
+        """Return a new election.  It starts the later, the more replicas are ahead of this one."""
         if self.manual:
             return Election(now, rank=0)
         self.cluster.gossip.announce()  # the other replicas need this one's last offset for their ranks
         rank = self._rank()
-        return Election(now + DELAY_MS + self.engine.random.randrange(DELAY_MS) + rank * RANK_DELAY_MS, rank)
+        jitter_ms = self.engine.random.randrange(DELAY_MS)
+        delay_ms = DELAY_MS + jitter_ms + rank * RANK_DELAY_MS
+        return Election(now + delay_ms, rank)
 
     def _rank(self) -> int:
         """Return how many of the master's replicas have more of its stream than this one."""
         rivals = [node for node in self.view.others if node.master is self.view.myself.master and not node.no_failover]
-        return sum(node.offset > self.engine.replication_offset for node in rivals)
+        ahead = [node for node in rivals if node.offset > self.engine.replication_offset]
+        return len(ahead)
 
     def replace_master(self) -> None:
         """Become a master, with the slots of the former one.  `Cluster.settle` then tells all nodes."""
@@ -175,6 +204,7 @@ class Failover:
     # -- the voter --------------------------------------------------------------------------------------------------
 
     def _consider_vote(self, replica: Node, request: Message) -> None:
+        """Answer an AUTH_REQ with a vote.  A denial is only logged, and gets no reply."""
         view = self.view
         master = replica.master
         if not view.myself.slots or master is None:
@@ -182,7 +212,8 @@ class Failover:
         if reason := self._reason_to_deny(master, request):
             logger.info("Failover auth denied to %s: %s", replica.id, reason)
             return
-        view.last_vote_epoch, master.voted_at = view.current_epoch, self.cluster.running_ms()
+        view.last_vote_epoch = view.current_epoch
+        master.voted_at = self.cluster.running_ms()
         self.cluster.save()  # or it could vote a second time in this epoch, after a restart
         self.cluster.send([replica], Type.AUTH_ACK)
         logger.info("Failover auth granted to %s for epoch %d", replica.id, view.current_epoch)
@@ -221,10 +252,14 @@ class Failover:
         """Return whether this replica has all writes of its master, which has paused for it."""
         manual = self.manual
         replica = self.engine.replication.replica
-        if manual is None or manual.offset is None or replica is None:
-            return manual is not None and manual.is_forced
+        if manual is None:
+            return False
+        if manual.is_forced:
+            return True
+        if manual.offset is None or replica is None:
+            return False
         # Until its first resync has ended, the offset of a replica counts in another history.
-        return manual.is_forced or (replica.state == CONNECTED and self.engine.replication_offset >= manual.offset)
+        return replica.state == CONNECTED and self.engine.replication_offset >= manual.offset
 
     @property
     def message_flags(self) -> int:

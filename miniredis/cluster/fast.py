@@ -4,8 +4,10 @@ from binascii import crc_hqx
 
 from miniredis.cluster.routing import SHARD_CHANNELS, keys_of
 from miniredis.command import Command
-from miniredis.keyspace.slots import OPENING_BRACE, digits_of, key_slot
+from miniredis.keyspace.slots import OPENING_BRACE, SLOTS, digits_of, key_slot
 from miniredis.wire.requests import Request
+
+SLOT_MASK = SLOTS - 1
 
 
 class FastRouting:
@@ -18,6 +20,7 @@ class FastRouting:
         self.use(0)
 
     def use(self, slots: int) -> None:
+        """Turn the bit set `slots` into a table with one byte for each slot.  The byte is 0 unless the slot is in the set."""
         if slots != self._slots:
             self._slots = slots
             self._is_served = digits_of(slots).replace("0", "\0").encode()
@@ -27,10 +30,17 @@ class FastRouting:
         if command.has_one_key:
             key = request[command.first_key]
             if OPENING_BRACE in key:  # this is `key_slot`, without its two calls
-                tag, closing_brace, _ = key.partition(b"{")[2].partition(b"}")
-                key = tag if tag and closing_brace else key
-            return self._is_served[crc_hqx(key, 0) & 16383] != 0
-        if not command.first_key and command.find_keys is None:
+                _, _, after_brace = key.partition(b"{")
+                tag, closing_brace, _ = after_brace.partition(b"}")
+                if tag and closing_brace:
+                    key = tag
+            slot = crc_hqx(key, 0) & SLOT_MASK
+            return self._is_served[slot] != 0
+
+        if not command.first_key and command.find_keys is None:  # it has no keys
             return command.name not in SHARD_CHANNELS
+
         slots = set(map(key_slot, keys_of(command, request)))
-        return not slots or (len(slots) == 1 and self._is_served[slots.pop()] != 0)
+        if not slots:
+            return True
+        return len(slots) == 1 and self._is_served[slots.pop()] != 0

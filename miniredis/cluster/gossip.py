@@ -50,6 +50,7 @@ class Gossiping:
         now = cluster.running_ms()
         timeout = cluster.timeout_ms
         self.bans = {id_: until for id_, until in self.bans.items() if until > now}
+
         for node in list(view.nodes.values()):
             if node is view.myself or node.has_no_address:
                 continue
@@ -60,8 +61,12 @@ class Gossiping:
             elif node.ping_sent_at is None:
                 if now - node.pong_at > timeout / 2:
                     self.ping(node)
-            elif now - max(node.ping_sent_at, node.heard_at) > timeout / 2 and now - node.link.created_at > timeout:
-                node.link.close()  # perhaps only the connection is broken, so try another before suspecting the node
+            else:
+                # A PONG is due.  Perhaps only the connection is broken, so try another before suspecting the node.
+                silent_ms = now - max(node.ping_sent_at, node.heard_at)
+                link_age_ms = now - node.link.created_at
+                if silent_ms > timeout / 2 and link_age_ms > timeout:
+                    node.link.close()
 
         # With a long timeout, news would travel slowly.  So each second one more node is pinged.
         idle = [node for node in view.others if node.link is not None and node.ping_sent_at is None]
@@ -91,13 +96,18 @@ class Gossiping:
         cluster = self.cluster
         myself = self.view.myself
         known = [node for node in self.view.others if not node.has_no_address or node.is_suspected or node.has_failed]
-        chosen = self.random.sample(known, min(len(known), max(GOSSIP_MIN, len(known) // 10)))
+        count = max(GOSSIP_MIN, len(known) // 10)
+        chosen = self.random.sample(known, min(count, len(known)))
         chosen += [node for node in known if node.is_suspected and node not in chosen]
+
         ahead_ms = cluster.engine.clock.now_ms() - cluster.running_ms()
-        message = cluster.message(type_, gossip=[_entry(node, ahead_ms) for node in chosen], hostname=myself.hostname)
+        entries = [_entry(node, ahead_ms) for node in chosen]
+        message = cluster.message(type_, gossip=entries, hostname=myself.hostname)
         if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would log a warning for each of these
             message.shard_id = myself.shard_id
-            message.bans = {id_: max(0, until - cluster.running_ms()) // 1000 for id_, until in self.bans.items()}
+            for node_id, until in self.bans.items():
+                left_ms = max(0, until - cluster.running_ms())
+                message.bans[node_id] = left_ms // 1000
         link.send(message)
 
     # -- meeting and forgetting -------------------------------------------------------------------------------------
@@ -148,7 +158,7 @@ class Gossiping:
     # -- receiving --------------------------------------------------------------------------------------------------
 
     def identify(self, link: Link, message: Message) -> Node | None:
-        """Return the sender of any message, and note its epochs and its offset.  Return None for a stranger."""
+        """Return the sender of any message, and note its epochs and its offset.  Return None for an unknown node."""
         view = self.view
         dialled = None if link.is_inbound else link.node
         if dialled is not None and dialled.in_handshake:
@@ -164,11 +174,14 @@ class Gossiping:
             sender = view.nodes.get(message.sender)
         if sender is None or sender is view.myself or sender.in_handshake:
             return None
+
         if link.node is None:  # an earlier inbound link of this node is dead
             for old in [old for old in self.cluster.links if old.is_inbound and old.node is sender]:
                 old.close()
             link.node = sender
-        sender.heard_at, sender.offset = self.cluster.running_ms(), message.offset
+
+        sender.heard_at = self.cluster.running_ms()
+        sender.offset = message.offset
         sender.knows_extensions = bool(message.message_flags & messages.KNOWS_EXTENSIONS)
         view.current_epoch = max(view.current_epoch, message.current_epoch)
         return sender
@@ -178,6 +191,8 @@ class Gossiping:
         cluster = self.cluster
         myself = self.view.myself
         sender_ip = message.ip or link.wire.peer_ip
+
+        # A PING or a MEET gets a PONG, whoever has sent it.
         if message.type != Type.PONG:
             # A node may have many addresses.  Its own is the one at which the others reach it.
             if (message.type == Type.MEET or not myself.ip) and not cluster.settings.cluster_announce_ip:
@@ -187,12 +202,16 @@ class Gossiping:
             self._send(link, Type.PONG)
         if sender is None:
             return
+
+        # A known node is believed: first about its address and its health, then about others, and then about its slots.
         if message.type == Type.PING and link.is_inbound:
             self._move(sender, sender_ip, message.port, message.bus_port)
         elif message.type == Type.PONG and not link.is_inbound:
-            sender.ping_sent_at, sender.pong_at = None, cluster.running_ms()
+            sender.ping_sent_at = None
+            sender.pong_at = cluster.running_ms()
             cluster.failures.note_pong(sender)
-        sender.hostname, sender.no_failover = message.hostname, bool(message.flags & messages.NOFAILOVER)
+        sender.hostname = message.hostname
+        sender.no_failover = bool(message.flags & messages.NOFAILOVER)
         for entry in message.gossip:
             self._learn_about_third(sender, entry)
         if not self._is_overtaken(sender, message):
@@ -211,13 +230,17 @@ class Gossiping:
         return not message.master or message.current_epoch < sender.config_epoch or was_candidate
 
     def _learn_role(self, sender: Node, message: Message) -> None:
-        sender.is_master, sender.master = not message.master, self.view.nodes.get(message.master)
+        """Note whether `sender` is a master, or whose replica it is.  A replica owns no slots."""
+        sender.is_master = not message.master
+        sender.master = self.view.nodes.get(message.master)
         if sender.is_master:
-            sender.config_epoch, sender.shard_id = message.config_epoch, message.shard_id or sender.shard_id
+            sender.config_epoch = message.config_epoch
+            sender.shard_id = message.shard_id or sender.shard_id
         elif sender.slots:
             self.view.assign(sender.slots, None)
 
     def _learn_about_third(self, sender: Node, entry: Gossip) -> None:
+        """Act on what `sender` tells of another node: dial a new one, and note the report about a known one."""
         view = self.view
         node = view.nodes.get(entry.id)
         is_usable = bool(entry.ip) and not entry.flags & (messages.NOADDR | messages.HANDSHAKE)
@@ -240,10 +263,13 @@ class Gossiping:
         view = self.view
         myself = self.view.myself
         self._accept_claim(sender, message.slots)
-        # The sender is out of date, perhaps because it was replaced while it was away.
-        if (owner := view.newer_owner(message.slots, sender.config_epoch)) is not None:
+
+        # The sender may be out of date, perhaps because it was replaced while it was away.
+        owner = view.newer_owner(message.slots, sender.config_epoch)
+        if owner is not None:
             news = {"subject": owner.id, "subject_epoch": owner.config_epoch, "subject_slots": owner.slots}
             link.send(self.cluster.message(Type.UPDATE, **news))
+
         # Equal epochs could not settle a conflict.  So the master with the smaller id takes a new one.
         if myself.is_master and myself.config_epoch == sender.config_epoch and myself.id < sender.id:
             view.take_new_epoch()
@@ -252,35 +278,47 @@ class Gossiping:
         """Accept a claim that a third node has passed on."""
         node = self.view.nodes.get(message.subject)
         if node is not None and node is not self.view.myself and node.config_epoch < message.subject_epoch:
-            node.is_master, node.master, node.config_epoch = True, None, message.subject_epoch
+            node.is_master = True
+            node.master = None
+            node.config_epoch = message.subject_epoch
             self._accept_claim(node, message.subject_slots)
 
     def _accept_claim(self, claimant: Node, claimed: int) -> None:
         """Give `claimant` each claimed slot that is free, or whose owner has an older epoch."""
         view = self.view
         shard_master = self.view.shard_master
-        view.released = view.released & ~claimant.slots | claimant.slots & ~claimed
+
+        # All these are bit sets (see view.py).  Of the claimant's slots, just those are released that it claims no more.
+        given_up = claimant.slots & ~claimed
+        view.released = (view.released & ~claimant.slots) | given_up
+
+        # An owner with an epoch that is at least as new keeps its slots, unless it has released them.
         defended = sum(node.slots for node in view.nodes.values() if node.config_epoch >= claimant.config_epoch)
-        won = claimed & ~claimant.slots & ~(defended & ~view.released)
+        defended &= ~view.released
+        won = claimed & ~claimant.slots & ~defended
         if not won:
             return
         lost = won & shard_master.slots
         view.assign(won, claimant)
+        if not lost:
+            return
 
         # A shard that has lost its last slot follows the winner.  After a failover, that is how the old master and the
         # other replicas find the new master.
-        if (
-            lost
-            and not shard_master.slots
-            and (lost == claimed or self.cluster.settings.cluster_allow_replica_migration)
-        ):
+        may_follow = lost == claimed or self.cluster.settings.cluster_allow_replica_migration
+        if not shard_master.slots and may_follow:
             self.cluster.follow(claimant)
-        elif lost and shard_master is view.myself:
+        elif shard_master is view.myself:
             self.cluster.delete_keys(lost)
 
 
 def _entry(node: Node, ahead_ms: int) -> Gossip:
     """Return what a message tells of `node`.  The wall clock is `ahead_ms` ahead of the node's times."""
-    sent_s = 0 if node.ping_sent_at is None else (node.ping_sent_at + ahead_ms) // 1000 % 2**32
-    received_s = 0 if node.pong_at == NEVER else (node.pong_at + ahead_ms) // 1000 % 2**32
+
+    def wall_s(at: int) -> int:
+        seconds = (at + ahead_ms) // 1000
+        return seconds % 2**32  # the field has 32 bits
+
+    sent_s = 0 if node.ping_sent_at is None else wall_s(node.ping_sent_at)
+    received_s = 0 if node.pong_at == NEVER else wall_s(node.pong_at)
     return Gossip(node.id, sent_s, received_s, node.ip, node.port, node.bus_port, node.flags)

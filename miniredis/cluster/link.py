@@ -77,7 +77,10 @@ class Link:
         if self.node is not None:  # a node that sends a long message is not silent
             self.node.heard_at = self.heard_at
         try:
-            while not self.is_closed and (frame := self._take_frame()):
+            while not self.is_closed:
+                frame = self._take_frame()
+                if not frame:
+                    break
                 self.cluster.receive(self, messages.decode(frame))
         except BadMessage as error:
             self.cluster.log_bad_peer(self.wire.peer_ip, str(error))

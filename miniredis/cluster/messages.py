@@ -63,13 +63,20 @@ SHARD_ID = 3
 SIGNATURE = b"RCmb"
 VERSION = 1
 START = struct.Struct(">4sIH2xH")  # signature, length, version, type
-HEADER = struct.Struct(">4sIHHHHQQQ40s2048s40s46sH32xHHBB2x")
+HEADER = struct.Struct(
+    ">4sIH"  # signature, length, version
+    "HHH"  # port, type, number of gossip entries
+    "QQQ"  # current epoch, config epoch, offset
+    "40s2048s40s46s"  # sender, slots, master, ip
+    "H32x"  # number of extensions
+    "HHBB2x"  # bus port, flags, whether the cluster is down, message flags
+)
 SENDER = slice(40, 80)  # where the header has the sender's id
-GOSSIP = struct.Struct(">40sII46sHHH4x")
+GOSSIP = struct.Struct(">40sII46sHHH4x")  # the fields of `Gossip`
 EXTENSION = struct.Struct(">IH2x")  # its length with these 8 bytes, and its type
 BAN = struct.Struct(">40sQ")  # an id, and for how many seconds it is banned
-UPDATE = struct.Struct(">Q40s2048s")
-LENGTHS = struct.Struct(">II")
+UPDATE = struct.Struct(">Q40s2048s")  # a node's config epoch, its id and its slots
+LENGTHS = struct.Struct(">II")  # of a channel and a payload
 EPOCH_MAX = 2**63 - 1  # so that a higher one still fits into the header
 
 NODE_ID = re.compile("[0-9a-z]{40}")
@@ -129,38 +136,49 @@ class Message:
 
 
 def encode(message: Message) -> bytes:
-    m = message
-    extensions = _extensions(m)
-    body = _body(m) + b"".join(extensions)
+    """Return the bytes of `message`.  The lines of the header's fields match those of HEADER."""
+    extensions = _extensions(message)
+    body = _body(message) + b"".join(extensions)
     header = HEADER.pack(
-        SIGNATURE, HEADER.size + len(body), VERSION, m.port, m.type, len(m.gossip), m.current_epoch, m.config_epoch,
-        m.offset, m.sender.encode(), _bitmap(m.slots), m.master.encode(), m.ip.encode(), len(extensions), m.bus_port,
-        m.flags, m.is_down, m.message_flags,
+        SIGNATURE, HEADER.size + len(body), VERSION,
+        message.port, message.type, len(message.gossip),
+        message.current_epoch, message.config_epoch, message.offset,
+        message.sender.encode(), _bitmap(message.slots), message.master.encode(), message.ip.encode(),
+        len(extensions),
+        message.bus_port, message.flags, message.is_down, message.message_flags,
     )  # fmt: skip
     return header + body
 
 
-def _body(m: Message) -> bytes:
-    if m.type == Type.FAIL:
-        return m.subject.encode()
-    if m.type == Type.UPDATE:
-        return UPDATE.pack(m.subject_epoch, m.subject.encode(), _bitmap(m.subject_slots))
-    if m.type in PUBLISHING:
-        return LENGTHS.pack(len(m.channel), len(m.payload)) + m.channel + m.payload
-    return b"".join(
-        GOSSIP.pack(id_.encode(), sent, received, ip.encode(), *rest) for id_, sent, received, ip, *rest in m.gossip
-    )
+def _body(message: Message) -> bytes:
+    if message.type == Type.FAIL:
+        return message.subject.encode()
+    if message.type == Type.UPDATE:
+        return UPDATE.pack(message.subject_epoch, message.subject.encode(), _bitmap(message.subject_slots))
+    if message.type in PUBLISHING:
+        return LENGTHS.pack(len(message.channel), len(message.payload)) + message.channel + message.payload
+
+    entries = []
+    for id_, sent_s, received_s, ip, port, bus_port, flags in message.gossip:
+        entries.append(GOSSIP.pack(id_.encode(), sent_s, received_s, ip.encode(), port, bus_port, flags))
+    return b"".join(entries)
 
 
-def _extensions(m: Message) -> list[bytes]:
-    """Return the extensions of a message.  Each is padded to a multiple of 8 bytes."""
-    contents = [(FORGOTTEN_NODE, BAN.pack(id_.encode(), seconds)) for id_, seconds in m.bans.items()]
-    if m.hostname:
-        contents.append((HOSTNAME, m.hostname.encode() + b"\0"))
-    if m.shard_id:
-        contents.append((SHARD_ID, m.shard_id.encode()))
-    padded = [(kind, content + bytes(-len(content) % 8)) for kind, content in contents]
-    return [EXTENSION.pack(EXTENSION.size + len(content), kind) + content for kind, content in padded]
+def _extensions(message: Message) -> list[bytes]:
+    extensions = []
+    for id_, seconds in message.bans.items():
+        extensions.append(_extension(FORGOTTEN_NODE, BAN.pack(id_.encode(), seconds)))
+    if message.hostname:
+        extensions.append(_extension(HOSTNAME, message.hostname.encode() + b"\0"))
+    if message.shard_id:
+        extensions.append(_extension(SHARD_ID, message.shard_id.encode()))
+    return extensions
+
+
+def _extension(kind: int, content: bytes) -> bytes:
+    """Return one extension, padded with zeros to a multiple of 8 bytes."""
+    padded = content + bytes(-len(content) % 8)
+    return EXTENSION.pack(EXTENSION.size + len(padded), kind) + padded
 
 
 def _bitmap(slots: int) -> bytes:
@@ -181,30 +199,57 @@ def type_and_length(start: bytes | bytearray) -> tuple[int, int]:
 def decode(frame: bytes) -> Message:
     """Return the message in `frame`.  The body of an unknown type is ignored.  Raises BadMessage."""
     try:
-        (_, _, _, port, type_, entries, current_epoch, config_epoch, offset, sender, slots, master, ip, extensions,
-         bus_port, flags, state, message_flags) = HEADER.unpack_from(frame)  # fmt: skip
-        message = Message(
-            type_, _id(sender), _epoch(current_epoch), _epoch(config_epoch), offset, int.from_bytes(slots, "little"),
-            _id(master) if master[0] else "", _ip(ip), port, bus_port, flags, bool(state), message_flags,
-        )  # fmt: skip
+        message, gossip_count, extension_count = _read_header(frame)
         body = frame[HEADER.size :]
-        if type_ in GOSSIPING:
-            _read_gossip(message, body, entries)
-            _read_extensions(message, body[entries * GOSSIP.size :], extensions)
-        elif type_ == Type.FAIL:
+        if message.type in GOSSIPING:
+            _read_gossip(message, body, gossip_count)
+            _read_extensions(message, body[gossip_count * GOSSIP.size :], extension_count)
+        elif message.type == Type.FAIL:
             message.subject = _id(body)
-        elif type_ == Type.UPDATE:
+        elif message.type == Type.UPDATE:
             epoch, subject, slots = UPDATE.unpack(body)
-            message.subject, message.subject_epoch = _id(subject), _epoch(epoch)
+            message.subject = _id(subject)
+            message.subject_epoch = _epoch(epoch)
             message.subject_slots = int.from_bytes(slots, "little")
-        elif type_ in PUBLISHING:
-            first, second = LENGTHS.unpack_from(body)
-            if LENGTHS.size + first + second != len(body):
+        elif message.type in PUBLISHING:
+            channel_length, payload_length = LENGTHS.unpack_from(body)
+            payload_start = LENGTHS.size + channel_length
+            if payload_start + payload_length != len(body):
                 raise BadMessage("the lengths in a message do not add up")
-            message.channel, message.payload = body[LENGTHS.size :][:first], body[LENGTHS.size + first :]
+            message.channel = body[LENGTHS.size : payload_start]
+            message.payload = body[payload_start:]
     except struct.error:
         raise BadMessage("a message has the wrong length for its type") from None
     return message
+
+
+def _read_header(frame: bytes) -> tuple[Message, int, int]:
+    """Return a message without its body, the number of its gossip entries, and the number of its extensions."""
+    (
+        _signature, _length, _version,
+        port, type_, gossip_count,
+        current_epoch, config_epoch, offset,
+        sender, slots, master, ip,
+        extension_count,
+        bus_port, flags, is_down, message_flags,
+    ) = HEADER.unpack_from(frame)  # fmt: skip
+    has_master = master[0] != 0
+    message = Message(
+        type=type_,
+        sender=_id(sender),
+        current_epoch=_epoch(current_epoch),
+        config_epoch=_epoch(config_epoch),
+        offset=offset,
+        slots=int.from_bytes(slots, "little"),
+        master=_id(master) if has_master else "",
+        ip=_ip(ip),
+        port=port,
+        bus_port=bus_port,
+        flags=flags,
+        is_down=bool(is_down),
+        message_flags=message_flags,
+    )
+    return message, gossip_count, extension_count
 
 
 def _read_gossip(message: Message, body: bytes, count: int) -> None:
@@ -223,7 +268,8 @@ def _read_extensions(message: Message, data: bytes, count: int) -> None:
         content = data[at + EXTENSION.size : at + length]
         at = at + length
         if kind == HOSTNAME:
-            message.hostname = _checked(HOST_NAME, content.partition(b"\0")[0], "host name")
+            hostname, _, _ = content.partition(b"\0")
+            message.hostname = _checked(HOST_NAME, hostname, "host name")
         elif kind == SHARD_ID:
             message.shard_id = _id(content)
         elif kind == FORGOTTEN_NODE:
@@ -238,7 +284,8 @@ def _id(data: bytes) -> str:
 
 
 def _checked(pattern: re.Pattern[str], data: bytes, what: str) -> str:
-    if not pattern.fullmatch(text := data.decode("latin-1")):
+    text = data.decode("latin-1")
+    if not pattern.fullmatch(text):
         raise BadMessage(f"a message has an invalid {what}")
     return text
 
@@ -252,7 +299,7 @@ def _epoch(number: int) -> int:
 @lru_cache(1024)
 def _ip(data: bytes) -> str:
     """Return the address in a field.  redis-server sends whatever `cluster-announce-ip` says, which may be a name."""
-    text = data.partition(b"\0")[0]
+    text, _, _ = data.partition(b"\0")
     return normal_ip(text) or _checked(re.compile(r"[\w.:-]*", re.ASCII), text, "address")
 
 

@@ -71,7 +71,7 @@ class Migration:
 
     @property
     def connections(self) -> int:
-        return int(self.wire is not None)
+        return 0 if self.wire is None else 1
 
     def holds(self, session: Session, command: Command, request: Request) -> bool:
         """Return whether `request` must wait, because it could touch a key in flight."""
@@ -92,8 +92,10 @@ class Migration:
             self.wire = self.dial(*address, self)
             self._address = address
         self.wire.put(b"".join(map(encode, [*preamble, *restores])))
-        keys = [request[1] for request in restores]
-        expected = deque([*(None for _ in preamble), *keys])
+
+        keys = [key for _, key, *_ in restores]
+        expected: deque[bytes | None] = deque([None] * len(preamble))
+        expected += keys
         self.flight = flight = Flight(session, session.database, expected, keeps_keys, timeout_ms / 1000)
         flight.wait = Wait((), 0, timeout_reply=lambda: _reply_of(flight))
         self.keys.update(keys)
@@ -108,13 +110,16 @@ class Migration:
         if flight is None or len(lines) > len(flight.expected) or len(self._input) > LINE_MAX:
             self.close()
             return
+
         for line in lines:
             key = flight.expected.popleft()
             if line != b"+OK":
                 flight.error = flight.error or f"ERR Target instance replied with error: {line[1:].decode('latin-1')}"
-                flight.keeps_keys |= key is None  # the keys may have gone into the wrong database
+                if key is None:  # AUTH or SELECT has failed, so the keys may have gone into the wrong database
+                    flight.keeps_keys = True
             elif key is not None:
                 flight.arrived.append(key)
+
         self._close_after(flight.timeout_s if flight.expected else IDLE_S)
         if not flight.expected:
             self._finish(flight)
@@ -139,18 +144,20 @@ class Migration:
         self.flight = None
         self.close()
 
-    def _close_after(self, seconds: float, unsent_bytes: int | None = None) -> None:
+    def _close_after(self, seconds: float, unsent_before: int | None = None) -> None:
         """Close the connection when it has stood still for `seconds`.  A large value may take longer to send."""
 
-        def look() -> None:
-            if self.wire is not None and self.wire.unsent_bytes not in (0, unsent_bytes) and self.wire.peer_ip:
-                self._close_after(seconds, self.wire.unsent_bytes)
+        def close_unless_sending() -> None:
+            wire = self.wire
+            unsent = wire.unsent_bytes if wire is not None and wire.peer_ip else 0
+            if unsent and unsent != unsent_before:
+                self._close_after(seconds, unsent)
             else:
                 self.close()
 
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = self.engine.call_later(seconds, look)
+        self._timer = self.engine.call_later(seconds, close_unless_sending)
 
     def _finish(self, flight: Flight) -> None:
         """Delete the keys that have arrived, reply, and let the held clients go on."""
@@ -161,12 +168,14 @@ class Migration:
         if engine.pause.what is not None:  # the data must not change during a pause
             engine.call_later(0.01, lambda: self._finish(flight))
             return
+
         if not flight.keeps_keys and engine.replication.is_master:
             moved = [key for key in flight.arrived if database.displace(key)]
             for key in moved:
                 database.changed(key, "del")
             if moved:
                 engine.propagate(database.index, (b"DEL", *moved))
+
         flight.is_over = True
         self.flight = None
         self.keys.clear()

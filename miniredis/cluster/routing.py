@@ -54,7 +54,10 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
     if any(key_slot(key) != slot for key in keys[1:]):
         return CROSSSLOT
     if not cluster.is_up:
-        if not (settings.cluster_allow_pubsubshard_when_down if is_channel else settings.cluster_allow_reads_when_down):
+        may_read = (
+            settings.cluster_allow_pubsubshard_when_down if is_channel else settings.cluster_allow_reads_when_down
+        )
+        if not may_read:
             return DOWN
         if client.flags_of(command) & Flag.WRITE:
             return ONLY_READS
@@ -62,22 +65,22 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
     # The slot is moving, so it matters which of the keys are here.
     target = view.migrating.get(slot) if owner is view.myself else None
     if target is not None or slot in view.importing:
-        missing = 0 if is_channel else sum(not _is_here(client, key) for key in keys)
+        missing = [] if is_channel else [key for key in keys if not _is_here(client, key)]
         if command.name == "migrate":
             return None
-        if target is not None and missing:
-            return TRYAGAIN if missing < len(keys) else f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
-        if target is None and (client.asking or command.flags & Flag.ASKING):
-            return TRYAGAIN if missing and len(set(keys)) > 1 else None
+        if target is not None and missing:  # this is the old owner
+            if len(missing) < len(keys):
+                return TRYAGAIN
+            return f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
+        if target is None and (client.asking or command.flags & Flag.ASKING):  # this is the new owner
+            has_several_keys = len(set(keys)) > 1
+            return TRYAGAIN if missing and has_several_keys else None
 
     # The usual case.
     if owner is view.myself:
         return None
-    if (
-        owner is view.myself.master
-        and (client.reads_replica or is_channel)
-        and not client.flags_of(command) & Flag.WRITE
-    ):
+    may_use_replica = owner is view.myself.master and (client.reads_replica or is_channel)
+    if may_use_replica and not client.flags_of(command) & Flag.WRITE:
         return None
     return f"MOVED {slot} {cluster.endpoint(owner) or ''}:{owner.port}"
 
@@ -91,16 +94,23 @@ def check(cluster: Cluster, session: Session, command: Command, request: Request
     """Raise RedisError unless `request` runs here.  EXEC is judged by the keys of all queued commands together."""
     requests = session.transaction if command.name == "exec" else [(command, request)]
     keys = [key for queued in requests for key in keys_of(*queued)]
-    if keys and (text := refusal(cluster, session, command, keys)):
+    if not keys:
+        return
+    text = refusal(cluster, session, command, keys)
+    if text:
         raise Redirection(text)
 
 
 def check_in_script(cluster: Cluster, caller: Session, command: Command, request: Request) -> int | None:
     """Raise RedisError unless a script may run `request` here.  Return its slot, or None if it has no keys."""
     keys = keys_of(command, request)
-    if keys and not cluster.serves(command, request) and (text := refusal(cluster, caller, command, keys)):
-        raise RedisError(IN_SCRIPT.get(text, NOT_LOCAL))
-    return key_slot(keys[0]) if keys else None
+    if not keys:
+        return None
+    if not cluster.serves(command, request):
+        text = refusal(cluster, caller, command, keys)
+        if text:
+            raise RedisError(IN_SCRIPT.get(text, NOT_LOCAL))
+    return key_slot(keys[0])
 
 
 def keys_of(command: Command, request: Request) -> Sequence[bytes]:
@@ -111,4 +121,8 @@ def keys_of(command: Command, request: Request) -> Sequence[bytes]:
         keys = command.keys(request)
     except RedisError:
         return ()
-    return () if command.runs_program and len(keys) < int(request[2]) else keys
+    if command.runs_program:
+        announced = int(request[2])  # EVAL script numkeys key ...
+        if len(keys) < announced:
+            return ()
+    return keys

@@ -55,9 +55,8 @@ class Bus:
             view = nodes_file.read_view(text, server.engine.random)
         except (OSError, ValueError) as error:
             raise StartError(f"cannot read the cluster config file {self.path}: {error}") from None
-        self.cluster = server.engine.cluster = Cluster(
-            server.engine, view, self.port, partial(dial, server), self._store
-        )
+        self.cluster = Cluster(server.engine, view, self.port, partial(dial, server), self._store)
+        server.engine.cluster = self.cluster
 
     async def listen(self) -> None:
         """Open the port, and make this node's id durable.  Other nodes are turned away until `start`."""
@@ -135,11 +134,13 @@ class Socket(Connection):
         self.stop_connecting: Callable[[], object] = lambda: None
 
     def made(self) -> None:
-        own_end, other_end = (self.transport.get_extra_info(end) for end in ("sockname", "peername"))
+        own_end = self.transport.get_extra_info("sockname")
+        other_end = self.transport.get_extra_info("peername")
         if self.receiver is None or not own_end or not other_end:
             self.abort()
             return
-        self.local_ip, self.peer_ip = own_end[0], other_end[0]
+        self.local_ip, *_ = own_end
+        self.peer_ip, *_ = other_end
         self.server.sleeping.hold_if_asleep(self)
         while self.early:
             self.send(self.early.pop(0))
@@ -164,7 +165,10 @@ class Socket(Connection):
         return self.unread_bytes if self.peer_ip else sum(map(len, self.early))
 
     def put(self, data: bytes) -> None:
-        (self.send if self.peer_ip else self.early.append)(data)
+        if self.peer_ip:
+            self.send(data)
+        else:
+            self.early.append(data)
 
     def hang_up(self) -> None:
         was_in_use = self.receiver is not None

@@ -5,6 +5,9 @@ Epochs order the changes of a cluster without a clock, as Raft's terms do:
     current epoch   the highest epoch that this node has heard of.  A replica raises it to begin an election
     config epoch    a master's claim to its slots is as new as this number.  Of two claims to a slot, the newer one wins
 
+A set of slots is an integer with one bit for each slot.  So `a & ~b` is `a` without `b`.  No slot has two owners, so the sum
+of the slots of several nodes is their union.
+
 Next: routing.py uses the view, and gossip.py keeps it up to date.
 """
 
@@ -69,15 +72,22 @@ class Node:
     @property
     def flags(self) -> int:
         """The flags that a message has for this node."""
-        role = 0 if self.in_handshake else messages.MASTER if self.is_master else messages.REPLICA
-        return (
-            role
-            | messages.PFAIL * self.is_suspected
-            | messages.FAIL * self.has_failed
-            | messages.HANDSHAKE * self.in_handshake
-            | messages.NOADDR * self.has_no_address
-            | messages.NOFAILOVER * self.no_failover
-        )
+        if self.in_handshake:  # its role is not known yet
+            flags = messages.HANDSHAKE
+        elif self.is_master:
+            flags = messages.MASTER
+        else:
+            flags = messages.REPLICA
+
+        if self.is_suspected:
+            flags |= messages.PFAIL
+        if self.has_failed:
+            flags |= messages.FAIL
+        if self.has_no_address:
+            flags |= messages.NOADDR
+        if self.no_failover:
+            flags |= messages.NOFAILOVER
+        return flags
 
 
 def new_id(random: Random) -> str:
@@ -132,9 +142,10 @@ class View:
     def newer_owner(self, slots: int, config_epoch: int) -> Node | None:
         """Return a node whose claim to one of `slots` is newer than `config_epoch`, or None if there is none."""
         slots &= ~self.released
-        return next(
-            (node for node in self.nodes.values() if node.config_epoch > config_epoch and node.slots & slots), None
-        )
+        for node in self.nodes.values():
+            if node.config_epoch > config_epoch and node.slots & slots:
+                return node
+        return None
 
     def assign(self, slots: int, owner: Node | None) -> None:
         """Take `slots` from their present owners, and give them to `owner` or to nobody."""

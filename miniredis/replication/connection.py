@@ -45,8 +45,9 @@ class MasterConnection(Client):
     def made(self) -> None:
         self.engine = engine = self.server.engine
         self.counted = engine.stats
-        ends = [shown_address(self.transport.get_extra_info(end)) for end in ("peername", "sockname")]
-        self.session = session = Session(engine, address=ends[0], local_address=ends[1])
+        address = shown_address(self.transport.get_extra_info("peername"))
+        local_address = shown_address(self.transport.get_extra_info("sockname"))
+        self.session = session = Session(engine, address=address, local_address=local_address)
         session.connection = self
         session.become_master()
         self.server.sleeping.hold_if_asleep(self)

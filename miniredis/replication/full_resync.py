@@ -58,7 +58,8 @@ class FullResync:
         """Write the next bytes of the snapshot to the file."""
         before = self.received
         self.received += write_all(self._file, [data])
-        if before // SYNC_EVERY < self.received // SYNC_EVERY and self.files.keeps_data:
+        fsync_is_due = before // SYNC_EVERY < self.received // SYNC_EVERY
+        if fsync_is_due and self.files.keeps_data:
             self._file.fsync_now()
 
     def load(self) -> Iterator[None]:
@@ -78,21 +79,23 @@ class FullResync:
         if self.files.keeps_data:
             self._file.fsync_now()
         self.files.start_over_from(self._path)
+
         for database, loaded in zip(engine.databases, self._databases, strict=True):
             database.swap_data(loaded)
         engine.replication.own_keys.clear()
         engine.functions = self._functions
         engine.tracking.invalidate_all()
-        old = sum(map(len, self._databases))
-        new = sum(map(len, engine.databases))
+        old_keys = sum(map(len, self._databases))
+        new_keys = sum(map(len, engine.databases))
         self.discard()
         engine.eviction.memory.weigh_all()
+
         port = engine.settings.port
         text = "The replica on port %d has loaded its copy from %s (keys: %d)"
-        logger.info(text, port, master, new, extra={"event": "copied"})
-        if old:
+        logger.info(text, port, master, new_keys, extra={"event": "copied"})
+        if old_keys:
             text = "The replica on port %d throws its old data away (keys: %d).  Writes that %s lacks are lost"
-            logger.warning(text, port, old, master, extra={"event": "data-discarded"})
+            logger.warning(text, port, old_keys, master, extra={"event": "data-discarded"})
 
     def discard(self) -> None:
         """Remove the temporary file, and free the databases that are not in use."""

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 from durable.disk import File
 from miniredis.clients.blocking import Wait
-from miniredis.persistence.aof import EXEC, MULTI, Unit, encode, select
+from miniredis.persistence.aof import EXEC, MULTI, NO_DATABASE, Unit, encode, select
 from miniredis.replication.history import History
 from miniredis.session import OUTPUT_LIMIT, Session
 
@@ -85,8 +85,12 @@ class Master:
         self.replicas: list[ConnectedReplica] = []
         self._flushed = 0  # the offset at the last `flush`
         self._waits: dict[Session, tuple[Wait, Callable[[], bool]]] = {}  # the clients in WAIT or WAITAOF
-        self._after_write = self._after_message = 0  # see `last_write`
-        self._needed_s = self._pinged_s = self._kept_alive_s = self._now_s()
+        self._before_messages = self._after_messages = 0  # the offsets around the latest control messages
+
+        now_s = self._now_s()
+        self._backlog_needed_s = now_s
+        self._pinged_s = now_s
+        self._kept_alive_s = now_s
 
     def _now_s(self) -> float:
         return self.engine.clock.monotonic_us() / 1e6
@@ -113,14 +117,15 @@ class Master:
 
     def _feed_control_message(self, *words: bytes) -> None:
         """Append a message to the stream that changes no data."""
-        self._after_write = self.last_write
+        self._before_messages = self.last_write
         self.history.backlog += encode(words)
-        self._after_message = self.history.offset
+        self._after_messages = self.history.offset
 
     @property
     def last_write(self) -> int:
         """The offset that a replica must reach to have all changes.  Messages at the end of the stream do not count."""
-        return self._after_write if self.history.offset == self._after_message else self.history.offset
+        ends_with_messages = self.history.offset == self._after_messages
+        return self._before_messages if ends_with_messages else self.history.offset
 
     @property
     def must_flush(self) -> bool:
@@ -150,15 +155,19 @@ class Master:
         replica.below_soft_limit_s = replica.silent_since_s
         replica.session.become_replica()
         self.replicas.append(replica)
+
+        # A partial resync sends only the missing bytes, from the backlog.
         if history.can_continue(replication_id, offset):
             stats.partial_copies += 1
             lacking = history.offset - offset
             self._event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
-            named = f" {history.id}" if b"psync2" in replica.capabilities else ""
-            replica.send(f"+CONTINUE{named}\r\n".encode())
+            reply = f"+CONTINUE {history.id}" if b"psync2" in replica.capabilities else "+CONTINUE"
+            replica.send(f"{reply}\r\n".encode())
             replica.sent = offset
             self._go_online(replica)
             return
+
+        # Any other replica needs a full resync.
         stats.full_copies += 1
         if replication_id != "?":
             stats.partial_copies_refused += 1
@@ -169,7 +178,8 @@ class Master:
         else:
             reason = "its data has another history"
         self._event("full-copy", "starts a full resync of replica %s, because %s", replica.name, reason)
-        if not history.active:
+
+        if not history.active:  # the stream is recorded only from the first replica on
             history.begin(history.new_id(), history.offset)
             self.engine.replicate_to = self.feed
         self._begin_full_resync()
@@ -181,17 +191,19 @@ class Master:
         waiting = [replica for replica in self.replicas if replica.state == WAITING]
         if not waiting or engine.persistence.state.child is not None or self._waits_for_more(waiting):
             return
-        served = [replica for replica in waiting if replica.parts == waiting[0].parts]
+        parts = waiting[0].parts  # replicas that want other parts of a snapshot wait for the next one
+        served = [replica for replica in waiting if replica.parts == parts]
 
         # The snapshot and the offset must describe the same moment.  So no command runs between these lines.
         engine.end_unit()
         if engine.replication.is_master:
-            history.database = -1
+            history.database = NO_DATABASE  # so the stream after the snapshot begins with a SELECT
         for replica in served:
-            replica.state, replica.sent = SAVING, history.offset
+            replica.state = SAVING
+            replica.sent = history.offset
             if not replica.old_sync:
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
-        if not engine.persistence.begin_copy(self._snapshot_written, waiting[0].parts):
+        if not engine.persistence.begin_copy(self._snapshot_written, parts):
             self._snapshot_written(None)
 
     def _waits_for_more(self, waiting: list[ConnectedReplica]) -> bool:
@@ -199,8 +211,11 @@ class Master:
         settings = self.settings
         if not settings.repl_diskless_sync or any(b"eof" not in replica.capabilities for replica in waiting):
             return False
-        enough = self.engine.shutdown.is_waiting or 0 < settings.repl_diskless_sync_max_replicas <= len(waiting)
-        return not enough and self._now_s() - waiting[0].heard_s < int(settings.repl_diskless_sync_delay)
+        are_enough = 0 < settings.repl_diskless_sync_max_replicas <= len(waiting)
+        if are_enough or self.engine.shutdown.is_waiting:
+            return False
+        longest_wait_s = self._now_s() - waiting[0].heard_s
+        return longest_wait_s < int(settings.repl_diskless_sync_delay)
 
     def _snapshot_written(self, open_snapshot: Callable[[], File] | None) -> None:
         """Begin to send the snapshot to the replicas for which it was written.  None means that writing has failed."""
@@ -257,6 +272,7 @@ class Master:
             self.engine.shutdown.give_up_on(f"replica {replica.name}")
             if not replica.session.connection.closing:
                 replica.session.connection.abort(reason)  # a graceful close would wait for this replica again
+
         self.replicas.remove(replica)
         self._event("replica-lost", "has lost replica %s: %s", replica.name, reason)
         if replica.snapshot is not None:
@@ -280,11 +296,13 @@ class Master:
             self._record_contact(replica)
 
     def _record_contact(self, replica: ConnectedReplica) -> None:
-        replica.heard_s, replica.silent_since_s = self._now_s(), self.engine.replication.running_s()
+        replica.heard_s = self._now_s()
+        replica.silent_since_s = self.engine.replication.running_s()
 
     def acknowledge(self, replica: ConnectedReplica, offset: int, fsynced: int) -> None:
         """Note that `replica` has applied the stream up to `offset`, and has it on its disk up to `fsynced`."""
-        replica.acknowledged, replica.fsynced = max(replica.acknowledged, offset), max(replica.fsynced, fsynced)
+        replica.acknowledged = max(replica.acknowledged, offset)
+        replica.fsynced = max(replica.fsynced, fsynced)
         self.hear(replica)
         self.engine.replication.update_guard()
         self.end_waits()
@@ -302,12 +320,15 @@ class Master:
 
     def good_replicas(self) -> int:
         """Count the replicas that were heard within `min-replicas-max-lag`."""
-        return sum(self.lag_s(replica) <= self.settings.min_replicas_max_lag for replica in self.online())
+        good = [replica for replica in self.online() if self.lag_s(replica) <= self.settings.min_replicas_max_lag]
+        return len(good)
 
     def has_too_few(self) -> bool:
         """Return whether there are fewer good replicas than `min-replicas-to-write`."""
-        wanted = self.settings.min_replicas_to_write if self.settings.min_replicas_max_lag else 0
-        return bool(wanted and self.good_replicas() < wanted)
+        required = self.settings.min_replicas_to_write
+        if not required or not self.settings.min_replicas_max_lag:  # 0 in either setting switches the check off
+            return False
+        return self.good_replicas() < required
 
     def wait(self, session: Session, wait: Wait, is_over: Callable[[], bool]) -> Wait:
         """Return `wait`, which will end as soon as `is_over()`.  All replicas are asked to acknowledge at once."""
@@ -332,34 +353,35 @@ class Master:
     # -- the regular work -----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Drop silent and slow replicas, show the others that this server is alive, and start a copy that is due."""
+        """Drop silent and slow replicas, show the others that this server is alive, and start a full resync that is due."""
         settings = self.settings
         now_s = self._now_s()
         is_master = self.engine.replication.is_master
         for replica in list(self.replicas):
             if reason := self._reason_to_drop(replica, self.engine.replication.running_s()):
                 self.drop(replica, reason)
-        stands_still = (
-            self.engine.cluster and self.engine.cluster.is_in_manual_failover
-        )  # a replica waits for this very offset
-        if (
-            is_master
-            and self.replicas
-            and not stands_still
-            and now_s - self._pinged_s >= settings.repl_ping_replica_period
-        ):
+
+        # Online replicas get a PING in the stream.  But in a manual failover, one of them waits for this very offset.
+        in_manual_failover = self.engine.cluster and self.engine.cluster.is_in_manual_failover
+        ping_is_due = now_s - self._pinged_s >= settings.repl_ping_replica_period
+        if is_master and self.replicas and ping_is_due and not in_manual_failover:
             self._pinged_s = now_s
             self._feed_control_message(b"PING")
+
+        # Replicas that wait for a snapshot get an empty line each second.
         if now_s - self._kept_alive_s >= 1:
             self._kept_alive_s = now_s
             for replica in self.replicas:
                 if replica.state in (WAITING, SAVING):
                     replica.send(b"\n")
+
+        # A master that has had no replica for `repl-backlog-ttl` stops recording the stream.
         if self.replicas or not is_master:
-            self._needed_s = now_s
-        elif self.history.active and 0 < settings.repl_backlog_ttl < now_s - self._needed_s:
+            self._backlog_needed_s = now_s
+        elif self.history.active and 0 < settings.repl_backlog_ttl < now_s - self._backlog_needed_s:
             self.history.end()
             self.engine.replicate_to = None
+
         self._begin_full_resync()
         self.flush()
         self.engine.replication.update_guard()
@@ -371,12 +393,16 @@ class Master:
         must_answer = replica.state == SENDING or (replica.state == ONLINE and not replica.old_sync)
         if must_answer and now_s - replica.silent_since_s > settings.repl_timeout:
             return f"it was silent for {settings.repl_timeout} s"
-        hard, soft, seconds = settings.client_output_buffer_limit["slave"]
+
+        # The unsent output may exceed the soft limit for some seconds, and the hard limit never.  0 means no limit.
+        hard_bytes, soft_bytes, soft_seconds = settings.client_output_buffer_limit["slave"]
         unsent = self.unsent_bytes(replica)
-        if not soft or unsent < soft:
+        if not soft_bytes or unsent < soft_bytes:
             replica.below_soft_limit_s = now_s
+        if now_s - replica.below_soft_limit_s > soft_seconds:
+            return OUTPUT_LIMIT
         # A hard limit below the size of the backlog would end every large partial resync.
-        if (hard and unsent > max(hard, settings.repl_backlog_size)) or now_s - replica.below_soft_limit_s > seconds:
+        if hard_bytes and unsent > max(hard_bytes, settings.repl_backlog_size):
             return OUTPUT_LIMIT
         return None
 

@@ -30,7 +30,7 @@ import logging
 import re
 from collections import deque
 from collections.abc import Generator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from miniredis.command import Command, find
 from miniredis.errors import RedisError, printed
@@ -59,6 +59,13 @@ SLICE_BYTES = 32 * 1024  # of the stream in one turn, after the link has ended
 REFUSAL_WAIT_S = 60  # each attempt after a refusal costs the master a snapshot
 
 Steps = Generator[None, None, None]
+
+
+class _Offsets(NamedTuple):
+    """One moment, as an offset in this replica's log and as one in the master's stream."""
+
+    log: int
+    stream: int
 
 
 class LinkError(Exception):
@@ -92,7 +99,7 @@ class Replica:
         self._failure = ""  # the last one in the log
         self._lost = ""  # why the link has ended, while the bytes that it has brought are still being used
         self._fsynced = -1  # the offset that is durable in the append-only file
-        self._unsynced: deque[tuple[int, int]] = deque(maxlen=1000)  # (offset in the log, offset in the stream)
+        self._unsynced: deque[_Offsets] = deque(maxlen=1000)  # the acknowledged moments that are not durable yet
 
     def now_s(self) -> float:
         return self.engine.clock.monotonic_us() / 1e6
@@ -112,21 +119,27 @@ class Replica:
             self.lose("this replica cannot write to its disk")
         elif self.state == CONNECT:
             if now_s >= self._next_attempt_s and engine.replication.dial is not None:
-                self.state, self._next_attempt_s = CONNECTING, now_s + 1
+                self.state = CONNECTING
+                self._next_attempt_s = now_s + 1
                 self._record_contact()
                 self._connecting = engine.replication.dial(self)
         elif self._lost or (self.session is not None and self.session.blocked):  # it is this server that does not read
             self._record_contact()
         elif engine.replication.running_s() - self._silent_since_s > self.settings.repl_timeout:
             self.lose(f"the master was silent for {self.settings.repl_timeout} s")
-        if self.state == CONNECTED and (self._advance_fsynced() or now_s - self._acknowledged_s >= 1):
-            self.acknowledge()
-        elif self.state == SYNC and now_s - self._acknowledged_s >= 1:
+
+        is_due = now_s - self._acknowledged_s >= 1
+        if self.state == CONNECTED:
+            more_is_durable = self._advance_fsynced()
+            if more_is_durable or is_due:
+                self.acknowledge()
+        elif self.state == SYNC and is_due:
             self._acknowledged_s = now_s
-            self._send(b"\n")
+            self._send(b"\n")  # there is no offset to acknowledge yet, so this is only a sign of life
 
     def _record_contact(self) -> None:
-        self.heard_s, self._silent_since_s = self.now_s(), self.engine.replication.running_s()
+        self.heard_s = self.now_s()
+        self._silent_since_s = self.engine.replication.running_s()
 
     def connected(self, session: Session, files: ReplicaStorage) -> None:
         """Begin the conversation on a new connection."""
@@ -158,8 +171,12 @@ class Replica:
         except (RdbError, OSError) as error:
             reason = f"its snapshot cannot be used: {error}"
             is_refusal = isinstance(error, RdbRefused) and self.copy and self.copy.is_of_redis_8
-            self._give_up(self._refuse(reason) if is_refusal else reason)
-        if self._lost and (session.paused or not session.blocked):  # it does not go on in the next turn
+            if is_refusal:
+                reason = self._refuse(reason)
+            self._give_up(reason)
+
+        continues_next_turn = session.blocked and not session.paused
+        if self._lost and not continues_next_turn:
             self._give_up(self._lost)
 
     def lose(self, reason: str) -> None:
@@ -171,17 +188,19 @@ class Replica:
 
     def _refuse(self, reason: str) -> str:
         """Note that the master has sent something that this server lacks.  Return the text for the log."""
-        self.refusal, self._next_attempt_s = reason, self.now_s() + REFUSAL_WAIT_S
+        self.refusal = reason
+        self._next_attempt_s = self.now_s() + REFUSAL_WAIT_S
         return f"{reason}.  A full resync is tried in {REFUSAL_WAIT_S} s"
 
     def _give_up(self, reason: str) -> None:
-        names = self.settings.port, self.host, self.port, reason
+        """End the link, and log why.  An attempt to connect that fails like the one before is not logged again."""
+        own_port = self.settings.port
         if self.state == CONNECTED:
-            logger.warning(
-                "The replica on port %d has lost its master %s:%d: %s", *names, extra={"event": "master-lost"}
-            )
+            text = "The replica on port %d has lost its master %s:%d: %s"
+            logger.warning(text, own_port, self.host, self.port, reason, extra={"event": "master-lost"})
         elif reason != self._failure or self.copy is not None:
-            logger.warning("The replica on port %d keeps its data as it is, and cannot copy %s:%d: %s", *names)
+            text = "The replica on port %d keeps its data as it is, and cannot copy %s:%d: %s"
+            logger.warning(text, own_port, self.host, self.port, reason)
         self._failure = reason
         self.hang_up()
 
@@ -195,6 +214,7 @@ class Replica:
             self.copy.discard()
         if self.session is not None:
             self.session.close("the link to the master has ended")
+
         self.state = CONNECT
         self._lost = ""
         self.session = None
@@ -211,23 +231,29 @@ class Replica:
         """Do the handshake, get a full or a partial resync, and then apply the stream.  Raises LinkError."""
         history = self.history
         yield from self._handshake()
-        position = (history.id, history.offset + 1) if history.active and not self.refusal else ("?", -1)
-        reply = yield from self._ask("PSYNC", *position)
-        full = re.fullmatch(r"\+FULLRESYNC (\w{40}) (\d{1,18})", reply)
-        partial = re.fullmatch(r"\+CONTINUE ?(\w{40})?", reply)
+
+        # Ask for the first byte that this replica lacks, or with "?" for a full resync.  The master decides.
+        if history.active and not self.refusal:
+            reply = yield from self._ask("PSYNC", history.id, history.offset + 1)
+        else:
+            reply = yield from self._ask("PSYNC", "?", -1)
+
+        full = re.fullmatch(r"\+FULLRESYNC (?P<id>\w{40}) (?P<offset>\d{1,18})", reply)
+        partial = re.fullmatch(r"\+CONTINUE ?(?P<id>\w{40})?", reply)
         if full:
             self.state = SYNC
-            yield from self._full_resync(session, full[1], int(full[2]))
+            yield from self._full_resync(session, full["id"], int(full["offset"]))
         elif partial and history.active:
-            if partial[1] not in (None, history.id):  # the master has been promoted
-                history.branch(partial[1])
+            if partial["id"] not in (None, history.id):  # the master has been promoted
+                history.branch(partial["id"])
                 self.engine.replication.master.drop_all("it must learn the new replication id")
         else:
             raise LinkError(f"the master answers PSYNC with {reply!r}")
+
         self.state = CONNECTED
         self._failure = ""
         self.refusal = ""
-        session.select(max(history.database, 0))
+        session.select(max(history.database, 0))  # the stream does not repeat its last SELECT
         self.acknowledge()  # after a snapshot with a mark, the master sends nothing before this
         yield from self._follow(session)
 
@@ -239,8 +265,10 @@ class Replica:
             raise LinkError(f"the master answers PING with {reply!r}")
         if settings.masterauth:
             user = [settings.masteruser] if settings.masteruser else []
-            if (reply := (yield from self._ask("AUTH", *user, settings.masterauth))) != "+OK":
+            reply = yield from self._ask("AUTH", *user, settings.masterauth)
+            if reply != "+OK":
                 raise LinkError(f"the master refuses masterauth: {reply!r}")
+
         own_port = settings.tls_port if settings.tls_replication and settings.tls_port else settings.port
         yield from self._ask("REPLCONF", "listening-port", settings.replica_announce_port or own_port)
         if settings.replica_announce_ip:
@@ -252,10 +280,12 @@ class Replica:
         engine = self.engine
         self.copy = copy = FullResync(engine, self.files)
         yield from self._receive_snapshot(copy)
+
         # Loading takes many turns.  Clients read the old data meanwhile, and the master's stream waits in the socket.
         steps = copy.load()
         while self.files.run_slice(steps):
             yield from self._next_turn(session)
+
         copy.replace_data(f"{self.host}:{self.port}")
         self.history.begin(replication_id, offset, copy.stream_database)
         engine.replication.master.drop_all("its data is outdated by a full resync")
@@ -279,15 +309,16 @@ class Replica:
         """Receive `$<length>` and that many bytes, or `$EOF:<mark>` and the bytes before the next such mark."""
         header = yield from self._line()
         if re.fullmatch(r"\$\d{1,18}", header):
-            copy.announced = int(header[1:])
+            copy.announced = int(header.removeprefix("$"))
             copy.append(self._take(copy.announced))
             while copy.received < copy.announced:
                 yield
                 copy.append(self._take(copy.announced - copy.received))
         elif re.fullmatch(r"\$EOF:.{40}", header):
-            mark = header[-40:].encode("latin-1")
+            mark = header.removeprefix("$EOF:").encode("latin-1")
             while (end := self._input.find(mark)) < 0:
-                copy.append(self._take(max(0, len(self._input) - len(mark))))  # the rest may be the start of the mark
+                surely_data = max(0, len(self._input) - len(mark))  # the rest may be the start of the mark
+                copy.append(self._take(surely_data))
                 yield
             copy.append(self._take(end))
             self._take(len(mark))
@@ -305,6 +336,8 @@ class Replica:
             while engine.pause.what is not None:  # the data must not change during CLIENT PAUSE
                 engine.pause.hold(session)
                 yield
+
+            # Run the commands that have arrived.
             data = self._take(SLICE_BYTES if self._lost else len(self._input))
             unapplied += data
             try:
@@ -315,14 +348,16 @@ class Replica:
                 history.end()  # only a part of these bytes was applied, so no offset describes the data
                 engine.replication.master.drop_all("its master needs a full resync")
                 raise
+
+            # The offset counts only the bytes of commands that have run.
             applied = len(unapplied) - self._held_bytes - reader.buffered
             history.backlog += unapplied[:applied]
             history.database = session.database.index
             del unapplied[:applied]
             if unsupported:
-                raise LinkError(
-                    self._refuse(f"its stream cannot be applied after offset {history.offset}: {unsupported}")
-                )
+                reason = f"its stream cannot be applied after offset {history.offset}: {unsupported}"
+                raise LinkError(self._refuse(reason))
+
             if self.is_asked:
                 self.acknowledge()
             if self._input:
@@ -341,6 +376,7 @@ class Replica:
         session.last_used_ms = engine.now_ms
         remaining = iter(requests)
         for request in remaining:
+            # One look-up finds most commands.  `find` also knows subcommands, and the original names of renamed commands.
             command = engine.commands.get(request[0])
             if command is None or command.subcommands:
                 command = find(request, engine.commands) or find(request)
@@ -349,9 +385,10 @@ class Replica:
                 if reason:
                     self._held_bytes += sum(len(encode(held)) for held in (request, *remaining))
                     return reason
-            name = request[0].upper() if len(request) == 1 else b""
+
+            name = request[0].upper() if len(request) == 1 else b""  # MULTI and EXEC have no arguments
             if name == b"EXEC":
-                for queued in transaction[1:]:
+                for queued in transaction[1:]:  # without the MULTI
                     self._apply_command(session, *queued)
                 transaction.clear()
                 self._held_bytes = 0
@@ -388,8 +425,8 @@ class Replica:
         self.is_asked = False
         words = [b"REPLCONF", b"ACK", b"%d" % self.history.offset]
         if self.settings.appendonly:
-            if not self._unsynced or self._unsynced[-1][1] < self.history.offset:
-                self._unsynced.append((self.files.written_offset, self.history.offset))
+            if not self._unsynced or self._unsynced[-1].stream < self.history.offset:
+                self._unsynced.append(_Offsets(log=self.files.written_offset, stream=self.history.offset))
             self._advance_fsynced()
             words += [b"FACK", b"%d" % self._fsynced]
         self._send(encode(words))
@@ -398,8 +435,10 @@ class Replica:
         """Advance the offset that is durable, and return whether it has moved."""
         before = self._fsynced
         log = self.files.log
-        while self._unsynced and self._unsynced[0][0] <= log.durable_offset and log.is_open and not log.incomplete:
-            _, self._fsynced = self._unsynced.popleft()
+        if not log.is_open or log.incomplete:
+            return False
+        while self._unsynced and self._unsynced[0].log <= log.durable_offset:
+            self._fsynced = self._unsynced.popleft().stream
         return self._fsynced > before
 
     # -- bytes ----------------------------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.command import Flag
 from miniredis.errors import RedisError
+from miniredis.persistence.aof import NO_DATABASE
 from miniredis.persistence.rdb_format import Position
 from miniredis.replication.history import History
 from miniredis.replication.master import Master
@@ -94,7 +95,7 @@ class Replication:
         history = self.history
         if history.active:
             history.branch(history.new_id())
-            history.database = -1
+            history.database = NO_DATABASE
             self.engine.replicate_to = self.master.feed
 
     def _take_role(self, replica: Replica | None) -> None:
@@ -152,9 +153,11 @@ class Replication:
 
         The guard sends all commands down the plain path.  The writes on a replica take that path even without it.
         """
-        guards = self.engine.guards
         guarded = self.master.has_too_few() if self.is_master else not self.settings.replica_serve_stale_data
-        (guards.add if guarded else guards.discard)("replication")
+        if guarded:
+            self.engine.guards.add("replication")
+        else:
+            self.engine.guards.discard("replication")
         self.may_refuse = guarded or not self.is_master
 
     def check(self, flags: Flag) -> None:
@@ -193,7 +196,9 @@ class Replication:
     def note_own_write(self, database: Database, keys: Iterable[bytes]) -> None:
         """Remember keys that a client has written to this replica.  The master will not delete them when they expire."""
         if self.replica is not None and not self.engine.replaying:
-            self.own_keys.update(((database, key), None) for key in keys if key in database.expires)
+            for key in keys:
+                if key in database.expires:
+                    self.own_keys[database, key] = None
 
     def note_swap(self, first: Database, second: Database) -> None:
         """Let the remembered keys follow their data, after SWAPDB."""
@@ -201,7 +206,10 @@ class Replication:
         self.own_keys = OrderedDict.fromkeys((swapped.get(database, database), key) for database, key in self.own_keys)
 
     def _expire_own_keys(self) -> None:
-        for database, key in list(islice(self.own_keys, 0 if self.engine.pause.what else OWN_KEYS_PER_TICK)):
+        """Look at the oldest of `own_keys`.  Those that have not expired go to the end of the line."""
+        if self.engine.pause.what:
+            return
+        for database, key in list(islice(self.own_keys, OWN_KEYS_PER_TICK)):
             del self.own_keys[database, key]
             if database.peek_expired(key):
                 database.expire(key)

@@ -50,7 +50,9 @@ class Shutdown:
         """
         engine = self.engine
         seconds = self.engine.settings.shutdown_timeout
-        if not self.is_waiting and seconds and (awaited := self._awaited()):
+        may_begin = not self.is_waiting and seconds > 0
+        awaited = self._awaited() if may_begin else []
+        if awaited:
             logger.info("Writes are paused, and the shutdown waits up to %d s for %s", seconds, ", ".join(awaited))
             self._deadline_s = engine.replication.running_s() + seconds
             engine.pause.set_for_shutdown(True)
@@ -68,13 +70,16 @@ class Shutdown:
         """Return the name of each thing that the shutdown should wait for."""
         replication = self.engine.replication
         names = [f"replica {replica.name}" for replica in replication.master.behind()]
-        return [*names, "the loading of the master's snapshot"] if replication.is_loading else names
+        if replication.is_loading:
+            names.append("the loading of the master's snapshot")
+        return names
 
     def finish(self) -> None:
         """Stop waiting because the server ends, and log what it gives up on.  Writes stay paused."""
         master = self.engine.replication.master
-        for replica in master.behind() if self.is_waiting else ():
-            master.drop(replica, "the shutdown waits no longer")
+        if self.is_waiting:
+            for replica in master.behind():
+                master.drop(replica, "the shutdown waits no longer")
         self._stop_waiting()
         for name in self._awaited():
             self.give_up_on(name)
@@ -100,4 +105,5 @@ class Shutdown:
             self._timer.cancel()
             self._timer = None
         while self.when_over:
-            self.when_over.pop()()
+            callback = self.when_over.pop()
+            callback()

@@ -37,13 +37,12 @@ def ask_others(sentinel: Sentinel, group: Group, at_once: bool = False) -> None:
     else:
         epoch = sentinel.current_epoch
         candidate = "*"  # this asks for no vote
+    request = ("SENTINEL", "is-master-down-by-addr", address.host, address.port, epoch, candidate)
+
     for other in group.sentinels.values():
         due = sentinel.now - other.answered_at >= sentinel.periods.ask_period and other.commands.is_free_for("SENTINEL")
         if at_once or due:
-            take = partial(_handle_answer, sentinel, group, group.master, other)
-            other.commands.send(
-                "SENTINEL", "is-master-down-by-addr", address.host, address.port, epoch, candidate, then=take
-            )
+            other.commands.send(*request, then=partial(_handle_answer, sentinel, group, group.master, other))
 
 
 def _handle_answer(sentinel: Sentinel, group: Group, about: Instance, other: Instance, reply: Any) -> None:
@@ -62,8 +61,10 @@ def check_objectively_down(sentinel: Sentinel, group: Group) -> None:
     """Begin or end the state in which a quorum suspects the master.  An old answer does not count."""
     oldest = sentinel.now - 5 * sentinel.periods.ask_period
     quorum = group.settings.quorum
-    agreeing = 1 + sum(other.says_down and other.answered_at >= oldest for other in group.sentinels.values())
+    others = [other for other in group.sentinels.values() if other.says_down and other.answered_at >= oldest]
+    agreeing = 1 + len(others)  # with this sentinel
     agreed = rules.is_objectively_down(group.master.is_down, agreeing, quorum)
+
     if agreed and group.agreed_down_since is None:
         group.agreed_down_since = sentinel.now
         sentinel.publish_about("+odown", group, group.master, f" #quorum {agreeing}/{quorum}")
@@ -96,6 +97,7 @@ def vote(sentinel: Sentinel, group: Group, epoch: int, candidate: str) -> None:
         return
     group.voted_for = candidate
     group.attempt_at = sentinel.now + sentinel.random.randrange(DESYNC_MS)  # leave the candidate time for its failover
+
     sentinel.publish("+vote-for-leader", f"{candidate} {epoch}")
     other = group.sentinels.get(candidate)
     if candidate == sentinel.id:
@@ -109,5 +111,5 @@ def vote(sentinel: Sentinel, group: Group, epoch: int, candidate: str) -> None:
 
 def count_votes(group: Group, epoch: int) -> Counter[str]:
     """Return the votes of an epoch that this sentinel knows of, for each candidate."""
-    voters: list[Group | Instance] = [group, *group.sentinels.values()]
+    voters: list[Group | Instance] = [group, *group.sentinels.values()]  # the group holds this sentinel's own vote
     return Counter(voter.voted_for for voter in voters if voter.voted_for and voter.vote_epoch == epoch)

@@ -28,8 +28,10 @@ def advance(sentinel: Sentinel, group: Group) -> None:
     if group.failover is not None:
         step = STEPS[group.failover.step]
         step(sentinel, group, group.failover)
-    elif group.agreed_down_since is not None and sentinel.now - group.attempt_at >= 2 * group.settings.failover_timeout:
-        begin(sentinel, group)
+    elif group.agreed_down_since is not None:
+        since_last_attempt = sentinel.now - group.attempt_at
+        if since_last_attempt >= 2 * group.settings.failover_timeout:
+            begin(sentinel, group)
 
 
 def begin(sentinel: Sentinel, group: Group, forced: bool = False) -> None:
@@ -49,30 +51,37 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     if leading:
         candidate, _ = leading[0]
     election.vote(sentinel, group, failover.epoch, candidate)
+
     votes = election.count_votes(group, failover.epoch)[sentinel.id]
-    if rules.is_elected(votes, len(group.sentinels) + 1, group.settings.quorum) or failover.forced:
+    voters = len(group.sentinels) + 1
+    timeout = min(sentinel.periods.election_timeout, group.settings.failover_timeout)
+    if rules.is_elected(votes, voters, group.settings.quorum) or failover.forced:
         sentinel.publish_about("+elected-leader", group, group.master)
-        how = "by SENTINEL FAILOVER" if failover.forced else f"with {votes} of {len(group.sentinels) + 1} votes"
+        how = "by SENTINEL FAILOVER" if failover.forced else f"with {votes} of {voters} votes"
         sentinel.tell("elected", f"leads the failover of epoch {failover.epoch}, {how}")
         _enter(sentinel, group, failover, "select_slave", group.master)
-    elif sentinel.now - failover.step_since > min(sentinel.periods.election_timeout, group.settings.failover_timeout):
-        _give_up(sentinel, group, "not-elected", f"it has only {votes} of {len(group.sentinels) + 1} votes")
+    elif sentinel.now - failover.step_since > timeout:
+        _give_up(sentinel, group, "not-elected", f"it has only {votes} of {voters} votes")
 
 
 def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
     """Choose the best replica, and tell it to become the master.  Give up if none is fit."""
-    asked = any(
-        each.is_reachable and not each.commands.is_free_for(group.command("INFO")) for each in group.replicas.values()
-    )
+    replicas = group.replicas.values()
+    info = group.command("INFO")
+    awaits_info = any(replica.is_reachable and not replica.commands.is_free_for(info) for replica in replicas)
     waited = sentinel.now - failover.step_since
-    if asked and waited < sentinel.periods.ping_period:
+    if awaits_info and waited < sentinel.periods.ping_period:
         return  # newer offsets are on their way
+
     failover.chosen = best_replica(sentinel, group)
     if failover.chosen is None:
-        returning = any(not each.is_down and not _has_reported(each) for each in group.replicas.values())
-        if not (returning and group.master.is_down) or waited > group.settings.failover_timeout:
+        # A replica that is only reconnecting may be fit in a moment.
+        one_reconnects = any(not replica.is_down and not _has_reported(replica) for replica in replicas)
+        is_worth_waiting = one_reconnects and group.master.is_down and waited <= group.settings.failover_timeout
+        if not is_worth_waiting:
             _give_up(sentinel, group, "no-good-slave", "no replica is fit to be the master")
         return
+
     sentinel.publish_about("+selected-slave", group, failover.chosen)
     sentinel.publish_about("+failover-state-send-slaveof-noone", group, failover.chosen)
     _set_master(sentinel, group, failover.chosen, "NO", "ONE")
@@ -95,10 +104,11 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     link_down_max = 10 * group.settings.down_after_milliseconds
     if down_since is not None:
         link_down_max += now - down_since
+
     fit = [
         replica
         for replica in group.replicas.values()
-        if replica.priority != 0
+        if replica.priority != 0  # 0 means that it must never be promoted
         and replica.is_reachable
         and now - replica.alive_at <= 5 * periods.ping_period
         and now - replica.info_at <= info_age_max
@@ -134,31 +144,37 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
             del failover.told_at[replica]
 
     # Note which replicas have arrived.  One that does not react must not hold up the others.
-    busy = 0
-    for replica, told_at in failover.told_at.items():
-        follows = group.has_master_at(replica.follows)
+    syncing = 0
+    for replica, sent_at in failover.told_at.items():
         if replica in failover.done or replica.is_down:
             continue
-        if (follows and replica.link_is_up) or (not follows and now - told_at > sentinel.periods.slave_reconf_timeout):
+        follows = group.has_master_at(replica.follows)
+        if follows and replica.link_is_up:
             failover.done.add(replica)
-            sentinel.publish_about("+slave-reconf-done" if follows else "-slave-reconf-sent-timeout", group, replica)
+            sentinel.publish_about("+slave-reconf-done", group, replica)
+        elif not follows and now - sent_at > sentinel.periods.slave_reconf_timeout:
+            failover.done.add(replica)
+            sentinel.publish_about("-slave-reconf-sent-timeout", group, replica)
         else:
-            busy += 1
+            syncing += 1
 
-    # Tell the next ones.  A replica may serve nothing while it loads its master's snapshot, so they take turns.
+    # Find those that still need a REPLICAOF.  One that is not connected is waited for, until it is down.
+    others = [replica for replica in group.replicas.values() if not _is_the_master(group, replica)]
+    remaining = [replica for replica in others if not replica.is_down and replica not in failover.told_at]
+    ready = [replica for replica in remaining if replica.is_reachable]
+    ready.sort(key=lambda replica: replica.unconfirmed_since or NEVER)  # a second attempt comes after the first ones
+
+    # A replica may serve nothing while it loads its master's snapshot, so they take turns until the timeout.
     late = now - failover.step_since > group.settings.failover_timeout
-
-    # One that is not connected is waited for, until it is down.
-    others = [each for each in group.replicas.values() if not _is_the_master(group, each)]
-    untold = [replica for replica in others if not replica.is_down and replica not in failover.told_at]
-    ready = sorted((each for each in untold if each.is_reachable), key=lambda each: each.unconfirmed_since or NEVER)
     if not late:
-        room = max(0, group.settings.parallel_syncs - busy)
+        room = max(0, group.settings.parallel_syncs - syncing)
         ready = ready[:room]
     for replica in ready:
         failover.told_at[replica] = now
         _make_replica(sentinel, group, replica, "+slave-reconf-sent")
-    if late or master.is_down or not (busy or untold):
+
+    all_are_done = not syncing and not remaining
+    if all_are_done or late or master.is_down:
         if late:
             sentinel.publish_about("+failover-end-for-timeout", group, master)
         sentinel.publish_about("+failover-end", group, master)
@@ -206,6 +222,7 @@ def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int
             instance.info_at = NEVER
             instance.hello_sent_at = NEVER
             instance.says_down = False
+
     sentinel.save()
     if address != old.address:
         sentinel.publish(
@@ -228,9 +245,9 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
         event = "+fix-slave-config"
         wrong_since = replica.follows_since
         grace_ms = group.settings.failover_timeout
-    master_is_well = (
-        master.role == MASTER and not master.is_down and now - master.info_at < 2 * sentinel.periods.info_period
-    )
+
+    master_has_reported = now - master.info_at < 2 * sentinel.periods.info_period
+    master_is_well = master.role == MASTER and not master.is_down and master_has_reported
     waited = now - max(wrong_since, replica.was_down_at) > grace_ms
     is_wrong = not group.has_master_at(replica.follows) and not _is_the_master(group, replica)
     if is_wrong and group.failover is None and master_is_well and waited:
@@ -240,7 +257,8 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
 
 def _is_the_master(group: Group, replica: Instance) -> bool:
     """Return whether `replica` is only a second address of the master, which must not be told to follow itself."""
-    return replica.address.has_ip_of(group.master.address) or replica.run_id == group.master.run_id != ""
+    has_same_run_id = replica.run_id != "" and replica.run_id == group.master.run_id
+    return has_same_run_id or replica.address.has_ip_of(group.master.address)
 
 
 def _make_replica(sentinel: Sentinel, group: Group, replica: Instance, event: str) -> None:

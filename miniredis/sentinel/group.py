@@ -15,7 +15,10 @@ from miniredis.sentinel.link import NEVER, Link
 from miniredis.sentinel.rules import majority_of
 from miniredis.sentinel.typed_settings import GroupSettings
 
-MASTER, REPLICA, SENTINEL = "master", "slave", "sentinel"  # the words of INFO, and of the events
+# The words of INFO, and of the events.
+MASTER = "master"
+REPLICA = "slave"
+SENTINEL = "sentinel"
 
 
 @dataclass(frozen=True)
@@ -24,7 +27,7 @@ class Address:
 
     name   the host name or IP address under which this sentinel has learned of the instance
     ip     the last IP address of that name, or "" if it has never had one
-    host   which of the two others are told
+    host   what clients and other sentinels are told: either `name` or `ip`
     """
 
     ip: str = field(compare=False)
@@ -33,13 +36,15 @@ class Address:
     name: str = ""
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "name", self.name or self.ip)
+        object.__setattr__(self, "name", self.name or self.ip)  # a frozen dataclass refuses a plain assignment
 
     def has_name_of(self, other: Address) -> bool:
-        return self.port == other.port and (self.name.lower() == other.name.lower() or self.host == other.host)
+        same_name = self.name.lower() == other.name.lower() or self.host == other.host
+        return same_name and self.port == other.port
 
     def has_ip_of(self, other: Address) -> bool:
-        return self.port == other.port and self.ip == other.ip != ""
+        same_ip = self.ip != "" and self.ip == other.ip
+        return same_ip and self.port == other.port
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -73,7 +78,8 @@ class Instance:
         self.role_since = now
         self.follows: Address | None = None
         self.follows_since = now
-        self.link_is_up, self.link_down_ms = False, 0  # a replica's link to its master
+        self.link_is_up = False  # a replica's link to its master
+        self.link_down_ms = 0
         self.priority = 100
         self.offset = 0
         self.announced = True

@@ -71,10 +71,11 @@ def read_file(text: str, file: str, include: Include) -> Iterator[Given]:
     """Yield the settings of a sentinel.conf.  Raises SettingError if two masters have the same name."""
     names = set()
     for given in read_redis_conf(text, file, include):
-        if given.name == "sentinel" and len(given.words) > 1 and given.words[0].lower() == "monitor":
-            if given.words[1] in names:
-                raise SettingError("sentinel monitor", given.words[1], given.where, "Duplicate master name.")
-            names.add(given.words[1])
+        match given.words:
+            case [directive, name, *_] if given.name == "sentinel" and directive.lower() == "monitor":
+                if name in names:
+                    raise SettingError("sentinel monitor", name, given.where, "Duplicate master name.")
+                names.add(name)
         yield given
 
 
@@ -84,7 +85,10 @@ def resolve(host: str) -> str | None:
     This blocks, so resolver.py calls it in a thread.
     """
     try:
-        return str(min(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))[4][0])  # IPv4 comes first
+        answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        *_, address = min(answers)  # an answer begins with its family, so IPv4 comes first
+        ip, *_ = address
+        return str(ip)
     except (OSError, ValueError) as error:
         return "" if is_temporary(error) else None
 

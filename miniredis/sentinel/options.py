@@ -54,17 +54,33 @@ def passwords_of(settings: SentinelSettings) -> dict[str, set[str] | None]:
     required = {digest(settings.requirepass)} if settings.requirepass else None
     users = {"default": required}
     for name, *rules in settings.user:
-        passwords = {rule[1:] if rule[0] == "#" else digest(rule[1:]) for rule in rules if rule.startswith(("#", ">"))}
-        rights = {ALL_RIGHTS.get(rule) for rule in rules if not rule.startswith(("#", ">")) and rule not in HARMLESS}
-        if "off" in rules or "on" not in rules:
-            users[name] = set()
-        elif rights - {"channels"} == {"commands"} and not (passwords and "nopass" in rules):  # Redis 6.0 has no `&*`
-            users[name] = None if "nopass" in rules else passwords
-        else:
-            raise SettingError("user", name, "", NO_ACL)
-    if required and not required <= (users["default"] or set()):
+        users[name] = _passwords_of_user(name, rules)
+
+    default_passwords = users["default"] or set()
+    if required and not required.issubset(default_passwords):
         raise SettingError("user", "default", "", "this line would overrule requirepass: remove one of the two")
     return users
+
+
+def _passwords_of_user(name: str, rules: Sequence[str]) -> set[str] | None:
+    """Return the digests that one `user` line accepts, or None for `nopass`.  Raises SettingError for limited rights."""
+    if "off" in rules or "on" not in rules:
+        return set()
+
+    passwords = set()
+    rights = set()  # None stands for any rule that this sentinel cannot enforce
+    for rule in rules:
+        if rule.startswith("#"):
+            passwords.add(rule.removeprefix("#"))
+        elif rule.startswith(">"):
+            passwords.add(digest(rule.removeprefix(">")))
+        elif rule not in HARMLESS:
+            rights.add(ALL_RIGHTS.get(rule))
+
+    has_all_rights = rights - {"channels"} == {"commands"}  # Redis 6.0 has no `&*`
+    if not has_all_rights or (passwords and "nopass" in rules):
+        raise SettingError("user", name, "", NO_ACL)
+    return None if "nopass" in rules else passwords
 
 
 def digest(password: str) -> str:

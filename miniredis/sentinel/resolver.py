@@ -52,14 +52,21 @@ class Resolver:
             found = ""
         finally:
             del self.under_way[name]
+
         before, _ = self.answers.pop(name, ("", 0.0))
-        self.answers[name] = (before or None) if found == "" else found, loop.time()
+        ip = found
+        if found == "":  # a temporary failure
+            ip = before or None
+        self.answers[name] = (ip, loop.time())
+
+        # Only a change is logged.
         if not found and name not in self._failing:
             self._failing.add(name)
             logger.warning("Cannot resolve the name %s; it is looked up again as long as it is needed", name)
         elif found and (name in self._failing or before not in ("", found)):
             self._failing.discard(name)
             logger.info("The name %s now resolves to %s", name, found)
+
         if len(self.answers) > NAMES_MAX:
             oldest = next(iter(self.answers))
             del self.answers[oldest]

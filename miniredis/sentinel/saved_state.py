@@ -34,13 +34,22 @@ NO_SUCH_MASTER = "No such master with that name"
 def load(sentinel: Sentinel, lines: Sequence[Sequence[str]]) -> None:
     """Give a new sentinel the state in `lines`, which lack their first word.  Raises SettingError."""
     lines = [(name.lower(), *words) for name, *words in lines]
-    # The real sentinel writes its lines in any order, but the later ones here depend on the earlier ones.
-    for line in sorted(lines, key=lambda line: (line[0] not in OWN_OPTIONS.named, line[0] != "monitor")):
+    for line in sorted(lines, key=_loading_order):
         try:
             _load_line(sentinel, line)
         except (ValueError, SettingError) as error:
             reason = error.reason if isinstance(error, SettingError) else str(error)
             raise SettingError("sentinel", line[0], "", reason) from None
+
+
+def _loading_order(line: Sequence[str]) -> int:
+    """Return the sort key of a line.  The real sentinel writes its lines in any order, but some depend on others."""
+    directive = line[0]
+    if directive in OWN_OPTIONS.named:  # `resolve-hostnames` decides which addresses are valid
+        return 0
+    if directive == "monitor":  # it creates the group that the other lines name
+        return 1
+    return 2
 
 
 def _load_line(sentinel: Sentinel, line: Sequence[str]) -> None:
@@ -75,7 +84,8 @@ def _load_group_line(sentinel: Sentinel, group: Group, line: Sequence[str]) -> N
         case ["leader-epoch", epoch]:
             group.vote_epoch = checked_epoch(epoch)
         case ["known-replica" | "known-slave", host, port]:
-            if not group.has_master_at(address := _address(sentinel, host, port)):
+            address = _address(sentinel, host, port)
+            if not group.has_master_at(address):
                 group.replicas[address] = Instance(REPLICA, address, sentinel.now)
         case ["known-sentinel", host, port, other_id]:
             if checked_id(other_id) != sentinel.id:
@@ -122,17 +132,31 @@ def checked_epoch(word: str) -> int:
 
 def lines_of(sentinel: Sentinel) -> list[str]:
     """Return the lines that hold the whole state of a sentinel."""
-    lines: list[tuple[object, ...]] = [("myid", sentinel.id), ("current-epoch", sentinel.current_epoch)]
-    lines += [line for line in _changed(sentinel.own_settings) if line[0] != "loglevel"]  # that is no `sentinel` line
+    lines: list[str] = []
+
+    def add(*words: object) -> None:
+        lines.extend(Words().lines(("sentinel", *words)))  # with quotes where a word needs them
+
+    add("myid", sentinel.id)
+    add("current-epoch", sentinel.current_epoch)
+    for option, value in _changed(sentinel.own_settings):
+        if option != "loglevel":  # that is no `sentinel` line
+            add(option, value)
+
     for name, group in sentinel.groups.items():
-        lines.append(("monitor", name, group.master.address.host, group.master.address.port, group.settings.quorum))
-        lines += [(option, name, value) for option, value in _changed(group.settings) if option != "quorum"]
-        lines += [("config-epoch", name, group.config_epoch), ("leader-epoch", name, group.vote_epoch)]
-        lines += [("known-replica", name, each.address.host, each.address.port) for each in group.replicas.values()]
+        add("monitor", name, group.master.address.host, group.master.address.port, group.settings.quorum)
+        for option, value in _changed(group.settings):
+            if option != "quorum":
+                add(option, name, value)
+        add("config-epoch", name, group.config_epoch)
+        add("leader-epoch", name, group.vote_epoch)
+        for replica in group.replicas.values():
+            add("known-replica", name, replica.address.host, replica.address.port)
         for other in group.sentinels.values():
-            lines.append(("known-sentinel", name, other.address.host, other.address.port, other.run_id))
-        lines += [("rename-command", name, *names) for names in group.renamed.items()]
-    return [Words().lines(("sentinel", *line))[0] for line in lines]
+            add("known-sentinel", name, other.address.host, other.address.port, other.run_id)
+        for command, new_name in group.renamed.items():
+            add("rename-command", name, command, new_name)
+    return lines
 
 
 def _changed(settings: OwnSettings | GroupSettings) -> Iterator[tuple[str, str]]:
@@ -144,7 +168,6 @@ def _changed(settings: OwnSettings | GroupSettings) -> Iterator[tuple[str, str]]
 
 def rewritten(text: str, lines: list[str]) -> str:
     """Return the text of a file with `lines` in place of its `sentinel` lines.  Comments and other directives stay."""
-    kept = [
-        line for line in re.split(r"\r\n|\r|\n", text.rstrip()) if not SENTINEL_LINE.match(line) and line != SIGNATURE
-    ]
+    old_lines = re.split(r"\r\n|\r|\n", text.rstrip())
+    kept = [line for line in old_lines if not SENTINEL_LINE.match(line) and line != SIGNATURE]
     return "\n".join([*kept, SIGNATURE, *lines, ""])

@@ -122,11 +122,13 @@ class Sentinel:
         """Do not count a pause that is too short for TILT as the silence of others.  Their replies may be waiting."""
         now = self.now
         gap = self.now - self.ticked_at
+        pause = gap - TICK_MS_MAX // 2  # a part of the gap is the usual time between two ticks
         for group in self.groups.values():
-            if max(TICK_MS_MAX, group.settings.down_after_milliseconds / 4) < gap <= self.periods.tilt_trigger:
+            harmless_gap = max(TICK_MS_MAX, group.settings.down_after_milliseconds / 4)
+            if harmless_gap < gap <= self.periods.tilt_trigger:
                 for instance in group.instances:
                     if instance.unanswered_since is not None and not instance.is_down:
-                        instance.unanswered_since = min(now, instance.unanswered_since + gap - TICK_MS_MAX // 2)
+                        instance.unanswered_since = min(now, instance.unanswered_since + pause)
 
     def _check_tilt(self) -> None:
         """Enter or leave TILT.  To a sentinel that has stood still everybody looks silent, so it only watches for a while."""
@@ -136,8 +138,9 @@ class Sentinel:
         if now - before > self.periods.tilt_trigger:
             self.tilt_since = now
             self.publish("+tilt", "#tilt mode entered")
-            seconds = (now - before) / 1000, self.periods.tilt_period / 1000
-            self.tell("tilt", "stood still for {:.1f} s, and takes no decision for {:g} s (TILT)".format(*seconds))
+            pause_s = (now - before) / 1000
+            tilt_s = self.periods.tilt_period / 1000
+            self.tell("tilt", f"stood still for {pause_s:.1f} s, and takes no decision for {tilt_s:g} s (TILT)")
         elif self.tilt_since is not None and now - self.tilt_since >= self.periods.tilt_period:
             self.tilt_since = None
             self.publish("-tilt", "#tilt mode exited")
@@ -156,13 +159,19 @@ class Sentinel:
 
     def address(self, host: str, port: str) -> Address | None:
         """Return the address for two words from a file or from the network, or None if they are not an address."""
-        if not (port.isdecimal() and len(port) <= 5 and 0 < int(port) < 65536):
+        port_number = int(port) if port.isdecimal() and len(port) <= 5 else 0
+        if not 0 < port_number < 65536:
             return None
-        if len(host) < 100 and host.isprintable() and (ip := _as_ip(host)):
-            return Address(ip, int(port), ip)
+
+        if len(host) < 100 and host.isprintable():
+            ip = _as_ip(host)
+            if ip:
+                return Address(ip, port_number, host=ip)
+
         if self.own_settings.resolve_hostnames and HOST_NAME.fullmatch(host):
             ip = self.outside.resolve(host) or ""
-            return Address(ip, int(port), host if self._announces_names else ip or host, host)
+            announced = host if self._announces_names or not ip else ip
+            return Address(ip, port_number, host=announced, name=host)
         return None
 
     @property
@@ -177,7 +186,10 @@ class Sentinel:
 
     def ip_of(self, host: str) -> str | None:
         """Return what `Outside.resolve` does, for a host name or an IP address."""
-        return _as_ip(host) or (self.outside.resolve(host) if self.own_settings.resolve_hostnames else None)
+        ip = _as_ip(host)
+        if ip:
+            return ip
+        return self.outside.resolve(host) if self.own_settings.resolve_hostnames else None
 
     def follow_names(self) -> None:
         """Bring all addresses up to date.  An IP address that is announced stays as long as its link is open."""
@@ -186,13 +198,17 @@ class Sentinel:
         for group in self.groups.values():
             for instance in group.instances:
                 old = instance.address
-                ip = (self.ip_of(old.name) if by_name or not instance.commands.is_open else "") or old.ip
-                host = old.name if by_name else ip or old.name
+                ip = old.ip
+                if by_name or not instance.commands.is_open:
+                    ip = self.ip_of(old.name) or old.ip
+                host = old.name if by_name or not ip else ip
+
                 if ip != old.ip:
                     instance.disconnect()
                 if (ip, host) != (old.ip, old.host):
                     instance.address = Address(ip, old.port, host, old.name)
-                    must_save |= host != old.host
+                if host != old.host:  # the file has only the host
+                    must_save = True
         if must_save:
             self.save()
 

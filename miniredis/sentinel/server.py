@@ -101,6 +101,7 @@ class Server:
         return endpoints
 
     async def start(self) -> None:
+        """Listen, save the state, and begin to tick.  Raises StartError."""
         sentinel = self.sentinel
         await self._look_up_names()
         self.listener.use_keepalive(self.settings.tcp_keepalive)
@@ -109,10 +110,13 @@ class Server:
             self.store(saved_state.lines_of(sentinel))  # the id must be durable before anybody hears it
         except OSError as error:
             raise StartError(f"a sentinel keeps its state in {self.path}, but cannot write it: {error}") from None
+
         for group in sentinel.groups.values():
             sentinel.publish_about("+monitor", group, group.master, f" quorum {group.settings.quorum}")
-        if self.users["default"] is None and any(group.settings.auth_pass for group in sentinel.groups.values()):
+        servers_need_password = any(group.settings.auth_pass for group in sentinel.groups.values())
+        if servers_need_password and self.users["default"] is None:
             logger.warning(OPEN_DOOR)
+
         sentinel.begin()
         self.has_started = True
         for client in self.connections:
@@ -122,7 +126,8 @@ class Server:
     async def _look_up_names(self) -> None:
         self.resolver.is_running = True
         self.sentinel.follow_names()
-        if lookups := self.resolver.under_way:
+        lookups = self.resolver.under_way  # each removes itself when it ends
+        if lookups:
             await asyncio.wait(lookups.values(), timeout=FIRST_LOOKUPS_S)
         if lookups:
             logger.warning("Starting without the addresses of %s, since the resolver is slow", ", ".join(lookups))
@@ -140,11 +145,15 @@ class Server:
     def dial(self, address: Address, link: Link) -> Outgoing:
         """Begin to connect `link` to a server or to another sentinel."""
         host, port = dialed(self.settings.dial, address.host, address.port)
-        if host != address.host or host == address.ip:
+        is_redirected = host != address.host
+        if is_redirected or host == address.ip:
             return Outgoing(link, host, port, self.background)
-        # A known IP address needs no DNS.  The name comes second, since it may have further addresses.
+
         ip = self.resolve(host)
-        return Outgoing(link, ip or "", port, self.background, or_else=host if ip else "")
+        if not ip:  # with no host to try, this attempt fails at once
+            return Outgoing(link, "", port, self.background)
+        # A known IP address needs no DNS.  The name comes second, since it may have further addresses.
+        return Outgoing(link, ip, port, self.background, or_else=host)
 
     def resolve(self, host: str) -> str | None:
         return self.resolver.last_answer(host)
@@ -156,6 +165,7 @@ class Server:
         except ValueError as error:
             raise OSError(str(error)) from None
         content = saved_state.rewritten(text, lines).encode(errors="surrogateescape")
+
         try:
             replace_file(self.disk, self.path, content)
         except OSError as error:
@@ -220,7 +230,8 @@ class Client(Connection):
                 self.close()
             done += 1
             if done >= at_least or not self.requests:
-                began = self.count_work(began)
+                began = self.count_work(began)  # this holds a client that has used up its turn
+
         self.idle_allowed = bool(session.channels or session.patterns)
         if self.reader.error is not None and not self.requests:
             self.write(self.reader.error.reply())
@@ -231,7 +242,8 @@ class Client(Connection):
         is_monitor = len(request) == 6 and b" ".join(request[:2]).lower() == b"sentinel monitor"
         if not is_monitor or not self.session.authenticated or request is self.looked_up_for:
             return False
-        address = self.server.sentinel.address(*(word.decode(errors="replace") for word in request[3:5]))
+        _, _, _name, host, port, _quorum = request
+        address = self.server.sentinel.address(host.decode(errors="replace"), port.decode(errors="replace"))
         if address is None or address.name == address.ip:
             return False
         self.looked_up_for = request
@@ -250,8 +262,9 @@ class Outgoing(asyncio.Protocol):
 
     async def _connect(self, hosts: list[str], port: int) -> None:
         """Connect to the first of `hosts` that accepts.  A failure counts as a lost connection."""
+        hosts = [host for host in hosts if host]
         try:
-            await first_to_accept(partial(create_connection, port=port), lambda: self, list(filter(None, hosts)))
+            await first_to_accept(partial(create_connection, port=port), lambda: self, hosts)
         except (OSError, OverflowError):
             self.connection_lost(None)
 
@@ -260,7 +273,8 @@ class Outgoing(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
         own_end = transport.get_extra_info("sockname")
         if self.link.wire is self and own_end:
-            self.link.opened(own_end[0])
+            local_ip, *_ = own_end
+            self.link.opened(local_ip)
         else:
             self.transport.abort()
 

@@ -29,7 +29,8 @@ INFO_LINE = re.compile(r"^(\w+):([ -~]*)", re.MULTILINE)
 REPLICA_IN_INFO = re.compile(r"^slave\d+:ip=([^,]+),port=(\d+)", re.MULTILINE)
 SIGNS_OF_LIFE = ("PONG", "LOADING", "MASTERDOWN")
 KNOWN_MAX = 256  # replicas of one group, and sentinels
-LOOK_AGAIN_MS = 200
+LOOK_AGAIN_MS = 200  # until the next INFO, if the name of a new replica is still being looked up
+URGENT_INFO_MS = 1000
 NOUNS = {MASTER: "master", REPLICA: "replica", SENTINEL: "sentinel"}
 
 
@@ -39,20 +40,26 @@ def keep_in_touch(sentinel: Sentinel, group: Group, instance: Instance) -> None:
     periods = sentinel.periods
     link = instance.commands
     down_after = group.settings.down_after_milliseconds
-    waits_since = max(instance.replied_at, now if instance.unanswered_since is None else instance.unanswered_since)
-    _keep_open(sentinel, group, instance, link, silent=now - waits_since > down_after / 2)
+    silent_ms = 0
+    if instance.unanswered_since is not None:
+        silent_ms = now - max(instance.replied_at, instance.unanswered_since)
+    _keep_open(sentinel, group, instance, link, silent=silent_ms > down_after / 2)
+
     if now - instance.pinged_at >= min(periods.ping_period, down_after) or not link.is_open:
         _ping(sentinel, group, instance)
     if now - instance.hello_sent_at >= periods.publish_period:
         _send_hello(sentinel, group, instance)
     if instance.kind == SENTINEL:
         return
+
+    # A master or a replica has a second link, on which the hellos arrive.
     no_hellos = now - instance.hello_heard_at > 3 * periods.publish_period  # not even our own
     _keep_open(sentinel, group, instance, instance.subscription, silent=no_hellos)
 
     # A failover needs fresh offsets, and must see soon what its commands have done.
     urgent = instance.kind == REPLICA and (group.master.is_down or group.failover or instance.link_down_ms)
-    if now - instance.info_at >= (1000 if urgent else periods.info_period) and link.is_free_for(group.command("INFO")):
+    info_period = URGENT_INFO_MS if urgent else periods.info_period
+    if now - instance.info_at >= info_period and link.is_free_for(group.command("INFO")):
         link.send(group.command("INFO"), then=partial(_handle_info, sentinel, group, instance))
 
 
@@ -61,7 +68,8 @@ def _keep_open(sentinel: Sentinel, group: Group, instance: Instance, link: Link,
     age = sentinel.now - link.dialed_at
     if silent and age > sentinel.periods.min_link_reconnect_period:
         link.close()
-    if link.wire is None and age >= min(sentinel.periods.ping_period, group.settings.down_after_milliseconds / 2):
+    redial_ms = min(sentinel.periods.ping_period, group.settings.down_after_milliseconds / 2)
+    if link.wire is None and age >= redial_ms:
         link.dialed_at = sentinel.now
         link.on_open = partial(_handshake, sentinel, group, instance, link)
         link.wire = sentinel.outside.dial(instance.address, link)
@@ -78,6 +86,7 @@ def _handshake(sentinel: Sentinel, group: Group, instance: Instance, link: Link)
     if password:
         credentials = [user, password] if user else [password]
         link.send(group.command("AUTH"), *credentials)
+
     purpose = "cmd" if link is instance.commands else "pubsub"
     link.send(group.command("CLIENT"), "SETNAME", f"sentinel-{sentinel.id[:8]}-{purpose}")
     if link is instance.commands:
@@ -101,6 +110,7 @@ def _ping(sentinel: Sentinel, group: Group, instance: Instance) -> None:
 
 
 def _handle_pong(sentinel: Sentinel, group: Group, instance: Instance, reply: Any) -> None:
+    """Record the reply to a PING.  Only one of SIGNS_OF_LIFE counts as an answer."""
     instance.replied_at = sentinel.now
     instance.login_is_refused = str(reply).startswith("NOAUTH")
     if instance.login_is_refused:
@@ -141,12 +151,13 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
         return f"no valid reply to PING for {down_after / 1000:g} s"
     if instance.kind != MASTER:
         return ""
-    if instance.role == REPLICA and now - instance.role_since > down_after + 2 * sentinel.periods.info_period:
+
+    # A master that answers may still be of no use.
+    wrong_role_ms_max = down_after + 2 * sentinel.periods.info_period
+    if instance.role == REPLICA and now - instance.role_since > wrong_role_ms_max:
         return "it says that it is a replica"
-    if (
-        instance.rebooted_at is not None
-        and 0 < group.settings.master_reboot_down_after_period < now - instance.rebooted_at
-    ):
+    loading_ms_max = group.settings.master_reboot_down_after_period
+    if loading_ms_max and instance.rebooted_at is not None and now - instance.rebooted_at > loading_ms_max:
         return "it is still loading after a restart"
     return ""
 
@@ -155,6 +166,7 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
 
 
 def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: Any) -> None:
+    """Record a server's reply to INFO.  A master's may name new replicas, and a replica's may show a wrong role."""
     now = instance.info_at = sentinel.now
     if not isinstance(reply, str):
         return
@@ -164,10 +176,11 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
         return int(fields[name]) if re.fullmatch(r"-?\d{1,18}", fields.get(name, "")) else default
 
     # Who is the server?
-    if instance.run_id not in ("", fields.get("run_id", "")):
+    run_id = fields.get("run_id", "")
+    if instance.run_id and instance.run_id != run_id:  # each start gives a server a new run id
         instance.rebooted_at = now
         sentinel.publish_about("+reboot", group, instance)
-    instance.run_id = fields.get("run_id", "")
+    instance.run_id = run_id
     role = REPLICA if fields.get("role") == REPLICA else MASTER
     if role != instance.role:
         instance.role = role
@@ -179,7 +192,9 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     # Whom does it follow, and how far has it come?
     host = fields.get("master_host", "")
     port = number("master_port", 0)
-    follows = (sentinel.address(host, str(port)) or Address("", port, host, host)) if host else None
+    follows = None
+    if host:
+        follows = sentinel.address(host, str(port)) or Address(ip="", port=port, host=host, name=host)
     if follows != instance.follows:
         instance.follows_since = now
     instance.follows = follows
@@ -188,6 +203,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     instance.priority = number("slave_priority", instance.priority)
     instance.offset = number("slave_repl_offset", instance.offset)
     instance.announced = fields.get("replica_announced") != "0"
+
     if instance.kind == MASTER:
         _add_replicas(sentinel, group, reply)
     elif sentinel.tilt_since is None:
@@ -211,7 +227,9 @@ def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
 def _is_at(sentinel: Sentinel, instance: Instance, address: Address) -> bool:
     """Return whether `address` leads to `instance` now.  The last IP address of a name that has vanished does not."""
     known = instance.address
-    return address.has_name_of(known) or (address.has_ip_of(known) and sentinel.ip_of(known.host) == known.ip)
+    if address.has_name_of(known):
+        return True
+    return address.has_ip_of(known) and sentinel.ip_of(known.host) == known.ip
 
 
 def _is_known(sentinel: Sentinel, group: Group, address: Address) -> bool:
@@ -227,17 +245,21 @@ def _must_wait_for_ip(sentinel: Sentinel, group: Group, address: Address) -> boo
 
 
 def _send_hello(sentinel: Sentinel, group: Group, instance: Instance) -> None:
+    """Publish who this sentinel is, and where it believes the master to be."""
     link = instance.commands
     own = sentinel.own_settings
     master = group.master.address
     if link.is_free_for(group.command("PUBLISH")):
         instance.hello_sent_at = sentinel.now
-        sender = own.announce_ip or link.local_ip, own.announce_port or sentinel.settings.port, sentinel.id
-        hello = *sender, sentinel.current_epoch, group.name, master.host, master.port, group.config_epoch
-        link.send(group.command("PUBLISH"), HELLO_CHANNEL, ",".join(map(str, hello)))
+        host = own.announce_ip or link.local_ip
+        port = own.announce_port or sentinel.settings.port
+        about_sender = f"{host},{port},{sentinel.id},{sentinel.current_epoch}"
+        about_master = f"{group.name},{master.host},{master.port},{group.config_epoch}"
+        link.send(group.command("PUBLISH"), HELLO_CHANNEL, f"{about_sender},{about_master}")
 
 
 def _handle_message(sentinel: Sentinel, instance: Instance, message: Any) -> None:
+    """Take what arrives on the subscription to a server's hello channel."""
     instance.hello_heard_at = sentinel.now
     match message:
         case ["message", _, str(hello)]:
@@ -255,14 +277,16 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
         return
     address = sentinel.address(host, port)
     master = sentinel.address(master_host, master_port)
+    if address is None or master is None:
+        return
     sender = group.sentinels.get(sender_id)
-    if address is None or master is None or (sender is None and len(group.sentinels) >= KNOWN_MAX):
+    if sender is None and len(group.sentinels) >= KNOWN_MAX:
         return
 
     # One sentinel must not count twice, if it has moved or has come back with a new id.
-    there = [each for each in group.sentinels.values() if _is_at(sentinel, each, address)]
-    if sender is None or there != [sender]:
-        outdated = [each for each in group.sentinels.values() if each is sender or each in there]
+    at_address = [other for other in group.sentinels.values() if _is_at(sentinel, other, address)]
+    if sender is None or at_address != [sender]:
+        outdated = [other for other in group.sentinels.values() if other is sender or other in at_address]
         for old in outdated:
             group.sentinels.pop(old.run_id).disconnect()
         sender = Instance(SENTINEL, address, sentinel.now, sender_id)
@@ -270,11 +294,14 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
         sentinel.publish_about("+sentinel", group, sender)
         sentinel.save()
     sender.hello_heard_at = sentinel.now
+
+    # The higher epoch wins.
     if election.enter_epoch(sentinel, int(current_epoch)):
         sentinel.save()
     if int(config_epoch) > group.config_epoch and not _must_wait_for_ip(sentinel, group, master):
         group.failover = None  # another sentinel was faster
-        master = group.known_as(master) if _is_known(sentinel, group, master) else master
+        if _is_known(sentinel, group, master):
+            master = group.known_as(master)
         if master != group.master.address:
             sentinel.publish_about("+config-update-from", group, sender)
             sentinel.tell("switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}")

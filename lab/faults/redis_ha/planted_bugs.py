@@ -74,7 +74,7 @@ BUGS = [
         Change(Replica.lose, "if self.is_loading:", "if False:"),
         verdict="had its whole snapshot", needs=_in_episode("the master dies while a replica loads", 2), seed=1),
     Bug("stop-leaves-replicas-behind", "A master stops without waiting for its replicas to acknowledge the last write.",
-        Change(Shutdown.delay, "and seconds and", "and False and"),
+        Change(Shutdown.delay, "seconds > 0", "False"),
         verdict="lost in a graceful shutdown", needs=_in_episode("the master restarts", 2), seed=1),
     # Sentinel
     Bug("votes-twice", "A sentinel votes again in the same epoch.",
