@@ -52,5 +52,6 @@ def absent_error(request: Request) -> RedisError | None:
         return RedisError(OF_REDIS_8.format(printed(request[0])))
     if name in VALKEY:
         return RedisError(OF_VALKEY.format(printed(request[0])))
-    text = ERRORS.get(name) or ERRORS.get(b"|".join(request[:2]).lower())
+    with_subcommand = b"|".join(request[:2]).lower()
+    text = ERRORS.get(name) or ERRORS.get(with_subcommand)
     return RedisError(text) if text else None

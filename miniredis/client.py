@@ -44,26 +44,26 @@ class Client(Connection):
         self.gated = 0  # how many of this client's replies wait for an fsync
 
     def made(self) -> None:
+        """Give a new connection its reader and its session.  In protected mode, refuse it if it is not local."""
         self.engine = engine = self.server.engine
         self.counted = engine.stats
-        here = self.transport.get_extra_info("sockname")
-        self.reader = (FastReader if engine.settings.fast_paths else RequestReader)(engine.settings.proto_max_bulk_len)
-        self.session = session = Session(
-            engine,
-            address=shown_address(self.transport.get_extra_info("peername") or here),
-            local_address=shown_address(here),
-        )
+        reader_type = FastReader if engine.settings.fast_paths else RequestReader
+        self.reader = reader_type(engine.settings.proto_max_bulk_len)
+
+        own_end = self.transport.get_extra_info("sockname")
+        other_end = self.transport.get_extra_info("peername") or own_end  # the client of a Unix socket has no name
+        self.session = session = Session(engine, address=shown_address(other_end), local_address=shown_address(own_end))
         session.connection = self
-        session.measure = lambda: (
-            self.reader.buffered + self.unheard_bytes,
-            self.transport.get_write_buffer_size() + (self.server.gated_bytes(self) if session.peer else 0),
-        )
-        if (bound := self.transport.get_extra_info("socket")) is not None:
-            session.fd = bound.fileno()
+        session.measure = self._buffered_bytes
+        socket = self.transport.get_extra_info("socket")
+        if socket is not None:
+            session.fd = socket.fileno()
+
         self.reader.authenticated = session.authenticated
         if not session.authenticated:
             self._set_client_class(UNAUTHENTICATED)
         engine.stats.connections_received += 1
+
         self.server.sleeping.hold_if_asleep(self)
         if self.server.ending:
             self.hold(ENDING)
@@ -76,9 +76,11 @@ class Client(Connection):
         if self.held or len(data) > self.unsliced_bytes:
             self.receive_in_slices(data)
             return
+
         counted = self.counted
         counted.input_bytes += len(data)
         counted.total_reads += 1
+
         session = self.session
         reader = self.reader
         requests = reader.receive(data)
@@ -87,14 +89,15 @@ class Client(Connection):
             session.run(requests)
         elif reader.buffered:
             self.check_query_buffer(reader.buffered)
-        elif session.replica is not None:
+        elif session.replica is not None:  # an empty line, with which a replica shows that it is alive
             self.engine.replication.master.hear(session.replica)
+
         is_usual = reader.authenticated and not (session.careful or session.blocked or session.queue or session.closing)
         if not is_usual or reader.error:
             self._apply_session_state()
         if session.out:
             self.server.queue_replies(self)
-        if self.engine.to_flush:
+        if self.engine.to_flush:  # the requests have caused output for other clients, as PUBLISH does
             self.server.flush_sessions()
 
     def take_replies(self, log_offset: int) -> bytes:
@@ -129,6 +132,14 @@ class Client(Connection):
         """The bytes that arrived while no request could run."""
         return len(self.backlog)
 
+    def _buffered_bytes(self) -> tuple[int, int]:
+        """Return the bytes of input that have not run, and the bytes of output that have not been sent."""
+        input_bytes = self.reader.buffered + self.unheard_bytes
+        output_bytes = self.transport.get_write_buffer_size()
+        if self.session.peer:
+            output_bytes += self.server.gated_bytes(self)
+        return input_bytes, output_bytes
+
     def _apply_session_state(self) -> None:
         """Handle the unusual results of requests: authentication, a subscription, a protocol error, or a wait."""
         session = self.session
@@ -143,15 +154,20 @@ class Client(Connection):
         # The output limit of UNAUTHENTICATED holds until the first authentication.  RESET does not bring it back.
         if session.type != self.kind and not (needs_auth and self.kind == UNAUTHENTICATED):
             self._set_client_class(session.type)
-        if session.queue and not session.blocked and not session.closing:
-            self.give_way()  # an error of the reader comes after the queued requests
-        elif isinstance(self.reader.error, CrossProtocol) and not session.blocked and not self.closing:
-            self.server.log_http_client(session.address)
-            session.out.clear()
-            self.abort("HTTP")
-        elif self.reader.error is not None and not session.blocked and not session.closing:
-            session.out.append(self.reader.error.reply())
-            session.close("protocol error")
+
+        # A protocol error takes effect only after the requests before it, which may be blocked or queued.
+        if not session.blocked:
+            error = self.reader.error
+            if session.queue and not session.closing:
+                self.give_way()
+            elif isinstance(error, CrossProtocol) and not self.closing:
+                self.server.log_http_client(session.address)
+                session.out.clear()
+                self.abort("HTTP")
+            elif error is not None and not session.closing:
+                session.out.append(error.reply())
+                session.close("protocol error")
+
         if session.blocked:
             self.hold(BLOCKED)
         if session.closing:

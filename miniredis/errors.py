@@ -107,7 +107,9 @@ def unknown_command(request: Request) -> RedisError:
 
 def unknown_subcommand(request: Request) -> RedisError:
     """Return the error for an unknown subcommand."""
-    return RedisError(f"ERR unknown subcommand '{printed(request[1])}'. Try {printed(request[0]).upper()} HELP.")
+    container = printed(request[0]).upper()
+    subcommand = printed(request[1])
+    return RedisError(f"ERR unknown subcommand '{subcommand}'. Try {container} HELP.")
 
 
 SHOWN_MAX = 128
@@ -120,7 +122,8 @@ def printed_whole(word: bytes) -> str:
 
 def printed(word: bytes, limit: int = SHOWN_MAX) -> str:
     """Return `word` as C prints it in an error: up to `limit` bytes, or to the first zero byte."""
-    return word[:limit].partition(b"\0")[0].decode("latin-1")
+    before_zero, _, _ = word[:limit].partition(b"\0")
+    return before_zero.decode("latin-1")
 
 
 keep_former_names(globals())

@@ -16,9 +16,14 @@ INT64_MIN = -(2**63)
 INT64_MAX = 2**63 - 1
 LONGEST_INTEGER = 20  # "-9223372036854775808"
 
+_ZERO = ord("0")
 _DECIMAL = b"0123456789.e+-"
 _CONVERSION = re.compile(
-    rb"[+-]?(?:(?:\d++\.?\d*+|\.\d++)(?:e[+-]?\d++)?|inf(?:inity)?|0x(?:[0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(?:p[+-]?\d++)?)",
+    rb"[+-]?(?:"
+    rb"(?:\d++\.?\d*+|\.\d++)(?:e[+-]?\d++)?"  # 1.5e3
+    rb"|inf(?:inity)?"
+    rb"|0x(?:[0-9a-f]++\.?[0-9a-f]*+|\.[0-9a-f]++)(?:p[+-]?\d++)?"  # 0x1.8p3
+    rb")",
     re.IGNORECASE,
 )
 """`++` never gives digits back.  With `+`, a long text that is not a number would take quadratic time."""
@@ -30,9 +35,10 @@ _SPELLS_LIMIT = re.compile(rb"[+-]?(?:inf(?:inity)?|(?:0x)?[0.]+(?:[ep][+-]?\d+)
 def parse_integer(text: bytes | bytearray) -> int | None:
     """Return the 64-bit integer whose canonical form is `text`, or None."""
     size = len(text)
-    # The usual case: up to 18 digits always fit.  A leading zero (0x30) is not canonical.
-    if size < 19 and text.isdigit() and (text[0] != 0x30 or size == 1):
+    # The usual case: up to 18 digits always fit.  A leading zero is not canonical.
+    if size <= 18 and text.isdigit() and (text[0] != _ZERO or size == 1):
         return int(text)
+
     if size > LONGEST_INTEGER or not text.removeprefix(b"-").isdigit():
         return None
     number = int(text)
@@ -61,11 +67,13 @@ def parse_float(text: bytes | bytearray) -> float | None:
     """Read all of `text` as strtod does, or return None.  Hexadecimal and infinity are valid; spaces and NaN are not."""
     if text.isdigit():
         return float(text)
-    if not text.translate(None, _DECIMAL):  # with only these characters, Python reads the same numbers as C
+    other_characters = text.translate(None, _DECIMAL)
+    if not other_characters:  # then Python reads the same numbers as C
         try:
             return float(text)
         except ValueError:
             return None
+
     text = bytes(text)
     if not _CONVERSION.fullmatch(text):
         return None
@@ -84,9 +92,11 @@ def float_number(text: bytes | bytearray, error: str | None = None) -> float:
     A number that is too large or too small is refused, and not rounded to infinity or zero.
     """
     number = parse_float(text)
-    if number is None or ((number == 0 or math.isinf(number)) and not _SPELLS_LIMIT.fullmatch(text)):
-        raise RedisError(error) if error else NotAFloat()
-    return number
+    if number is not None:
+        may_be_rounded = number == 0 or math.isinf(number)
+        if not may_be_rounded or _SPELLS_LIMIT.fullmatch(text):
+            return number
+    raise RedisError(error) if error else NotAFloat()
 
 
 def format_float(number: float) -> bytes:
@@ -103,7 +113,7 @@ def format_float(number: float) -> bytes:
     if number.is_integer() and abs(number) <= INT64_MAX / 2:
         return b"%d" % int(number)
 
-    # Take the significant digits and the power of ten from Python's repr.
+    # The two most frequent forms come straight from Python's repr.
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
@@ -111,23 +121,29 @@ def format_float(number: float) -> bytes:
         return (sign + mantissa).encode()
     if not exponent and len(whole) > 4:  # a time in seconds with all its digits is such a number
         return f"{sign}{whole[0]}.{whole[1:]}{fraction}e+{len(whole) - 1}".encode()
+
+    # For the others, find the significant digits and the power of ten.
     if fraction == "0":
         fraction = ""
     digits = (whole + fraction).lstrip("0")
     power = int(exponent or 0) - len(fraction)  # value = digits * 10**power
     stripped = digits.rstrip("0")
     power += len(digits) - len(stripped)
-    digits = stripped
+    return (sign + _notation(stripped, power)).encode()
 
-    # Choose Redis's notation: trailing zeros, a decimal point, or an exponent.
-    scientific = abs(power + len(digits) - 1)
-    if power >= 0 and scientific < len(digits) + 7:
-        text = digits + "0" * power
-    elif power < 0 and (power > -7 or scientific < 4):
+
+def _notation(digits: str, power: int) -> str:
+    """Write `digits` * 10**`power` as Redis does: with trailing zeros, with a decimal point, or with an exponent."""
+    exponent = power + len(digits) - 1  # if the point follows the first digit
+    if power >= 0 and exponent < len(digits) + 7:
+        return digits + "0" * power
+
+    if power < 0 and (power > -7 or abs(exponent) < 4):
         point = len(digits) + power
-        text = f"{digits[:point]}.{digits[point:]}" if point > 0 else f"0.{'0' * -point}{digits}"
-    else:
-        exponent_sign = "-" if power + len(digits) - 1 < 0 else "+"
-        rest = f".{digits[1:]}" if len(digits) > 1 else ""
-        text = f"{digits[0]}{rest}e{exponent_sign}{scientific}"
-    return (sign + text).encode()
+        if point > 0:
+            return f"{digits[:point]}.{digits[point:]}"
+        leading_zeros = "0" * -point
+        return f"0.{leading_zeros}{digits}"
+
+    fraction = f".{digits[1:]}" if len(digits) > 1 else ""
+    return f"{digits[0]}{fraction}e{exponent:+d}"

@@ -16,6 +16,7 @@ Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 serve
 
 from __future__ import annotations
 
+import math
 from collections import Counter, OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -25,7 +26,7 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import Command
 from miniredis.errors import RedisError
 from miniredis.keyspace.slots import SlotIndex
-from miniredis.numbers import parse_float
+from miniredis.numbers import INT64_MAX, parse_float
 from miniredis.wire.replies import NULL_ARRAY
 from miniredis.wire.requests import Request
 
@@ -95,11 +96,11 @@ def timeout_ms(text: bytes, now_ms: int = 0) -> int:
     if seconds is None:
         raise RedisError("ERR timeout is not a float or out of range")
     milliseconds = seconds * 1000
-    if milliseconds > 2**63 - 1 - now_ms:
+    if milliseconds > INT64_MAX - now_ms:
         raise RedisError("ERR timeout is out of range")
     if milliseconds < 0:
         raise RedisError("ERR timeout is negative")
-    return -int(-milliseconds // 1)
+    return math.ceil(milliseconds)
 
 
 def _in_order(line: dict[Session, None]) -> Iterator[Session]:
@@ -131,6 +132,7 @@ class Waiting:
         if wait.arguments is not None:
             request = (request[0], *wait.arguments)
         self.sessions[session] = Blocked(command, request, database, wait, timer, self.engine.clock.monotonic_us())
+
         for key in wait.keys:
             # A plain dict gets slow at finding its first key when many keys have left at its front.
             database.blocked.setdefault(key, OrderedDict())[session] = None
@@ -149,6 +151,7 @@ class Waiting:
             blocked.timer.cancel()
         if self.engine.cluster is not None and blocked.wait.keys:
             self.by_slot.remove(blocked.wait.keys[0], session)
+
         lines = blocked.database.blocked
         for key in blocked.wait.keys:
             line = lines.get(key)
@@ -201,6 +204,7 @@ class Waiting:
             self.serving = False
 
     def _serve(self, database: Database, key: bytes) -> None:
+        """Let the clients that wait for `key` try again in the order of their arrival, while the key has a value."""
         for session in _in_order(database.blocked.get(key, {})):
             self.engine.refresh_time()
             value = None if database.peek_expired(key) else database.values.get(key)
@@ -215,6 +219,7 @@ class Waiting:
                     session.schedule()
 
     def _try_again(self, session: Session, blocked: Blocked) -> None:
+        """Check and run a blocked command once more.  If it still finds nothing, it keeps its place in line."""
         engine = self.engine
         started = engine.clock.monotonic_us()
         try:
@@ -233,11 +238,13 @@ class Waiting:
             self.leave(session)
             session.unblock(error)
             return
+
         reply = engine.call(session, blocked.command, blocked.request)
         if engine.pending:
             engine.propagate_pending()
         if isinstance(reply, Wait):
             return
+
         self.leave(session)
         spent_us = blocked.wait.spent_us + engine.clock.monotonic_us() - started
         session.count(blocked.command, blocked.request, spent_us, reply)

@@ -43,7 +43,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
     began_us = started // 1000
     if began_us > engine.refresh_at_us:
         engine.refresh_time()
-    look_at_ns = 1000 * engine.refresh_at_us  # a copy, because a command may refresh the time by itself
+    next_check_ns = 1000 * engine.refresh_at_us  # a copy, because a command may refresh the time by itself
+
     remaining = iter(requests)
     command = None
     cluster = engine.cluster
@@ -98,7 +99,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         # Encode the reply, the most frequent kinds without a call.
         kind = type(reply)
         if kind is bytes:
-            out.append(BULK_FORMATS[size] % reply if (size := len(reply)) < 1024 else session.encode(reply))
+            size = len(reply)
+            out.append(BULK_FORMATS[size] % reply if size < 1024 else session.encode(reply))
         elif reply is OK:
             out.append(b"+OK\r\n")
         elif kind is int:
@@ -128,10 +130,14 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         started = ended
         if session.closing:
             break
-        if ended > look_at_ns:
+
+        # About once in a millisecond, check whether this client has used its time.
+        if ended > next_check_ns:
             if session.stop_before(remaining, requests, began_us):
                 break
-            look_at_ns = 1000 * engine.refresh_at_us
+            next_check_ns = 1000 * engine.refresh_at_us
+
+    # For a container such as CONFIG, whose range is empty, the plain path has noted the subcommand.
     if command is not None and command.fewest <= command.most:
         session.last_command = command.name
     session.last_used_ms = engine.now_ms

@@ -41,6 +41,7 @@ class Pause:
         self._wake_timer: Timer | None = None
 
     def begin(self, what: str, timeout_ms: int) -> None:
+        """Hold WRITES or ALL commands for `timeout_ms`, as CLIENT PAUSE asks."""
         now_ms = self.engine.monotonic_ms()
         self._asked = ALL if ALL in (what, self._asked) else WRITES
         self.until_ms = max(self.until_ms, now_ms + timeout_ms)
@@ -94,11 +95,20 @@ class Pause:
             self.on_sleep_change()
 
     def _combine(self) -> None:
-        guards = self.engine.guards
-        self.what = self._asked or (WRITES if self._for_shutdown or self._for_failover else None)
+        """Set `what` to the strictest of the pauses that last."""
         if self.is_asleep:
             self.what = ALL
-        (guards.add if self.what else guards.discard)("paused")
+        elif self._asked:
+            self.what = self._asked
+        elif self._for_shutdown or self._for_failover:
+            self.what = WRITES
+        else:
+            self.what = None
+
+        if self.what:
+            self.engine.guards.add("paused")
+        else:
+            self.engine.guards.discard("paused")
 
     def release(self) -> None:
         """Let the held clients try again.  If another pause still lasts, it holds them once more."""
@@ -119,6 +129,8 @@ class Pause:
         engine = self.engine
         if engine.keys_in_flight and engine.migration and engine.migration.holds(session, command, request):
             return True
-        if self.what is None or session.peer:
+        if self.what is None or session.peer:  # replicas must be able to catch up
             return False
-        return self.what == ALL or bool(session.flags_of(command) & (Flag.WRITE | Flag.MAY_REPLICATE))
+        if self.what == ALL:
+            return True
+        return bool(session.flags_of(command) & (Flag.WRITE | Flag.MAY_REPLICATE))

@@ -46,6 +46,7 @@ def run_checked(session: Session, request: Request) -> None:
 
     # This name is only for CLIENT LIST.
     session.last_command = "NULL" if command is None or unknown_below(command, request) else command.name
+
     try:
         command = _check_request(command, request)
         _check_permission(session, command, request)
@@ -55,10 +56,12 @@ def run_checked(session: Session, request: Request) -> None:
     except RedisError as error:
         _refuse(session, command, request, error)
         return
+
     if engine.pause.holds(session, command, request):
         session.queue.append(request)
         engine.pause.hold(session)
         return
+
     if session.in_transaction and command.name not in UNQUEUED:
         if not (session.transaction_failed or session.transaction_broken):  # else EXEC would not run it
             session.transaction.append((command, request))
@@ -75,11 +78,13 @@ def _perform(session: Session, command: Command, request: Request) -> None:
 
     # These two conditions are for rare modes.  Usually both are false.
     if session.subscriptions or session.in_transaction or session.tracker:
-        session.held_pushes = []
+        session.held_pushes = []  # a message that this command causes for its own client must follow the reply
     if session.no_touch and command.name != "touch":
         engine.touching = False
+
     reply = session.carry_out(command, request)
     engine.touching = True
+
     if isinstance(reply, Wait):
         session.reply(NO_REPLY)
         engine.end_unit()

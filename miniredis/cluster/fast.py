@@ -4,10 +4,8 @@ from binascii import crc_hqx
 
 from miniredis.cluster.routing import SHARD_CHANNELS, keys_of
 from miniredis.command import Command
-from miniredis.keyspace.slots import OPENING_BRACE, SLOTS, digits_of, key_slot
+from miniredis.keyspace.slots import OPENING_BRACE, SLOT_MASK, digits_of, key_slot
 from miniredis.wire.requests import Request
-
-SLOT_MASK = SLOTS - 1
 
 
 class FastRouting:

@@ -27,6 +27,7 @@ from mini_former import keep_former_names
 
 LOAD = 12  # keys a bucket holds on average before the next is split
 CURSOR_BITS = 64
+CURSOR_MASK = (1 << CURSOR_BITS) - 1
 
 
 class Buckets:
@@ -55,8 +56,9 @@ class Buckets:
         """Put a new key into its hash bucket, where SCAN finds it.  The table grows by one bucket at a time."""
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask
-        # The buckets below `_split` were split already, so there one more bit of the hash counts.
-        self._buckets[index if index >= self._split else digest & self._wide_mask].append(key)
+        if index < self._split:  # this bucket was split already, so one more bit of the hash counts
+            index = digest & self._wide_mask
+        self._buckets[index].append(key)
         self.count += 1
         if self.count > self._full:
             self._split_next()
@@ -79,14 +81,18 @@ class Buckets:
         return other
 
     def discard(self, key: bytes) -> None:
+        """Take a key out of its bucket.  The table shrinks by one bucket if it is less than a quarter full."""
         digest = xxh3_64_intdigest(key, self._seed)
         index = digest & self._mask
-        self._buckets[index if index >= self._split else digest & self._wide_mask].remove(key)
+        if index < self._split:
+            index = digest & self._wide_mask
+        self._buckets[index].remove(key)
         self.count -= 1
-        if self.count < self._full >> 2:
+        if self.count < self._full // 4:
             self._merge_last()
 
     def _split_next(self) -> None:
+        """Add a bucket at the end.  It takes those keys of the next unsplit bucket whose hash has the next bit set."""
         bit = self._mask + 1
         seed = self._seed
         stay = self._buckets[self._split]  # the garbage collector would have to scan a new list
@@ -94,33 +100,44 @@ class Buckets:
         keys = stay.copy()  # this also fetches all keys into the processor's cache at once
         stay.clear()
         for key in keys:
-            (move if xxh3_64_intdigest(key, seed) & bit else stay).append(key)
+            if xxh3_64_intdigest(key, seed) & bit:
+                move.append(key)
+            else:
+                stay.append(key)
         self._buckets.append(move)
         self._full += LOAD
+
         self._split += 1
-        if self._split == bit:
-            self._mask, self._wide_mask = self._wide_mask, self._wide_mask << 1 | 1
+        if self._split == bit:  # all buckets of this level are split, so the next level begins
+            self._mask = self._wide_mask
+            self._wide_mask = (self._wide_mask << 1) | 1
             self._split = 0
 
     def _merge_last(self) -> None:
+        """Undo the last split: the keys of the last bucket return to the one that they came from."""
         if len(self._buckets) == 1:
             return
-        if self._split == 0:
-            self._mask, self._wide_mask = self._mask >> 1, self._mask
+        if self._split == 0:  # go back to the level before, in which all buckets are split
+            self._wide_mask = self._mask
+            self._mask >>= 1
             self._split = self._mask + 1
         self._split -= 1
         self._full -= LOAD
-        self._buckets[self._split].extend(self._buckets.pop())
+        last_bucket = self._buckets.pop()
+        self._buckets[self._split].extend(last_bucket)
 
     def scan(self, cursor: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and the keys at `cursor`.  A scan begins with 0, and ends when 0 is returned."""
         mask = self._mask
         index = cursor & mask
         keys = list(self._buckets[index])
-        if index < self._split:
+        if index < self._split:  # the other half of a split bucket comes with it
             keys += self._buckets[index + mask + 1]
-        cursor |= ~mask & ((1 << CURSOR_BITS) - 1)  # counting starts at the highest bit that addresses a bucket
-        return _reversed_bits(_reversed_bits(cursor) + 1), keys
+
+        # Add 1 at the highest bit that addresses a bucket.  All bits above it are set, so that the carry passes through them.
+        cursor |= ~mask & CURSOR_MASK
+        next_cursor = _reversed_bits(_reversed_bits(cursor) + 1)
+        return next_cursor, keys
 
     def pick(self, random: Random) -> bytes:
         """Return a random key.  The index must not be empty.
@@ -128,7 +145,8 @@ class Buckets:
         A key in a short bucket has fewer rivals.  So a random bucket is accepted with a chance in proportion to its length
         (rejection sampling).  All keys then have the same chance, except in a rare bucket that is longer than `longest`.
         """
-        buckets, draw = self._buckets, random.random  # `randrange` takes several times as long
+        buckets = self._buckets
+        draw = random.random  # `randrange` takes several times as long
         count = len(buckets)
         longest = 3 * self.count / count + 4  # a bucket that is not split yet holds up to twice the average
         while True:
@@ -159,7 +177,7 @@ _REVERSED_BYTES = [int(f"{byte:08b}"[::-1], 2) for byte in range(256)]
 
 def _reversed_bits(number: int) -> int:
     """Return the lowest 64 bits of `number` in reverse order."""
-    data = (number & ((1 << CURSOR_BITS) - 1)).to_bytes(8, "little")
+    data = (number & CURSOR_MASK).to_bytes(8, "little")
     return int.from_bytes(bytes(_REVERSED_BYTES[byte] for byte in data), "big")
 
 

@@ -43,7 +43,7 @@ class DeferredBuckets(Buckets):
         if self.count < DEFERRED_MIN:
             super().add(key)
             return
-        if key in self._removed:
+        if key in self._removed:  # it is still in its backlog
             self._removed.remove(key)
         else:
             self._backlogs[xxh3_64_intdigest(key, self._seed) % BACKLOGS].append(key)
@@ -66,24 +66,31 @@ class DeferredBuckets(Buckets):
 
     def copy(self) -> Self:
         other = super().copy()
-        other._backlogs, other._removed = [backlog.copy() for backlog in self._backlogs], self._removed.copy()
+        other._backlogs = [backlog.copy() for backlog in self._backlogs]
+        other._removed = self._removed.copy()
         return other
 
     def discard(self, key: bytes) -> None:
-        if self._waiting and self.count == DEFERRED_MIN:
+        if self._waiting and self.count == DEFERRED_MIN:  # below this size, the backlogs must be empty
             for backlog in self._backlogs:
                 self._move(backlog, len(backlog))
+
         digest = xxh3_64_intdigest(key, self._seed)
-        if backlog := self._backlogs[digest % BACKLOGS]:
+        backlog = self._backlogs[digest % BACKLOGS]
+        if backlog:
             self._move(backlog, MOVED_PER_DISCARD)
+
         index = digest & self._mask
-        bucket = self._buckets[index if index >= self._split else digest & self._wide_mask]
-        if backlog and key not in bucket:
+        if index < self._split:
+            index = digest & self._wide_mask
+        bucket = self._buckets[index]
+        if backlog and key not in bucket:  # so it waits in the backlog
             self._removed.add(key)
         else:
             bucket.remove(key)
+
         self.count -= 1
-        if self.count < self._full >> 2:
+        if self.count < self._full // 4:
             self._merge_last()
 
     def scan(self, cursor: int) -> tuple[int, list[bytes]]:
@@ -96,7 +103,7 @@ class DeferredBuckets(Buckets):
         if not self._waiting:
             return super().pick(random)
         draw = random.random
-        places = 3 * self.count + 4 * len(self._buckets)
+        places = 3 * self.count + 4 * len(self._buckets)  # `longest` of `Buckets.pick`, for each bucket
         while True:
             lists = self._buckets if draw() < 0.5 else self._backlogs
             keys = lists[floor(draw() * len(lists))]
@@ -115,4 +122,6 @@ class DeferredBuckets(Buckets):
             else:
                 digest = xxh3_64_intdigest(key, self._seed)
                 index = digest & self._mask
-                self._buckets[index if index >= self._split else digest & self._wide_mask].append(key)
+                if index < self._split:
+                    index = digest & self._wide_mask
+                self._buckets[index].append(key)

@@ -55,7 +55,8 @@ def of_value(digest: bytes, value: Any, expires: bool) -> bytes:
             digest = xor(digest, member)
     elif type(value) is SortedSet:
         for member, score in value.scores.items():
-            digest = xor(digest, chain(chain(NOTHING, member), format_float(score)))
+            pair = chain(chain(NOTHING, member), format_float(score))
+            digest = xor(digest, pair)
     elif type(value) is Stream:
         for entry_id, entry in value.items():
             for part in (b"%d.%d" % split_id(entry_id), *fields_of(entry)):
@@ -63,7 +64,9 @@ def of_value(digest: bytes, value: Any, expires: bool) -> bytes:
     else:
         for field, content in value.items():
             pair = chain(chain(NOTHING, field), content)
-            digest = xor(digest, pair if value.deadline(field) is None else xor(pair, b"!!hexpire!!"))
+            if value.deadline(field) is not None:
+                pair = xor(pair, b"!!hexpire!!")
+            digest = xor(digest, pair)
     return xor(digest, b"!!expire!!") if expires else digest
 
 
@@ -74,5 +77,6 @@ def of_databases(databases: Iterable[Database]) -> bytes:
         if database.values:
             digest = chain(digest, database.index.to_bytes(4, "big"))
             for key, value, expires_at in database.items():
-                digest = xor(digest, of_value(chain(NOTHING, key), value, expires_at is not None))
+                of_key = of_value(chain(NOTHING, key), value, expires=expires_at is not None)
+                digest = xor(digest, of_key)
     return digest

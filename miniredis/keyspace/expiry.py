@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from miniredis.engine import Engine
 
 KEYS_PER_LOOP = 20
+BUCKETS_PER_KEY = 20  # how many buckets a sample may visit for each of its keys, since most may be empty
 DATABASES_PER_CYCLE = 16
 ACCEPTABLE_STALE = 10  # per cent: below this the memory that could be won is not worth the time
 CPU_PERCENT = 25
@@ -44,10 +45,12 @@ class ExpiryCycle:
         stats = self.engine.stats
         if not self.enabled or engine.loading or engine.expiring_paused:
             return
+
         engine.refresh_time()
         started_us = engine.clock.monotonic_us()
         seen, expired = self._walk(period_ms)
         self._remove_fields(period_ms)
+
         stats.expire_cycle_us += engine.clock.monotonic_us() - started_us
         percent = 100 * expired / seen if seen else 0
         stats.expired_stale_percent = 0.95 * stats.expired_stale_percent + 0.05 * percent  # a moving average
@@ -58,25 +61,33 @@ class ExpiryCycle:
         Returns how many keys were seen, and how many of them had expired.
         """
         engine = self.engine
+
+        # A higher `active-expire-effort` takes larger samples, leaves fewer expired keys, and may use more time.
         effort = engine.settings.active_expire_effort - 1
-        per_loop = KEYS_PER_LOOP + KEYS_PER_LOOP // 4 * effort
-        acceptable = ACCEPTABLE_STALE - effort
-        deadline = engine.clock.spent_us() + (CPU_PERCENT + 2 * effort) * period_ms * 10
+        sample_size = KEYS_PER_LOOP + (KEYS_PER_LOOP // 4) * effort
+        acceptable_percent = ACCEPTABLE_STALE - effort
+        deadline = self._deadline_us(period_ms, CPU_PERCENT + 2 * effort)
+
         all_seen = 0
         all_expired = 0
         for _ in range(min(DATABASES_PER_CYCLE, len(engine.databases))):
             database = engine.databases[self.next_database % len(engine.databases)]
             self.next_database += 1
             while database.expires:
-                seen, expired = self._expire_sample(database, per_loop)
+                seen, expired = self._expire_sample(database, sample_size)
                 all_seen += seen
                 all_expired += expired
                 if all_seen >= KEYS_MAX or engine.clock.spent_us() > deadline:
                     engine.stats.expired_time_cap_reached += 1
                     return all_seen, all_expired
-                if not is_worth_searching(seen, expired, acceptable):
+                if not is_worth_searching(seen, expired, acceptable_percent):
                     break
         return all_seen, all_expired
+
+    def _deadline_us(self, period_ms: int, percent: int) -> int:
+        """Return the time at which work that begins now has used `percent` of a period."""
+        period_us = 1000 * period_ms
+        return self.engine.clock.spent_us() + period_us * percent // 100
 
     def _remove_fields(self, period_ms: int) -> None:
         """Remove the expired fields of hashes, until there are none or the cycle reaches its limit of time or fields.
@@ -85,12 +96,12 @@ class ExpiryCycle:
         """
         engine = self.engine
         removed = 0
-        deadline = engine.clock.spent_us() + CPU_PERCENT * period_ms * 10
+        deadline = self._deadline_us(period_ms, CPU_PERCENT)
         for _ in engine.databases:
             database = engine.databases[self.next_for_fields % len(engine.databases)]
             self.next_for_fields += 1
             while (key := database.due_hash(engine.now_ms)) is not None:
-                if database.peek_expired(key):
+                if database.peek_expired(key):  # the whole hash has expired
                     database.expire(key)
                     removed += 1
                 else:
@@ -103,17 +114,18 @@ class ExpiryCycle:
                     engine.stats.expired_time_cap_reached += 1
                     return
 
-    def _expire_sample(self, database: Database, wanted: int) -> tuple[int, int]:
-        """Scan about `wanted` keys and remove the expired ones.  Return how many were seen, and how many removed."""
+    def _expire_sample(self, database: Database, size: int) -> tuple[int, int]:
+        """Scan about `size` keys and remove the expired ones.  Return how many were seen, and how many removed."""
         seen = expired = 0
-        for _ in range(wanted * 20):  # buckets: most may be empty
+        for _ in range(size * BUCKETS_PER_KEY):
             database.expiry_cursor, keys = database.expiring.scan(database.expiry_cursor)
             for key in keys:
                 if database.peek_expired(key):
                     database.expire(key)
-                    self.engine.end_unit()
+                    self.engine.end_unit()  # this passes its DEL to the log and the replicas
                     expired += 1
             seen += len(keys)
-            if seen >= wanted or not database.expiry_cursor:
+            scan_has_ended = database.expiry_cursor == 0
+            if seen >= size or scan_has_ended:
                 break
         return seen, expired

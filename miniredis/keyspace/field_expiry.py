@@ -52,4 +52,7 @@ def live_value(db: Database, key: bytes, stored: Hash | None, field: bytes) -> b
     """Return the value of one field as `live_values` does, or None if there is no hash."""
     if stored is None:
         return None
-    return live_values(db, key, stored, [field])[0] if stored.deadlines else stored.get(field)
+    if not stored.deadlines:
+        return stored.get(field)
+    [value] = live_values(db, key, stored, [field])
+    return value

@@ -18,8 +18,9 @@ def compiled(pattern: bytes, ignore_case: bool = False) -> re.Pattern[bytes]:
     first, *rest = _translate(pattern)
     if not rest:
         return re.compile(first, flags)
-    last = rest.pop()
-    return re.compile(first + b"".join(b"(?>.*?%b)" % part for part in rest) + b".*" + last, flags)
+    *middle, last = rest
+    atomic_groups = b"".join(b"(?>.*?%b)" % part for part in middle)
+    return re.compile(first + atomic_groups + b".*" + last, flags)
 
 
 def matches(pattern: bytes, text: bytes, ignore_case: bool = False) -> bool:
@@ -67,24 +68,25 @@ def _bracket(pattern: bytes, at: int) -> tuple[int, bytes]:
     negated = pattern[at : at + 1] == b"^"
     if negated:
         at += 1
-    members: list[tuple[int, int]] = []
-    while True:
-        if pattern[at : at + 1] == b"\\" and at + 1 < end:
-            at += 1
-            members.append((pattern[at], pattern[at]))
-        elif pattern[at : at + 1] == b"]":
-            break
-        elif at >= end:
-            at -= 1
-            break
-        elif end - at >= 3 and pattern[at + 1] == ord("-"):
-            low, high = sorted((pattern[at], pattern[at + 2]))
-            members.append((low, high))
+
+    members: list[tuple[int, int]] = []  # ranges of bytes, each with its lowest and its highest
+    while at < end and pattern[at] != ord("]"):
+        is_escape = pattern[at] == ord("\\") and at + 1 < end
+        is_range = at + 2 < end and pattern[at + 1] == ord("-")
+        if is_escape:
+            low = high = pattern[at + 1]
             at += 2
+        elif is_range:
+            low, high = sorted((pattern[at], pattern[at + 2]))
+            at += 3
         else:
-            members.append((pattern[at], pattern[at]))
-        at += 1
-    if not members:
+            low = high = pattern[at]
+            at += 1
+        members.append((low, high))
+    if at == end:  # an unclosed class ends with the pattern
+        at -= 1
+
+    if not members:  # `re` has no empty class, but `(?!)` never matches
         return at, b"." if negated else b"(?!)"
     ranges = b"".join(b"\\x%02x-\\x%02x" % pair for pair in members)
     return at, b"[%b%b]" % (b"^" if negated else b"", ranges)

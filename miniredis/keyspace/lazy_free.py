@@ -57,14 +57,17 @@ class LazyFree:
         if self._weight < BACKLOG_MAX:
             for value in values:
                 if _length(value) > AT_ONCE_MAX:
-                    self._queue(Job(_empty(_parts(value)), 1, weight_of(b"", value)))
+                    steps = _empty(_parts(value))
+                    self._queue(Job(steps, objects=1, weight=weight_of(b"", value)))
 
     def flush(self, databases: Sequence[Database]) -> int:
         """Remove all keys of `databases`, and return their number.  They are freed later, unless the queue is full."""
         if self._weight < BACKLOG_MAX:
-            for database in filter(len, databases):
-                # Weighing all keys would take long, so any database fills the queue.
-                self._queue(Job(_empty_database(copy(database)), len(database), BACKLOG_MAX))
+            for database in databases:
+                if len(database):
+                    steps = _empty_database(copy(database))  # the copy keeps the old tables when `clear` replaces them
+                    # Weighing all keys would take long, so any database fills the queue.
+                    self._queue(Job(steps, objects=len(database), weight=BACKLOG_MAX))
         return sum(database.clear() for database in databases)
 
     def _queue(self, job: Job) -> None:
@@ -92,7 +95,10 @@ def _length(value: Any) -> int:
     if isinstance(value, STRING):
         return 1
     if type(value) is Stream:
-        return 1 + value.length + sum(1 + len(group.pending) + len(group.consumers) for group in value.groups.values())
+        length = 1 + value.length
+        for group in value.groups.values():
+            length += 1 + len(group.pending) + len(group.consumers)
+        return length
     return len(value)
 
 
@@ -103,26 +109,33 @@ def _parts(value: Any) -> Iterator[Any]:
         for group in value.groups.values():
             yield group.pending_ids
             yield from map(group.ids_of, group.consumers.values())
-            yield from (group.pending, group.consumers)
+            yield group.pending
+            yield group.consumers
         yield value.groups
         return
+
     if type(value) is not List and value.index:
         yield from value.index.parts
     if type(value) is Hash and value.deadlines:
         yield from value.deadlines.parts
-    yield from (value.scores, value.order) if type(value) is SortedSet else (value,)
+    if type(value) is SortedSet:
+        yield value.scores
+        yield value.order
+    else:
+        yield value
 
 
 def _empty(parts: Iterable[Any]) -> Iterator[int]:
     """Take up to STEP elements out of `parts` at each `next`, and yield their number."""
     for part in parts:
         pop = part.popitem if isinstance(part, dict) else part.pop
-        while (count := len(part)) > STEP:
+        while len(part) > STEP:
             for _ in range(STEP):
                 pop()
             yield STEP
+        rest = len(part)
         part.clear()
-        yield count + 1
+        yield rest + 1  # with the container itself
 
 
 def _empty_database(database: Database) -> Iterator[int]:
@@ -134,7 +147,8 @@ def _empty_database(database: Database) -> Iterator[int]:
         yield from _empty([shard.expires, shard.touched, shard.weights])
         while shard.values:
             _, value = shard.values.popitem()
-            if (length := _length(value)) > STEP:
+            length = _length(value)
+            if length > STEP:
                 yield from _empty(_parts(value))
             else:
                 yield length

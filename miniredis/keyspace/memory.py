@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 WEIGHINGS_MAX = 2_000  # per turn, after CONFIG SET has switched `maxmemory` on
 ELEMENTS_PER_WEIGHING = 50  # measuring so many elements counts as one more weighing
+SAMPLED_KEYS = 64  # of each database, for the estimate without `maxmemory`
 
 
 class MemoryCount:
@@ -45,12 +46,14 @@ class MemoryCount:
         return others + sum(self._sampled(database) for database in databases if database.values)
 
     def _sampled(self, database: Database) -> int:
+        """Estimate the bytes of a database from the weights of a few keys."""
         count = len(database)
-        if count <= 64:
+        if count <= SAMPLED_KEYS:
             keys = list(database.values)
         else:
-            keys = [database.random_key() for _ in range(64)]
-        return sum(weight_of(key, database.values[key]) for key in keys) * count // len(keys)
+            keys = [database.random_key() for _ in range(SAMPLED_KEYS)]
+        sample_weight = sum(weight_of(key, database.values[key]) for key in keys)
+        return sample_weight * count // len(keys)
 
     def weigh(self, database: Database, key: bytes) -> None:
         """Update the weight of a new or changed `key`.  `Database.delete` subtracts the weight of a removed key."""
@@ -87,7 +90,10 @@ class MemoryCount:
     def _all_keys(self) -> Iterator[tuple[Database, bytes]]:
         """Yield every key, until all have a weight.  Clients run meanwhile, and SWAPDB can make a walk miss some keys."""
         databases = self.engine.databases
-        while unweighed := [database for database in databases if len(database.weights) < len(database)]:
+        while True:
+            unweighed = [database for database in databases if len(database.weights) < len(database)]
+            if not unweighed:
+                return
             for database in unweighed:
                 for shard in database.all_shards:
                     yield from zip(repeat(database), list(shard.values))
@@ -96,7 +102,8 @@ class MemoryCount:
         """Weigh the next of `keys`, and leave the rest to a timer."""
         count = 0
         for database, key in keys:
-            if type(value := database.values.get(key, b"")) is Stream:
+            value = database.values.get(key, b"")  # a client may have deleted it meanwhile
+            if type(value) is Stream:
                 value.weigh_groups()
             elif not isinstance(value, STRING):
                 count += len(value) // ELEMENTS_PER_WEIGHING

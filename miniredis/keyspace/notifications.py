@@ -46,11 +46,16 @@ def parse_classes(text: str) -> str | None:
     """
     letters = set(text)
     if "A" in letters:
-        letters = letters - {"A"} | set(ALL)
-    if letters - set(CLASSES) - {"K", "E"}:
+        letters.remove("A")
+        letters.update(ALL)
+    if not letters.issubset(CLASSES + "KE"):
         return None
-    classes = "A" if letters >= set(ALL) else "".join(letter for letter in ALL if letter in letters)
-    return classes + "".join(letter for letter in "KEmn" if letter in letters)
+
+    classes = "".join(letter for letter in ALL if letter in letters)
+    if classes == ALL:
+        classes = "A"
+    others = "".join(letter for letter in "KEmn" if letter in letters)
+    return classes + others
 
 
 class Publisher(Protocol):

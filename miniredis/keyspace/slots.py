@@ -19,6 +19,7 @@ from miniredis.keyspace.buckets import Buckets
 from serving.shrinking import shrink
 
 SLOTS = 16384
+SLOT_MASK = SLOTS - 1  # `& SLOT_MASK` is `% SLOTS`
 ALL_SLOTS = (1 << SLOTS) - 1
 OPENING_BRACE = ord("{")
 
@@ -31,18 +32,21 @@ def key_slot(key: bytes) -> int:
     >>> key_slot(b"foo"), key_slot(b"{foo}:1"), key_slot(b"{}foo")
     (12182, 12182, 9500)
     """
-    return crc_hqx((OPENING_BRACE in key and hash_tag(key)) or key, 0) & 16383
+    if OPENING_BRACE in key:
+        key = hash_tag(key) or key  # an empty tag does not count
+    return crc_hqx(key, 0) & SLOT_MASK
 
 
 def hash_tag(key: bytes) -> bytes:
     """Return what is between the first `{` of `key` and the next `}`, or b"" if there are no such braces."""
-    tag, closing_brace, _ = key.partition(b"{")[2].partition(b"}")
+    _, _, after_brace = key.partition(b"{")
+    tag, closing_brace, _ = after_brace.partition(b"}")
     return tag if closing_brace else b""
 
 
 def slot_range(first: int, last: int) -> int:
     """Return the set of the slots from `first` to `last`."""
-    return (1 << last + 1) - (1 << first)
+    return (1 << (last + 1)) - (1 << first)
 
 
 def digits_of(slots: int) -> str:
@@ -57,7 +61,8 @@ def ranges_of(slots: int) -> tuple[tuple[int, int], ...]:
     >>> ranges_of(slot_range(0, 99) | 1 << 500)
     ((0, 99), (500, 500))
     """
-    return tuple((run.start(), run.end() - 1) for run in re.finditer("1+", digits_of(slots)))
+    runs = re.finditer("1+", digits_of(slots))
+    return tuple((run.start(), run.end() - 1) for run in runs)
 
 
 class SlotIndex(Generic[Item]):
@@ -106,7 +111,8 @@ class KeysBySlot(Buckets):
 
     def discard(self, key: bytes) -> None:
         Buckets.discard(self, key)
-        keys = self.by_slot[slot := key_slot(key)]
+        slot = key_slot(key)
+        keys = self.by_slot[slot]
         del keys[key]
         if not keys:
             del self.by_slot[slot]

@@ -43,9 +43,10 @@ def weight_of(key: bytes, value: Any, samples: int = SAMPLES, running: bool = Fa
         size += value.running_weight if running else value.weight
     else:
         if running and value.element_bytes is None:
-            value.element_bytes = _measure(value, 0)
+            value.element_bytes = _measure(value, samples=0)
         size += elements_weight(value, samples)
-    step = (size + 15) >> 4
+
+    step = (size + 15) // 16
     return STEPS[step] if step < len(STEPS) else step * 16
 
 
@@ -55,7 +56,7 @@ def elements_weight(value: Any, samples: int) -> int:
     if type(value) is SortedSet:
         return size + getsizeof(value.scores) + len(value.scores) * (BYTES_OVERHEAD + SCORED_OVERHEAD)
     if type(value) is Hash:
-        size += len(value) * BYTES_OVERHEAD
+        size += len(value) * BYTES_OVERHEAD  # a field has two strings, and the last line counts only one
         if value.deadlines:
             size += EXPIRY_OVERHEAD + getsizeof(value.deadlines) + len(value.deadlines) * DEADLINE_OVERHEAD
     return size + getsizeof(value) + len(value) * (BYTES_OVERHEAD + ELEMENT_OVERHEAD)
@@ -65,7 +66,8 @@ def _measure(value: Any, samples: int) -> int:
     """Estimate the total length of a collection's elements from the first `samples` of them; 0 means all."""
     count = len(value)
     sampled = min(samples or count, count)
-    length = sum(map(len, islice(value.scores if type(value) is SortedSet else value, sampled)))
+    elements = value.scores if type(value) is SortedSet else value
+    length = sum(map(len, islice(elements, sampled)))
     if type(value) is Hash:
         length += sum(map(len, islice(value.values(), sampled)))
     return length * count // sampled if sampled else 0

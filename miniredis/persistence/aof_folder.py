@@ -44,7 +44,8 @@ class LogFolder:
     """The folder `appenddirname` within `dir`, and its manifest."""
 
     def __init__(self, disk: Disk, directory: str, folder: str, prefix: str) -> None:
-        """
+        """Describe the folder.  Nothing is read before `read`.
+
         directory  `dir`: where the one-file log of Redis before 7 is looked for
         folder     `appenddirname`
         prefix     `appendfilename`: how all names begin
@@ -78,12 +79,18 @@ class LogFolder:
         if self.disk.exists(path):
             self.manifest = parse(self.disk.read(path).decode("utf-8", "surrogateescape"))
         if self.disk.exists(self.path):
-            names = re.compile(re.escape(self.prefix) + r"\.(\d+)\.(base|incr)\.\w+")
-            named = {file.name for file in (*self.manifest.files, *self.manifest.history)}
-            found = {name: names.fullmatch(name) for name in self.disk.listdir(self.path) if name not in named}
-            self._orphans = {
-                name: int(match[1]) for name, match in found.items() if match and self.disk.size(join(self.path, name))
-            }
+            self._orphans = self._find_orphans()
+
+    def _find_orphans(self) -> dict[str, int]:
+        """Return the bases and increments that have data but are not in the manifest, each with its sequence number."""
+        pattern = re.compile(re.escape(self.prefix) + r"\.(?P<sequence>\d+)\.(base|incr)\.\w+")
+        in_manifest = {file.name for file in (*self.manifest.files, *self.manifest.history)}
+        orphans = {}
+        for name in self.disk.listdir(self.path):
+            found = pattern.fullmatch(name)
+            if found and name not in in_manifest and self.disk.size(join(self.path, name)):
+                orphans[name] = int(found["sequence"])
+        return orphans
 
     def _next_base(self) -> LogFile:
         return self.manifest.next_base(self.prefix, max(self._orphans.values(), default=0))
@@ -100,9 +107,11 @@ class LogFolder:
         old = join(self.directory, self.prefix)
         if not self.disk.exists(old):
             return
-        base = LogFile(self.prefix, 1, "b")
-        if self.manifest.files not in ((), (base,)) or self.disk.exists(self.path_of(base)):
+        base = LogFile(self.prefix, sequence=1, kind="b")
+        has_newer_log = self.manifest.files not in ((), (base,))
+        if has_newer_log or self.disk.exists(self.path_of(base)):
             return
+
         self.disk.mkdir(self.path)
         self._replace(Manifest(base))
         self.disk.rename(old, self.path_of(base))
@@ -150,6 +159,7 @@ class LogFolder:
         self.disk.mkdir(self.path)
         mode = self._first_increment_mode()
         manifest = self.manifest
+
         name = self._next_base()
         file = self.disk.open(self.path_of(name), "w")
         try:
@@ -157,6 +167,7 @@ class LogFolder:
             file.fsync_now()
         finally:
             file.close()
+
         increment = self._next_increment()
         opened = self.disk.open(self.path_of(increment), mode)
         self.disk.fsync_dir(self.path)
@@ -229,20 +240,22 @@ class LogFolder:
         """
         manifest = self.manifest
         base = self._next_base()
-        named = [self.path_of(base)]
+        base_path = self.path_of(base)
+        new_paths = [base_path]
         try:
             self.disk.fsync_dir(dirname(written) or ".")  # else a crash may lose the name that the rename starts from
-            self.disk.rename(written, named[0])
+            self.disk.rename(written, base_path)
             if waiting:
                 increment = self._next_increment()
-                named.append(self.path_of(increment))
-                self.disk.rename(self._waiting_path(), named[1])
+                increment_path = self.path_of(increment)
+                new_paths.append(increment_path)
+                self.disk.rename(self._waiting_path(), increment_path)
                 manifest = manifest.with_increment(increment)
                 kept = 1
             self.disk.fsync_dir(self.path)
             self._replace(manifest.rewritten(base, kept))
         except OSError:
-            for path in named:
+            for path in new_paths:
                 with suppress(OSError):
                     self.disk.unlink(path)
             raise
@@ -256,7 +269,8 @@ class LogFolder:
             replace_file(self.disk, path, content, temporary=f"temp-{self.manifest_name}")
             self._unsure = False
         except OSError as error:
-            if not (self.disk.exists(path) and self.disk.read(path) == content):
+            is_in_place = self.disk.exists(path) and self.disk.read(path) == content
+            if not is_in_place:
                 raise
             logger.warning("a power failure may bring back the manifest before this one: %s", error)
             self._unsure = True  # the new manifest may not be durable, so the old one's files must stay

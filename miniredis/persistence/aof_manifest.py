@@ -53,7 +53,9 @@ class Manifest:
     @property
     def files(self) -> tuple[LogFile, ...]:
         """The files to load, in order."""
-        return (*((self.base,) if self.base else ()), *self.increments)
+        if self.base is None:
+            return self.increments
+        return (self.base, *self.increments)
 
     def text(self) -> str:
         """Return the text of the manifest file: base, history, increments."""
@@ -83,10 +85,12 @@ class Manifest:
 
     def rewritten(self, base: LogFile, increments: int = 1) -> Manifest:
         """Return the manifest after a rewrite: `base` replaces everything before the last `increments` increments."""
-        kept = len(self.increments) - increments
-        old = (*self.increments[:kept], *((self.base,) if self.base else ()))
-        history = tuple(file._replace(kind="h") for file in old)
-        return Manifest(base, self.increments[kept:], (*history, *self.history))
+        first_kept = len(self.increments) - increments
+        replaced = list(self.increments[:first_kept])
+        if self.base:
+            replaced.append(self.base)
+        history = [file._replace(kind="h") for file in replaced]
+        return Manifest(base, self.increments[first_kept:], (*history, *self.history))
 
     def without_history(self) -> Manifest:
         """Return the manifest without its history files."""
@@ -100,6 +104,7 @@ def parse(text: str) -> Manifest:
     history: list[LogFile] = []
     if not text:
         raise ManifestError("Found an empty AOF manifest")
+
     *lines, rest = text.split("\n")
     for number, line in enumerate(lines, 1):
         if line.startswith("#"):
@@ -140,18 +145,22 @@ def parse_line(line: str) -> LogFile:
     words = [word.decode("utf-8", "surrogateescape") for word in split_words(data) or ()]
     if len(words) < 6 or len(words) % 2:
         raise ValueError(INVALID)
+
     pairs = {key.lower(): value for key, value in zip(words[::2], words[1::2], strict=True)}
     name = pairs.get("file", "")
     sequence = pairs.get("seq", "")
     kind = pairs.get("type", "")
     if "/" in name or "\\" in name:
         raise ValueError("File can't be a path, just a filename")
-    if not name or not kind or not (sequence.isascii() and sequence.isdecimal()) or int(sequence) == 0:
+    has_sequence = sequence.isascii() and sequence.isdecimal() and int(sequence) > 0
+    if not (name and kind and has_sequence):
         raise ValueError(INVALID)
     return LogFile(name, int(sequence), kind[0])
 
 
 def as_word(name: str) -> str:
     """Return `name`, quoted if the parser needs that."""
-    plain = name.isascii() and name.isprintable() and not set(name) & set(" \"'\\")
-    return name if plain and name else quoted(name.encode("utf-8", "surrogateescape"))
+    has_special_character = any(character in name for character in " \"'\\")
+    if name and name.isascii() and name.isprintable() and not has_special_character:
+        return name
+    return quoted(name.encode("utf-8", "surrogateescape"))

@@ -56,11 +56,14 @@ class Child:
         except OSError as error:
             logger.error("cannot start a child: %s", error)
             return False
+
         state.last_fork_us = engine.clock.monotonic_us() - started_us
         engine.latency.note("fork", state.last_fork_us // 1000)
         state.forks += 1
-        state.child, state.child_started_ms = kind, engine.clock.now_ms()
-        state.child_keys_done, state.child_keys_total = 0, sum(map(len, engine.databases))
+        state.child = kind
+        state.child_started_ms = engine.clock.now_ms()
+        state.child_keys_done = 0
+        state.child_keys_total = sum(map(len, engine.databases))
         self.path = path
         logger.info("a child is %s", TASKS[kind])
         return True

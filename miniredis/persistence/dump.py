@@ -29,6 +29,7 @@ from miniredis.persistence.rdb_writer import Encoding, body, library_records, ty
 from miniredis.values.hashes import Hash
 
 FOOTER = 10  # bytes: version and checksum
+CHECKSUM_BYTES = 8
 MAY_BE_REFUSED = {rdb.MODULE, rdb.STREAM_4, rdb.STREAM_5, rdb.ARRAY, rdb.KEY_METADATA}
 
 
@@ -40,7 +41,9 @@ def dump(value: Any, encoding: Encoding = Encoding()) -> bytes:  # noqa: B008  i
     """Return the payload for `value`.  It has the version of Redis 7.4 only if the value needs that."""
     if type(value) is Hash and value.deadlines:
         encoding = encoding._replace(version=rdb.VERSION_FIELD_EXPIRY)
-    return _with_footer(b"".join([b"%c" % type_of(value, encoding), *body(value, encoding)]), encoding)
+    type_byte = b"%c" % type_of(value, encoding)
+    content = b"".join([type_byte, *body(value, encoding)])
+    return _with_footer(content, encoding)
 
 
 def dump_libraries(codes: Iterable[bytes], encoding: Encoding) -> bytes:
@@ -50,15 +53,16 @@ def dump_libraries(codes: Iterable[bytes], encoding: Encoding) -> bytes:
 
 def _with_footer(content: bytes, encoding: Encoding) -> bytes:
     payload = content + encoding.version.to_bytes(2, "little")
-    return payload + crc64(payload).to_bytes(8, "little")
+    return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 
 
 def is_intact(payload: bytes) -> bool:
     """Return whether the version and the checksum are valid."""
     if len(payload) < FOOTER:
         return False
-    version = int.from_bytes(payload[-10:-8], "little")
-    return version <= rdb.VERSION_NEWEST and crc64(payload[:-8]) == int.from_bytes(payload[-8:], "little")
+    version = int.from_bytes(payload[-FOOTER:-CHECKSUM_BYTES], "little")
+    checksum = int.from_bytes(payload[-CHECKSUM_BYTES:], "little")
+    return version <= rdb.VERSION_NEWEST and crc64(payload[:-CHECKSUM_BYTES]) == checksum
 
 
 def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
@@ -72,6 +76,8 @@ def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
     rest = iter([payload[1:]])  # with the footer: as in Redis, a value may claim to reach into it
     source = Source(lambda count: next(rest, b""), size=len(payload), position=1)
     source.fast_paths = fast_paths
+
+    # The reader is a generator, which returns the value at its end.  Here it runs without pauses.
     steps = read_value(kind, source, limits)
     try:
         if kind not in READABLE:

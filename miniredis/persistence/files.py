@@ -49,6 +49,7 @@ logger = logging.getLogger("miniredis")
 
 SLICE_US = 3_000  # how long loading runs before clients are served again
 SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
+STEPS_PER_CLOCK_READ = 4
 
 SNAPSHOT_FAILED = (
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that "
@@ -86,11 +87,13 @@ class FilePersistence:
         self.folder = self._new_folder()
         self._on_durable = on_durable
         self._on_fatal = on_fatal
-        self._waiting: deque[tuple[int, Callable[[], None]]] = deque()  # (offset, ...) in order
+        self._waiting: deque[tuple[int, Callable[[], None]]] = deque()  # the offsets and callbacks of `when_durable`
         self._child = Child(engine, snapshotter, self.state)
         self._saver = Saver(engine, disk, self._child, on_result=self._update_write_error)
         self._rewriter = Rewriter(engine, self.log, self.folder, self._child, on_rewritten=self._measure)
-        self._outside = 0  # log_size - offset of the log
+        self._size_minus_offset = (
+            0  # the log's size on the disk less its offset, which counts only this process's bytes
+        )
         self.snapshot_is_foreign: Callable[[], bool] = lambda: False  # whether another server saves to `dbfilename`
         self.slice_steps = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices
@@ -139,6 +142,7 @@ class FilePersistence:
                 steps = restore.from_snapshot(self.snapshot_path)
             while self.run_slice(steps):
                 await self.rest()
+
             engine.refresh_time()
             if restore.history is not None:
                 engine.replication.resume(restore.history)
@@ -150,6 +154,7 @@ class FilePersistence:
             self._saver.warn_of_unfinished()
         except UNREADABLE as error:
             raise LoadFailed(f"cannot read {restore.reading or 'the data'}: {error}") from error
+
         engine.loading = False
         engine.guards.discard("loading")
         engine.dirty = 0
@@ -160,14 +165,17 @@ class FilePersistence:
         clock = self.engine.clock
         self.engine.refresh_time()
         until_us = clock.monotonic_us() + SLICE_US
-        for done in range(self.slice_steps):
-            if next(steps, self) is self:
+        for done in range(1, self.slice_steps + 1):
+            try:
+                next(steps)
+            except StopIteration:
                 return False
-            if done % 4 == 3 and clock.monotonic_us() > until_us:
+            if done % STEPS_PER_CLOCK_READ == 0 and clock.monotonic_us() > until_us:
                 break
         return True
 
     def _open_log(self, found: bool) -> None:
+        """Log all changes from now on: to the log that was `found`, or else to a new one."""
         if found:
             file = self.folder.open_last()
         else:
@@ -182,12 +190,12 @@ class FilePersistence:
 
     def _measure(self, base_size: int) -> None:
         """Read the size of the log from the disk.  From now on, `_update_log_size` computes it from the offsets."""
-        self._outside = self.folder.size() - self.log.flushed_offset
+        self._size_minus_offset = self.folder.size() - self.log.flushed_offset
         self.state.log_base_size = base_size
         self._update_log_size()
 
     def _update_log_size(self) -> None:
-        self.state.log_size = self._outside + self.log.flushed_offset
+        self.state.log_size = self._size_minus_offset + self.log.flushed_offset
         self.state.log_buffered = self.log.buffered
 
     # -- every turn -----------------------------------------------------------------------------------------------
@@ -204,6 +212,7 @@ class FilePersistence:
 
     @property
     def _may_sync(self) -> bool:
+        """False while a child runs under `no-appendfsync-on-rewrite`."""
         return self._child.copying is None or not self.settings.no_appendfsync_on_rewrite
 
     @property
@@ -247,17 +256,21 @@ class FilePersistence:
         """Call those who waited for this fsync, and then the server, which sends the waiting replies."""
         waiting = self._waiting
         durable = self.log.durable_offset
-        while waiting and waiting[0][0] <= durable:
-            _, callback = waiting.popleft()
+        while waiting:
+            offset, callback = waiting[0]
+            if offset > durable:
+                break
+            waiting.popleft()
             callback()
         self._on_durable()
 
     def _log_failed(self, error: OSError | None) -> None:
         """Handle a failed write or fsync of the log.  None means that the log works again."""
         self.state.last_write_ok = error is None
-        self._rewriter.short_of_room |= error is not None
-        if error is not None and self.settings.appendfsync == "always":
-            self._on_fatal(f"cannot write the append-only file, and appendfsync is always ({error})")
+        if error is not None:
+            self._rewriter.short_of_room = True
+            if self.settings.appendfsync == "always":
+                self._on_fatal(f"cannot write the append-only file, and appendfsync is always ({error})")
         self._update_write_error()
 
     def _update_write_error(self) -> None:
@@ -298,28 +311,34 @@ class FilePersistence:
             log.every_second()
         if log.incomplete and not self._child.running:
             self.state.rewrite_scheduled = True  # only a rewrite completes a log that broke or was just switched on
-        self.state.log_pending_fsyncs = int(log.syncing)
+
+        self.state.log_pending_fsyncs = 1 if log.syncing else 0
         self.state.log_delayed_fsyncs = log.delayed_fsyncs
         self._update_log_size()
 
     def _start_what_is_due(self, now_ms: int) -> None:
+        """Start the most urgent snapshot or rewrite, if one is due.  There is only one child for both."""
         state = self.state
-        settings = self.settings
-        dirty = self.engine.dirty
-        rewrite_allowed = self._rewriter.may_try(now_ms)
-        if (state.rewrite_scheduled and rewrite_allowed) or (self.log.is_open and self._rewriter.can_free_room()):
+        may_rewrite = self._rewriter.may_try(now_ms)
+        may_save = self._saver.may_try(now_ms)
+
+        # A rewrite that was asked for comes first, and so does one that frees a full disk.
+        if (state.rewrite_scheduled and may_rewrite) or (self.log.is_open and self._rewriter.can_free_room()):
             self.begin_rewrite()
             return
-        may_try = self._saver.may_try(now_ms)
-        for seconds, changes in settings.save:
-            if dirty >= changes and now_ms - self._saver.saved_ms > seconds * 1000 and may_try:
+
+        # A save point is reached when both its time has passed and its number of changes were made.
+        unsaved_ms = now_ms - self._saver.saved_ms
+        for seconds, changes in self.settings.save:
+            if may_save and self.engine.dirty >= changes and unsaved_ms > seconds * 1000:
                 logger.info("%d changes in %d seconds: saving", changes, seconds)
                 self.begin_save()
                 return
-        if self.log.is_open and rewrite_allowed and self._rewriter.log_has_grown():
+
+        if may_rewrite and self.log.is_open and self._rewriter.log_has_grown():
             logger.info("the append-only file has grown from %d to %d bytes", state.log_base_size, state.log_size)
             self.begin_rewrite()
-        elif (state.save_scheduled or self.engine.write_error == SNAPSHOT_FAILED) and may_try:
+        elif may_save and (state.save_scheduled or self.engine.write_error == SNAPSHOT_FAILED):
             self.begin_save()  # while writes are refused, the changes that a save point waits for cannot come
 
     # -- snapshots and rewrites -----------------------------------------------------------------------------------
@@ -374,6 +393,8 @@ class FilePersistence:
             self._child.cancel("aof")
             self._close_log()
             return
+
+        # Changes are logged from now on, and a rewrite adds the base with the present data.
         self._child.cancel("aof")  # it writes a base without an increment
         self.state.rewrite_scheduled = True
         try:
@@ -409,11 +430,13 @@ class FilePersistence:
                 return False
             self.engine.dirty = dirty
         restore = Restore(self.engine, self.disk, self.state)
-        return read_again(self.engine, restore.from_snapshot(self.snapshot_path, replace=merge and not flush), flush)
+        steps = restore.from_snapshot(self.snapshot_path, replace=merge and not flush)
+        return read_again(self.engine, steps, flush)
 
     def reload_log(self) -> bool:
         self.flush()
-        return read_again(self.engine, Restore(self.engine, self.disk, self.state).from_log(self.folder), True)
+        restore = Restore(self.engine, self.disk, self.state)
+        return read_again(self.engine, restore.from_log(self.folder), flush=True)
 
     # -- the end --------------------------------------------------------------------------------------------------
 
@@ -429,10 +452,12 @@ class FilePersistence:
                 self.log.flush_now()
             except OSError as error:
                 logger.error("the end of the append-only file may be missing: %s", error)
-        wanted = wish.save if wish.save is not None else bool(self.settings.save)
-        if wanted and not self.engine.loading and not self.save():
-            return wish.force
-        return True
+
+        should_save = wish.save if wish.save is not None else bool(self.settings.save)
+        if not should_save or self.engine.loading:  # a part of the data must not replace the file that has all of it
+            return True
+        is_saved = self.save()
+        return is_saved or wish.force
 
     async def stop(self) -> None:
         """Cancel the child, and make the rest of the log durable.  Unlike `prepare_stop`, this saves no snapshot."""

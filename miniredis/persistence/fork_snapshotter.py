@@ -1,9 +1,9 @@
 """Snapshots by fork: the child's memory is the copy.
 
-fork() gives the child the parent's memory as it is at that moment; pages are copied only when one of the two writes.
-So the child can take its time.  The parent pays for the fork itself, which copies page tables (about 10 ms per
-gigabyte), and for the pages that change.  In Python, reading an object writes its reference count, so the child copies
-nearly every page that it reads.  Expect up to twice the memory during a snapshot.
+fork() gives the child the parent's memory as it is at that moment.  A page is copied only when one of the two writes to it
+(copy-on-write).  So the child can take its time.  The parent pays for the fork itself, which copies page tables (about
+10 ms per gigabyte), and for the pages that change.  In Python, reading an object writes its reference count, so the child
+copies nearly every page that it reads.  Expect up to twice the memory during a snapshot.
 
 The child must not act like a server.  In this order it
 
@@ -45,29 +45,35 @@ class ForkSnapshotter:
         self.disk = disk
 
     def begin(self, path: str, chunks: Chunks, done: Done) -> Copying:
+        """Fork a child that writes `chunks` to `path`, and return at once.  Raises OSError.
+
+        The child reports through a pipe.  When it has ended, `done` is called with an error text, or with None.
+        """
         loop = asyncio.get_running_loop()
-        reading, writing = os.pipe()
+        read_end, write_end = os.pipe()
         parent = os.getpid()
 
         # Block signals, or the child could run one of the parent's handlers before it has reset them.
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
-            child = os.fork()
+            child = os.fork()  # this returns in both processes: 0 in the child, and the child's id in the parent
             if child == 0:
-                self._run_child(parent, writing, path, chunks)
+                self._run_child(parent, write_end, path, chunks)  # never returns
         except OSError:
-            os.close(reading)
+            os.close(read_end)
             raise
         finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-            os.close(writing)
-        os.set_blocking(reading, False)
-        return ForkedCopy(loop, child, reading, path, done)
+            signal.pthread_sigmask(signal.SIG_SETMASK, old_mask)
+            os.close(write_end)  # only the child keeps this end, so the pipe ends when the child does
+
+        os.set_blocking(read_end, False)
+        return ForkedCopy(loop, child, read_end, path, done)
 
     def _run_child(self, parent: int, report: int, path: str, chunks: Chunks) -> NoReturn:
+        """Take the five steps at the top of this file.  `report` is the pipe to the parent."""
         try:
             die_with_parent(signal.SIGKILL)
-            if os.getppid() != parent:
+            if os.getppid() != parent:  # it has died before the line above
                 os._exit(1)
             forget_signals()
             close_all_but(report)
@@ -103,11 +109,13 @@ def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
     parent = os.getppid()
     reported = 0
     os.set_blocking(report, False)
+
     file: File = disk.open(path, "w")
     for chunk in chunks(progress):
         if os.getppid() != parent:
             raise OSError(errno.ESRCH, "The server has ended", path)
-        if (written := file.append(chunk)) < len(chunk):
+        written = file.append(chunk)
+        if written < len(chunk):
             raise OSError(errno.ENOSPC, f"No space left on device after {progress.bytes + written} bytes", path)
         progress.bytes += written
         if progress.bytes - reported >= REPORT_EVERY:
@@ -115,6 +123,7 @@ def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
             file.fsync_now()
             with suppress(BlockingIOError):  # if the pipe is full, the parent can do without this line
                 os.write(report, b"progress %d %d\n" % (progress.keys, progress.bytes))
+
     file.fsync_now()
     file.close()
     os.set_blocking(report, True)
@@ -131,21 +140,24 @@ class ForkedCopy:
         self._pipe = pipe
         self._path = path
         self._done: Done | None = done
-        self._heard = b""
+        self._unfinished_line = b""
         self._finished = False
         self._error: str | None = None
         loop.add_reader(pipe, self._readable)
 
     def _readable(self) -> None:
+        """Read the child's reports from the pipe.  At the end of the pipe, tell `done` whether the file is complete."""
         try:
             data = os.read(self._pipe, 65536)
         except BlockingIOError:
             return
         if data:
-            *lines, self._heard = (self._heard + data).split(b"\n")
+            *lines, self._unfinished_line = (self._unfinished_line + data).split(b"\n")
             for line in lines:
                 self._handle_report(line)
             return
+
+        # The child has ended.
         done = self._done
         self._done = None
         status = self._collect()
@@ -163,7 +175,8 @@ class ForkedCopy:
             self._error = rest.decode(errors="replace")
             return
         keys, size = rest.split()
-        self.progress.keys, self.progress.bytes = int(keys), int(size)
+        self.progress.keys = int(keys)
+        self.progress.bytes = int(size)
         self._finished = kind == b"done"
 
     def _collect(self) -> int:

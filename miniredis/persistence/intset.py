@@ -16,29 +16,41 @@ from itertools import pairwise
 
 from miniredis.persistence.damage import Damaged
 
-_CODES = {2: "h", 4: "i", 8: "q"}
+HEADER = struct.Struct("<II")  # width and count
+_CODES = {2: "h", 4: "i", 8: "q"}  # the format of `struct` for each width
 
 
 def encode(members: Iterable[int]) -> bytes:
     """Return an intset of `members`, which may come in any order."""
     ordered = sorted(members)
-    low, high = (ordered[0], ordered[-1]) if ordered else (0, 0)
     width = 2
-    while not -(1 << 8 * width - 1) <= low <= high < 1 << 8 * width - 1:
-        width *= 2
-    return struct.pack(f"<II{len(ordered)}{_CODES[width]}", width, len(ordered), *ordered)
+    if ordered:
+        width = max(_width_of(ordered[0]), _width_of(ordered[-1]))
+    count = len(ordered)
+    return HEADER.pack(width, count) + struct.pack(f"<{count}{_CODES[width]}", *ordered)
+
+
+def _width_of(member: int) -> int:
+    """Return the bytes that a member needs."""
+    if -(2**15) <= member < 2**15:
+        return 2
+    if -(2**31) <= member < 2**31:
+        return 4
+    return 8
 
 
 def decode(data: bytes) -> tuple[int, ...]:
     """Return the members of an intset in ascending order.  Raises Damaged."""
-    if len(data) < 8:
+    member_bytes = len(data) - HEADER.size
+    if member_bytes < 0:
         raise Damaged("an intset without a header", 0)
-    width, count = struct.unpack_from("<II", data)
+    width, count = HEADER.unpack_from(data)
     if width not in _CODES:
         raise Damaged(f"an intset of {width} bytes a member", 0)
-    if len(data) != 8 + width * count:
-        raise Damaged(f"an intset of {len(data) - 8} bytes that states {count} members of {width}", 4)
-    members: tuple[int, ...] = struct.unpack_from(f"<{count}{_CODES[width]}", data, 8)
+    if member_bytes != width * count:
+        raise Damaged(f"an intset of {member_bytes} bytes that states {count} members of {width}", 4)
+
+    members: tuple[int, ...] = struct.unpack_from(f"<{count}{_CODES[width]}", data, HEADER.size)
     if any(left >= right for left, right in pairwise(members)):
-        raise Damaged("an intset that is not in order", 8)
+        raise Damaged("an intset that is not in order", HEADER.size)
     return members

@@ -18,8 +18,9 @@ from collections.abc import Iterable, Iterator
 
 from miniredis.persistence import listpack
 
-PLAIN, PACKED = 1, 2
-"""The container of a node, as type 18 writes it."""
+# The container of a node, as type 18 writes it.
+PLAIN = 1
+PACKED = 2
 
 SIZE_LIMITS = (4096, 8192, 16384, 32768, 65536)
 """The most bytes in a node, for a fill of -1 to -5."""
@@ -32,7 +33,8 @@ PACKED_THRESHOLD = 1 << 30
 def limits(fill: int) -> tuple[int, int | None]:
     """Return how many bytes and how many elements (None for no limit) one node may hold."""
     if fill < 0:
-        return SIZE_LIMITS[min(-fill, len(SIZE_LIMITS)) - 1], None
+        level = min(-fill, len(SIZE_LIMITS))
+        return SIZE_LIMITS[level - 1], None
     return SAFE_SIZE, max(fill, 1)
 
 
@@ -44,21 +46,19 @@ def nodes(
     entries: list[bytes] = []
     size = listpack.EMPTY_SIZE
     for value in values:
-        if len(value) >= packed_threshold or len(value) in listpack.UNPORTABLE_LENGTHS:
-            if entries:
-                yield PACKED, listpack.join(entries)
-                entries = []
-                size = listpack.EMPTY_SIZE
-            yield PLAIN, value
-            continue
-        if entries and (
-            size + len(value) + ESTIMATED_OVERHEAD > size_max or (count_max is not None and len(entries) >= count_max)
-        ):
+        length = len(value)
+        is_plain = length >= packed_threshold or length in listpack.UNPORTABLE_LENGTHS
+        node_is_full = size + length + ESTIMATED_OVERHEAD > size_max or len(entries) == count_max
+        if entries and (is_plain or node_is_full):
             yield PACKED, listpack.join(entries)
             entries = []
             size = listpack.EMPTY_SIZE
-        entry = listpack.encode_entry(value)
-        entries.append(entry)
-        size += len(entry)
+
+        if is_plain:
+            yield PLAIN, value
+        else:
+            entry = listpack.encode_entry(value)
+            entries.append(entry)
+            size += len(entry)
     if entries:
         yield PACKED, listpack.join(entries)

@@ -45,6 +45,7 @@ from miniredis.values.sorted_sets import SortedSet
 STEP = 1024  # elements of one collection between two pauses
 RUN_BYTES = 4096  # of the file in one `Strings`
 TOO_NEW = "and miniredis reads only the formats up to Redis 8.8. Do not repair it, but use the server that wrote it"
+REFUSED_OPCODES = {rdb.MODULE_AUX, rdb.KEY_METADATA, rdb.FUNCTION_OLD}
 
 _DOUBLE = struct.Struct("<d")
 
@@ -168,8 +169,12 @@ class RdbReader:
                 value = source.string()
                 yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 expires_at_ms = idle_seconds = frequency = None
-                while runs and (pairs := source.plain_strings(RUN_BYTES)):
+                while runs:
+                    pairs = source.plain_strings(RUN_BYTES)
+                    if not pairs:
+                        break
                     yield Strings(database, pairs)
+
             # These four opcodes describe the next key.
             elif kind == rdb.EXPIRES_MS:
                 expires_at_ms = int.from_bytes(source.take(8), "little", signed=True)
@@ -179,45 +184,40 @@ class RdbReader:
                 idle_seconds = source.length()
             elif kind == rdb.FREQUENCY:
                 frequency = source.byte()
+
             # The other opcodes concern a database or the whole file.
             elif kind == rdb.SELECT:
                 database = self._read_database()
             elif kind == rdb.TABLE_SIZES:
-                yield TableSizes(database, source.length(), source.length())
+                yield TableSizes(database, keys=source.length(), expiring=source.length())
             elif kind == rdb.SLOT_SIZES:
-                source.length(), source.length(), source.length()  # only a hint
+                for _ in range(3):  # a slot and its two sizes, which are only a hint
+                    source.length()
             elif kind == rdb.AUX:
-                yield Aux(source.string(), source.string())
-            elif kind == rdb.MODULE_AUX:
-                position = source.position - 1
-                module = rdb.module_name(source.length() & (1 << 64) - 1)
-                raise RdbRefused(
-                    f"data that the module {module} keeps beside the keys, which is not supported", position
-                )
-            elif kind == rdb.KEY_METADATA:
-                raise refusal_of(kind, source)
+                yield Aux(name=source.string(), value=source.string())
             elif kind == rdb.FUNCTION:
                 yield LibraryCode(source.string())
-            elif kind == rdb.FUNCTION_OLD:
-                raise RdbRefused(
-                    "a function of a release candidate of Redis 7.0, which is not supported", source.position - 1
-                )
+            elif kind in REFUSED_OPCODES:
+                raise _refusal_of_opcode(kind, source)
             elif kind == rdb.END:
                 break
+
+            # Any other byte is the type of a value, and the key and the value follow.
             else:
-                # Any other byte is the type of a value, and the key and the value follow.
                 position = source.position - 1
                 if kind not in rdb.REFUSED and kind not in READABLE:
                     raise RdbError(f"a value or opcode of unknown type {kind}", position)
                 key = source.string()
                 if kind in rdb.REFUSED:
                     raise RdbRefused(f"{_describe_key(database, key)}: {refusal_of(kind, source).reason}", position)
+
                 try:
                     value = yield from read_value(kind, source, limits, repairs)
                 except RdbError as error:
                     raise type(error)(f"{_describe_key(database, key)}: {error.reason}", error.position) from None
                 while repairs:
                     yield Notice(f"{_describe_key(database, key)}: {repairs.pop()}")
+
                 if value:
                     yield Entry(database, key, value, expires_at_ms, idle_seconds, frequency)
                 else:
@@ -247,6 +247,7 @@ class RdbReader:
         return database
 
     def _check_sum(self) -> Iterator[Event]:
+        """Read the checksum at the end of the file.  Raises RdbError if it does not match the content."""
         if self.version < rdb.VERSION_CHECKSUM:
             return
         computed = self.source.checksum()
@@ -262,12 +263,24 @@ class RdbReader:
             )
 
 
+def _refusal_of_opcode(opcode: int, source: Source) -> RdbRefused:
+    """Return the error for one of REFUSED_OPCODES, which has just been read from `source`."""
+    position = source.position - 1
+    if opcode == rdb.MODULE_AUX:
+        module = rdb.module_name(source.length())
+        return RdbRefused(f"data that the module {module} keeps beside the keys, which is not supported", position)
+    if opcode == rdb.FUNCTION_OLD:
+        return RdbRefused("a function of a release candidate of Redis 7.0, which is not supported", position)
+    return refusal_of(opcode, source)
+
+
 def refusal_of(kind: int, source: Source) -> RdbRefused:
     """Return the error for KEY_METADATA or for a value of a type in REFUSED, which comes next in `source`."""
     position = source.position
     what = "a module's metadata of a key" if kind == rdb.KEY_METADATA else rdb.REFUSED[kind]
     if kind == rdb.MODULE and source.byte() == rdb.LENGTH64:
-        what = f"a value of the module type {rdb.module_name(int.from_bytes(source.take(8)))}"
+        module = rdb.module_name(int.from_bytes(source.take(8)))
+        what = f"a value of the module type {module}"
     return RdbRefused(f"{what}, which is not supported", position)
 
 
@@ -297,16 +310,19 @@ def read_value(kind: int, source: Source, limits: Limits, repairs: list[str] | N
 
 
 def _strings(source: Source, count: int) -> Generator[None, None, list[bytes]]:
+    """Read `count` strings, with a pause after each STEP of them."""
     strings: list[bytes] = []
     string = source.string
     while count > len(strings):
-        strings += [string() for _ in range(min(STEP, count - len(strings)))]
+        size = min(STEP, count - len(strings))
+        strings += [string() for _ in range(size)]
         yield
     return strings
 
 
 def _list(source: Source, limits: Limits) -> Steps:
-    return make_list((yield from _strings(source, source.length())), limits)
+    elements = yield from _strings(source, source.length())
+    return make_list(elements, limits)
 
 
 def _step_sizes(count: int) -> Iterator[int]:
@@ -317,7 +333,8 @@ def _step_sizes(count: int) -> Iterator[int]:
 def _set(source: Source, limits: Limits) -> Steps:
     count = source.length()
     if count <= max(STEP, limits.set_max_intset_entries, limits.set_max_listpack_entries):
-        return make_set((yield from _strings(source, count)), limits)
+        members = yield from _strings(source, count)
+        return make_set(members, limits)
     value = Set()
     for size in _step_sizes(count):
         grow_set(value, [source.string() for _ in range(size)])
@@ -328,7 +345,8 @@ def _set(source: Source, limits: Limits) -> Steps:
 def _hash(source: Source, limits: Limits) -> Steps:
     count = source.length()
     if count <= max(STEP, limits.hash_max_listpack_entries):
-        return make_hash((yield from _strings(source, 2 * count)), limits)
+        items = yield from _strings(source, 2 * count)
+        return make_hash(items, limits)
     value = Hash()
     for size in _step_sizes(count):
         grow_hash(value, [source.string() for _ in range(2 * size)])
@@ -344,9 +362,11 @@ def _expiring_hash(source: Source, limits: Limits) -> Steps:
         items: list[bytes] = []
         deadlines: list[int] = []
         for _ in range(size):
-            after_ms = source.length()
-            deadlines.append(earliest_ms + after_ms - 1 if after_ms else 0)
-            items += source.string(), source.string()
+            relative_ms = source.length()  # from 1 on, because 0 means no deadline
+            deadlines.append(earliest_ms + relative_ms - 1 if relative_ms else 0)
+            field = source.string()
+            content = source.string()
+            items += (field, content)
         return items, deadlines
 
     if count <= max(STEP, limits.hash_max_listpack_entries):
@@ -360,8 +380,9 @@ def _expiring_hash(source: Source, limits: Limits) -> Steps:
 
 def _packed_expiring_hash(source: Source, limits: Limits) -> Steps:
     source.take(8)  # the earliest deadline, which is in the listpack too
-    items = listpack.decode(source.string())
-    deadlines = [at_ms for text in items[2::3] if (at_ms := parse_integer(text)) is not None]
+    items = listpack.decode(source.string())  # the name, the value and the deadline of each field
+    numbers = map(parse_integer, items[2::3])
+    deadlines = [at_ms for at_ms in numbers if at_ms is not None]
     if len(items) != 3 * len(deadlines):
         raise Damaged("a hash with a field that has no deadline", 0)
     del items[2::3]
@@ -382,7 +403,9 @@ def _sorted_set(source: Source, limits: Limits, read_score: Callable[[Source], f
         parts.append(read(size))
         yield
     while parts:  # the file has the highest score first, but a member is added quickest at the end
-        grow_sorted_set(value, parts.pop()[::-1])
+        pairs = parts.pop()
+        pairs.reverse()
+        grow_sorted_set(value, pairs)
         yield
     return value
 
@@ -407,6 +430,7 @@ TEXT_SCORES = {
 def _quicklist(source: Source, limits: Limits) -> Steps:
     elements: list[bytes] = []
     count = source.length()
+    chained = count > 1
     for _ in range(count):
         container = source.length()
         node = source.string()
@@ -414,11 +438,11 @@ def _quicklist(source: Source, limits: Limits) -> Steps:
             elements += listpack.decode(node)
         elif container == quicklist.PLAIN and node:
             elements.append(node)
-            count += 1  # a list with a plain node stays a quicklist, even if that is its only node
+            chained = True  # a list with a plain node stays a quicklist, even if that is its only node
         else:
             raise RdbError(f"a quicklist node of {len(node)} bytes, container {container}", source.position)
         yield
-    return make_list(elements, limits, chained=count > 1)
+    return make_list(elements, limits, chained=chained)
 
 
 def _quicklist_of_ziplists(source: Source, limits: Limits) -> Steps:

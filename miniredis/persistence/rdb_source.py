@@ -17,6 +17,7 @@ from miniredis.persistence.rdb_format import RdbError
 
 CHUNK = 256 * 1024  # bytes read at once
 SHORT_MAX = 0x3F  # the longest string whose length takes one byte
+SHORT_RECORD_MAX = 1 + 2 * (1 + SHORT_MAX)  # a type, and a short key and value with their lengths
 
 
 class Source:
@@ -32,9 +33,9 @@ class Source:
         self.fast_paths = True  # whether its values are read with the folder fast/
         self._read = read
         self._size = size
-        self._data = b""
-        self._at = 0
-        self._base = position  # of self._data in the file
+        self._data = b""  # the chunk that was read last
+        self._at = 0  # how much of it is taken
+        self._base = position  # where it is in the file
         self._summed = 0  # bytes of self._data that `_sum` covers
         self._sum = 0
 
@@ -55,16 +56,20 @@ class Source:
             taken = self._data[self._at : end]
             self._at = end
             return taken
+
         position = self.position
         if self._size is not None and count > self._size - position:
             raise RdbError(f"{count} bytes are announced, only {max(self._size - position, 0)} are left", position)
+
         pieces = [self._data[self._at :]]
         missing = end - len(self._data)
         while True:
+            # Leave the present chunk, once the checksum covers all of it.
             self._at = len(self._data)
             self.checksum()
             self._base += self._at
             self._at = self._summed = 0
+
             self._data = self._read(max(CHUNK, min(missing, 4 * CHUNK)))
             if not self._data:
                 raise RdbError("the file ends too early", self.position)
@@ -88,10 +93,10 @@ class Source:
     def length(self) -> int:
         """Read a length.  Raises RdbError if something else comes next, such as an encoded string."""
         first = self.byte()
-        if first < 0x40:
+        if first < 0x40:  # 6 bits; rdb_format.py draws the forms
             return first
-        if first < 0x80:
-            return (first & 0x3F) << 8 | self.byte()
+        if first < 0x80:  # 14 bits
+            return ((first & 0x3F) << 8) | self.byte()
         if first == rdb.LENGTH32:
             return int.from_bytes(self.take(4), "big")
         if first == rdb.LENGTH64:
@@ -106,15 +111,22 @@ class Source:
         found: list[bytes] = []
         data = self._data
         at = self._at
-        end = min(at + most_bytes, len(data) - 2 * SHORT_MAX - 3)
-        while at < end and data[at] == rdb.STRING and (size := data[at + 1]) <= SHORT_MAX:
-            middle = at + 2 + size
-            found.append(data[at + 2 : middle])
-            if (size := data[middle]) <= SHORT_MAX:
-                at = middle + 1 + size
-                found.append(data[middle + 1 : at])
+        end = min(at + most_bytes, len(data) - SHORT_RECORD_MAX)  # a short record that begins before it is whole
+        while at < end and data[at] == rdb.STRING:
+            key_size = data[at + 1]
+            if key_size > SHORT_MAX:
+                break
+            key_start = at + 2
+            key_end = key_start + key_size
+            found.append(data[key_start:key_end])
+
+            value_size = data[key_end]
+            if value_size <= SHORT_MAX:
+                value_start = key_end + 1
+                at = value_start + value_size
+                found.append(data[value_start:at])
             else:
-                self._at = middle
+                self._at = key_end
                 found.append(self.string())
                 if self._data is not data:  # it has read on in the file
                     return found
@@ -126,16 +138,22 @@ class Source:
         """Read a string in any of its encodings.  Raises RdbError."""
         data = self._data
         at = self._at
-        if at + SHORT_MAX < len(data) and (size := data[at]) <= SHORT_MAX:  # the usual case, without further calls
-            self._at = end = at + 1 + size
-            return data[at + 1 : end]
+
+        # The usual case needs no further call: a short string within the present chunk.
+        if at + SHORT_MAX < len(data):
+            size = data[at]
+            if size <= SHORT_MAX:
+                self._at = end = at + 1 + size
+                return data[at + 1 : end]
+
         first = self.byte()
-        if first < 0xC0:
+        if first < rdb.INT8:  # it begins a length, so `length` must read it again
             self._at -= 1
             return self.take(self.length())
         if first <= rdb.INT32:
-            number = self.take(1 << (first - rdb.INT8))
-            return b"%d" % int.from_bytes(number, "little", signed=True)
+            width = 1 << (first - rdb.INT8)  # 1, 2 or 4 bytes
+            return b"%d" % int.from_bytes(self.take(width), "little", signed=True)
+
         if first != rdb.LZF:
             raise RdbError(f"a string of unknown encoding {first:#04x}", self.position - 1)
         packed_size = self.length()

@@ -4,21 +4,23 @@ from miniredis.numbers import parse_integer
 from miniredis.persistence import lzf
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.fast import lzf as fast_lzf
+from miniredis.persistence.listpack import HIGHEST_DIGIT
 
 COMPRESSED_FROM = 21  # bytes; as in Redis, shorter strings are not worth compressing
 INTEGER_LONGEST = 11  # "-2147483648"
 
-_INTEGERS = ((rdb.INT8, 1), (rdb.INT16, 2), (rdb.INT32, 4))
+_INTEGERS = ((rdb.INT8, 1, 2**7), (rdb.INT16, 2, 2**15), (rdb.INT32, 4, 2**31))
+"""For each form of an integer: its first byte, its width, and the lowest positive number that does not fit."""
 _SHORT_LENGTHS = [b"%c" % size for size in range(COMPRESSED_FROM)]
 
 
 def length(number: int) -> bytes:
     """Encode `number` in as few bytes as the format allows."""
-    if number < 1 << 6:
+    if number < 2**6:
         return b"%c" % number
-    if number < 1 << 14:
-        return (number | 0x4000).to_bytes(2, "big")
-    if number < 1 << 32:
+    if number < 2**14:
+        return (0b01000000_00000000 | number).to_bytes(2, "big")
+    if number < 2**32:
         return b"%c%b" % (rdb.LENGTH32, number.to_bytes(4, "big"))
     return b"%c%b" % (rdb.LENGTH64, number.to_bytes(8, "big"))
 
@@ -27,12 +29,17 @@ def string(text: bytes | bytearray, compress: bool = True, fast_paths: bool = Tr
     """Encode `text` in its shortest form: as an integer, compressed, or unchanged."""
     size = len(text)
     if size < COMPRESSED_FROM:
-        if 0 < size <= INTEGER_LONGEST and text[0] < 0x3A and (number := parse_integer(text)) is not None:
-            for code, width in _INTEGERS:
-                if -(1 << 8 * width - 1) <= number < 1 << 8 * width - 1:
+        may_be_integer = 0 < size <= INTEGER_LONGEST and text[0] <= HIGHEST_DIGIT
+        number = parse_integer(text) if may_be_integer else None
+        if number is not None:
+            for code, width, limit in _INTEGERS:
+                if -limit <= number < limit:
                     return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
         return _SHORT_LENGTHS[size] + text
-    compressor = fast_lzf if fast_paths else lzf
-    if compress and (packed := compressor.compress(text)) is not None:
-        return b"%c%b%b%b" % (rdb.LZF, length(len(packed)), length(size), packed)
+
+    if compress:
+        compressor = fast_lzf if fast_paths else lzf
+        packed = compressor.compress(text)
+        if packed is not None:
+            return b"%c%b%b%b" % (rdb.LZF, length(len(packed)), length(size), packed)
     return length(size) + text

@@ -70,9 +70,9 @@ def make_hash(items: list[bytes], limits: Limits, *, packed: bool = False) -> Ha
     value = Hash(zip(words, words))  # noqa: B905  the length is even, and the keyword would slow a start
     if len(value) * 2 != len(items):
         raise Damaged("a hash with the same field twice", 0)
-    small = len(value) <= limits.hash_max_listpack_entries and (
-        packed or _longest(items) <= limits.hash_max_listpack_value
-    )
+    small = len(value) <= limits.hash_max_listpack_entries
+    if small and not packed:
+        small = _longest(items) <= limits.hash_max_listpack_value
     value.encoding = "listpack" if small else "hashtable"
     return value
 
@@ -82,7 +82,9 @@ def make_expiring_hash(items: list[bytes], deadlines: Sequence[int], limits: Lim
     value = make_hash(items, limits, packed=packed)
     value.make_room_for_deadlines()
     pairs = list(zip(value, deadlines, strict=True))
-    _let_expire(value, pairs[::-1] if packed else pairs)  # of equal deadlines, the one that is set last comes first
+    if packed:
+        pairs.reverse()  # of equal deadlines, the one that is set last comes first
+    _let_expire(value, pairs)
     return value
 
 
@@ -95,11 +97,14 @@ def _let_expire(value: Hash, deadlines: Iterable[tuple[bytes, int]]) -> None:
 
 
 def make_sorted_set(pairs: list[tuple[bytes, float]], limits: Limits, *, packed: bool = False) -> SortedSet:
+    """Build a sorted set from pairs of a member and its score."""
     if any(math.isnan(score) for _, score in pairs):
         raise Damaged("a score that is not a number", 0)
-    small = len(pairs) <= limits.zset_max_listpack_entries and (
-        packed or _longest([member for member, _ in pairs]) <= limits.zset_max_listpack_value
-    )
+    small = len(pairs) <= limits.zset_max_listpack_entries
+    if small and not packed:
+        members = [member for member, _ in pairs]
+        small = _longest(members) <= limits.zset_max_listpack_value
+
     if small and not packed:  # a new listpack keeps whole scores as integers, so -0 becomes 0
         pairs = [(member, score + 0.0) for member, score in pairs]
     value = SortedSet(pairs)
@@ -118,19 +123,19 @@ def _longest(texts: list[bytes]) -> int:
 
 def grow_set(value: Set, members: list[bytes]) -> None:
     """Add some members to a set that is too large for a packed encoding."""
-    wanted = len(value) + len(members)
+    expected = len(value) + len(members)
     value.encoding = "hashtable"
     value.update(dict.fromkeys(members))
-    if len(value) != wanted:
+    if len(value) != expected:
         raise Damaged("a set with the same member twice", 0)
 
 
 def grow_hash(value: Hash, items: list[bytes], deadlines: Sequence[int] = ()) -> None:
     """Add some fields to a hash that is too large for a listpack.  The arguments are those of `make_expiring_hash`."""
-    wanted = len(value) + len(items) // 2
+    expected = len(value) + len(items) // 2
     value.encoding = "hashtable"
     value.update(zip(items[::2], items[1::2], strict=True))
-    if len(value) != wanted:
+    if len(value) != expected:
         raise Damaged("a hash with the same field twice", 0)
     _let_expire(value, zip(items[::2], deadlines, strict=False))
 

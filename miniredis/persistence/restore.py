@@ -51,17 +51,19 @@ class Restore:
         files = folder.manifest.files
         self.found = bool(files)
         self._begin(folder.size())
-        before = 0
+
+        done_bytes = 0  # of the files before the present one
         for index, file in enumerate(files):
             self.reading = folder.path_of(file)
-            replay = Replay(self.engine, self.disk, folder.path_of(file), last=index == len(files) - 1)
+            is_last = index == len(files) - 1
+            replay = Replay(self.engine, self.disk, folder.path_of(file), last=is_last)
             for _ in replay.steps():
-                self.state.loading_done_bytes = before + replay.position
+                self.state.loading_done_bytes = done_bytes + replay.position
                 self.state.keys_loaded = replay.keys_loaded or self.state.keys_loaded
                 yield
-            before += replay.position
+            done_bytes += replay.position
             logger.info("read %s: %d keys, %d commands", file.name, replay.keys_loaded, replay.commands)
-        self.state.loading_done_bytes = before
+        self.state.loading_done_bytes = done_bytes
 
     def from_snapshot(self, path: str, *, replace: bool = False) -> Iterator[None]:
         """Read an RDB file, if there is one.  `replace` overwrites existing keys.  Raises UNREADABLE."""
@@ -71,20 +73,20 @@ class Restore:
         self.reading = path
         settings = self.engine.settings
         state = self.state
+
         file = self.disk.open(path)
         try:
             self._begin(file.size())
-            loading = rdb.Loading(
-                self.engine,
-                RdbReader.of_file(file, settings, verify=settings.rdbchecksum),
-                replace=replace,
-            )
+            reader = RdbReader.of_file(file, settings, verify=settings.rdbchecksum)
+            loading = rdb.Loading(self.engine, reader, replace=replace)
             for _ in loading.steps():
                 state.loading_done_bytes = loading.position
-                state.keys_loaded, state.keys_expired = loading.keys_loaded, loading.keys_expired
+                state.keys_loaded = loading.keys_loaded
+                state.keys_expired = loading.keys_expired
                 yield
         finally:
             file.close()
+
         self.history = loading.history
         for notice in loading.notices:
             logger.warning("%s: %s", path, notice)

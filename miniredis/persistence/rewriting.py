@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 REWRITE_FAILURES = 3  # after this many failures in a row, rewrites are delayed
+REWRITE_DELAY_MIN_MS = 60_000
 REWRITE_DELAY_MAX_MS = 60 * 60_000
 
 
@@ -56,8 +57,8 @@ class Rewriter:
         percentage = self.settings.auto_aof_rewrite_percentage
         if not percentage or state.log_size <= self.settings.auto_aof_rewrite_min_size:
             return False
-        growth = state.log_size * 100 // (state.log_base_size or 1) - 100
-        return growth >= int(percentage)
+        percent_of_base = state.log_size * 100 // (state.log_base_size or 1)
+        return percent_of_base >= 100 + int(percentage)
 
     def can_free_room(self) -> bool:
         """Return whether the disk was short of room, and a rewrite would now give back much of it.
@@ -68,6 +69,7 @@ class Rewriter:
         return bool(self.short_of_room and allowed and self._is_mostly_dead())
 
     def _is_mostly_dead(self) -> bool:
+        """Return whether the log is more than twice as large as the data."""
         return self.state.log_size > 2 * self.engine.eviction.used()
 
     def begin(self) -> bool:
@@ -75,8 +77,10 @@ class Rewriter:
         if self._child.running:
             return False
         state = self.state
-        state.rewrite_scheduled = self.short_of_room = False
+        state.rewrite_scheduled = False
         state.rewrites += 1
+        self.short_of_room = False
+
         try:
             self.disk.mkdir(self.folder.path)
             if self.log.incomplete:
@@ -88,6 +92,7 @@ class Rewriter:
             logger.error("cannot begin to rewrite the append-only file: %s", error)
             self._failed()
             return False
+
         path = join(self.folder.path, temporary_name(self.engine, UNFINISHED_BASE))
         done = partial(self._ended, self.log.is_open, self.log.incomplete)
         if not self._child.begin("aof", path, done):
@@ -112,8 +117,9 @@ class Rewriter:
         path = self._child.path
         state.last_rewrite_seconds = self._child.ended()
         if error is None:
+            kept = 1 if is_open and not incomplete else 0  # the increment that `begin` has added to the manifest
             try:
-                self.folder.commit(path, kept=1 if is_open and not incomplete else 0, waiting=incomplete)
+                self.folder.commit(path, kept=kept, waiting=incomplete)
             except OSError as failure:
                 error = str(failure)
                 remove_temporary(self.disk, path)
@@ -121,6 +127,7 @@ class Rewriter:
             logger.error("rewriting the append-only file failed: %s", error)
             self._failed()
             return
+
         logger.info("the append-only file begins with %s now", self.folder.manifest.files[0].name)
         state.last_rewrite_ok = True
         state.rewrite_failures = 0
@@ -138,6 +145,7 @@ class Rewriter:
         self.short_of_room = not self._is_mostly_dead()  # if even so little data does not fit, only the delay helps
         if self.log.incomplete and self.log.error is not None:
             self._rewrite_after_ms = self.engine.monotonic_ms() + RETRY_MS  # until then all writes are refused
-        elif (extra := state.rewrite_failures - REWRITE_FAILURES) >= 0:
-            delay_ms = min(60_000 << min(extra, 6), REWRITE_DELAY_MAX_MS)
+        elif state.rewrite_failures >= REWRITE_FAILURES:
+            doublings = state.rewrite_failures - REWRITE_FAILURES
+            delay_ms = min(REWRITE_DELAY_MIN_MS * 2**doublings, REWRITE_DELAY_MAX_MS)
             self._rewrite_after_ms = self.engine.monotonic_ms() + delay_ms

@@ -64,27 +64,30 @@ class Saver:
 
     def note_saved(self) -> None:
         """Note the time of a save, for LASTSAVE and for the save points."""
-        self.state.last_save_ms, self.saved_ms = self.engine.clock.now_ms(), self.engine.monotonic_ms()
+        self.state.last_save_ms = self.engine.clock.now_ms()
+        self.saved_ms = self.engine.monotonic_ms()
 
     def save(self) -> bool:
-        """Write a snapshot now, while everyone waits."""
+        """Write a snapshot now, while all clients wait, and return whether that has worked."""
         state = self.state
         engine = self.engine
         self._child.cancel("rdb")  # it writes to a file of the same name, and its older copy would replace this one
-        aside = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
+        temporary = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
         state.saves += 1
+
         try:
-            file = self.disk.open(aside, "w")
+            file = self.disk.open(temporary, "w")
             try:
                 write_all(file, snapshot_bytes(self.engine, Progress()))
                 file.fsync_now()
             finally:
                 file.close()
-            self._put_in_place(aside)
+            self._put_in_place(temporary)
         except OSError as error:
             logger.error("cannot save: %s", error)
-            remove_temporary(self.disk, aside)
+            remove_temporary(self.disk, temporary)
             return False
+
         logger.info("saved %s", self.path)
         engine.dirty = 0
         self.note_saved()
@@ -93,6 +96,7 @@ class Saver:
         return True
 
     def _put_in_place(self, written: str) -> None:
+        """Replace the old snapshot with the file at `written`.  The fsync of the folder makes the new name durable."""
         self.disk.rename(written, self.path)
         self.disk.fsync_dir(self.settings.dir)
 
@@ -107,15 +111,17 @@ class Saver:
 
         def ended(error: str | None) -> None:
             self._child.ended()
-            if error is not None:
+            if error is None:
+                done(lambda: self.disk.open(path))
+            else:
                 logger.error("writing a snapshot for replicas failed: %s", error)
-            done(None if error is not None else lambda: self.disk.open(path))
+                done(None)
             remove_temporary(self.disk, path)
 
         return not self._child.running and self._child.begin("copy", path, ended, parts)
 
     def begin(self) -> bool:
-        """Start a child that writes a snapshot."""
+        """Start a child that writes a snapshot, and return whether it has started."""
         if self._child.running:
             return False
         self.state.saves += 1
@@ -130,6 +136,7 @@ class Saver:
         return True
 
     def _ended(self, error: str | None) -> None:
+        """Finish a background save: put the child's file in place, unless there is an `error`."""
         state = self.state
         path = self._child.path
         state.last_save_seconds = self._child.ended()
@@ -139,8 +146,10 @@ class Saver:
             except OSError as failure:
                 error = str(failure)
                 remove_temporary(self.disk, path)
+
         if error is None:
             logger.info("saved %s in the background", self.path)
+            # The changes since the fork are not in this snapshot, and stay unsaved.
             self.engine.dirty = max(0, self.engine.dirty - self._dirty_before)
             self.note_saved()
         else:

@@ -19,15 +19,23 @@ from miniredis.wire.requests import Request
 
 def _stream_options(request: Request) -> Sequence[bytes]:
     """Return the words of XADD or XTRIM up to the first option that Redis 7 lacks, or up to the id."""
-    at = 2
-    while at < len(request) - 1 and (word := request[at].upper()) in (b"MAXLEN", b"MINID", b"LIMIT", b"NOMKSTREAM"):
-        at += 1 if word == b"NOMKSTREAM" else 3 if request[at + 1] in (b"=", b"~") else 2
+    at = 2  # after the name and the key
+    while at < len(request) - 1:
+        option = request[at].upper()
+        if option == b"NOMKSTREAM":
+            at += 1
+        elif option in (b"MAXLEN", b"MINID", b"LIMIT"):
+            has_operator = request[at + 1] in (b"=", b"~")  # as in MAXLEN ~ 1000
+            at += 3 if has_operator else 2
+        else:
+            break
     return request[2 : at + 1]
 
 
 def _after_keys(request: Request) -> Sequence[bytes]:
     """Return the words of ZUNIONSTORE or ZINTERSTORE that follow the keys."""
-    return request[3 + (parse_integer(request[2]) or 0) :]
+    key_count = parse_integer(request[2]) or 0  # ZUNIONSTORE destination numkeys key ...
+    return request[3 + key_count :]
 
 
 OF_STREAMS = {b"KEEPREF", b"DELREF", b"ACKED", b"IDMP", b"IDMPAUTO"}
@@ -48,12 +56,18 @@ def why_unsupported(command: Command | None, request: Request, limits: Limits) -
     """Return in one line what this server lacks to run `request`, or None.  `command` is None or in CHECKED."""
     if command is None or command.subcommands:
         error = absent_error(request)
-        return " ".join(error.text.split()[1:]) if error else None
+        if error is None:
+            return None
+        _code, *words = error.text.split()
+        return " ".join(words)
     if not command.accepts(len(request)):
         return None
-    if command.name not in NEW_OPTIONS:
-        reason = why_refused(request[3], limits)
-        return reason and f"RESTORE of the key {request[1][:100]!r}: {reason}"
+
+    if command.name not in NEW_OPTIONS:  # so it is a RESTORE
+        _, key, _ttl, payload, *_ = request
+        reason = why_refused(payload, limits)
+        return f"RESTORE of the key {key[:100]!r}: {reason}" if reason else None
+
     options, candidates = NEW_OPTIONS[command.name]
     for word in candidates(request):
         if word.upper() in options:

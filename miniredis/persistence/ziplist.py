@@ -23,6 +23,8 @@ from miniredis.persistence.damage import Damaged
 
 HEADER = 10
 COUNT_UNKNOWN = 0xFFFF
+LONG_PREVIOUS = 0xFE  # four bytes with the size follow
+END = 0xFF
 
 _INTEGER_WIDTHS = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 
@@ -30,10 +32,12 @@ _INTEGER_WIDTHS = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 def decode(data: bytes) -> list[bytes]:
     """Return the elements of a ziplist.  Raises Damaged."""
     end = len(data) - 1
-    if end < HEADER or int.from_bytes(data[:4], "little") != end + 1:
+    stated_size = int.from_bytes(data[:4], "little")
+    if end < HEADER or stated_size != len(data):
         raise Damaged("a ziplist whose size is not the size it states", 0)
-    if data[end] != 0xFF:
+    if data[end] != END:
         raise Damaged("a ziplist without its end mark", end)
+
     values: list[bytes] = []
     at = tail = HEADER
     previous = 0  # bytes in the entry before
@@ -41,35 +45,36 @@ def decode(data: bytes) -> list[bytes]:
         # Each entry must begin with the size of the previous one.
         tail = at
         stated = data[at]
-        after = at + 1
-        if stated == 0xFE:
+        value_at = at + 1
+        if stated == LONG_PREVIOUS:
             stated = int.from_bytes(data[at + 1 : at + 5], "little")
-            after = at + 5
-        if stated != previous or after >= end:
+            value_at = at + 5
+        if stated != previous or value_at >= end:
             raise Damaged(f"a ziplist entry that states {stated} bytes before it, not {previous}", at)
+
         # Decode the value by its first byte (see the table at the top).
-        kind = data[after]
-        width = _INTEGER_WIDTHS.get(kind)
-        if kind < 0xC0:
-            if kind < 0x40:
-                begin = after + 1
+        kind = data[value_at]
+        start = value_at + 1
+        if kind < 0xC0:  # a string
+            if kind < 0x40:  # its length has 6 bits
                 size = kind
-            elif kind < 0x80:
-                begin = after + 2
-                size = (kind & 0x3F) << 8 | data[after + 1]
-            else:
-                begin = after + 5
-                size = int.from_bytes(data[after + 1 : after + 5], "big")
-            at = begin + size
-            value = data[begin:at]
-        elif width is not None:
-            at = after + 1 + width
-            value = b"%d" % int.from_bytes(data[after + 1 : at], "little", signed=True)
-        elif 0xF1 <= kind <= 0xFD:
-            at = after + 1
+            elif kind < 0x80:  # 14 bits
+                size = ((kind & 0x3F) << 8) | data[start]
+                start += 1
+            else:  # 32 bits
+                size = int.from_bytes(data[start : start + 4], "big")
+                start += 4
+            at = start + size
+            value = data[start:at]
+        elif kind in _INTEGER_WIDTHS:
+            at = start + _INTEGER_WIDTHS[kind]
+            value = b"%d" % int.from_bytes(data[start:at], "little", signed=True)
+        elif 0xF1 <= kind <= 0xFD:  # a number from 0 to 12, in this byte itself
+            at = start
             value = b"%d" % (kind - 0xF1)
         else:
-            raise Damaged(f"a ziplist entry of unknown kind {kind:#04x}", after)
+            raise Damaged(f"a ziplist entry of unknown kind {kind:#04x}", value_at)
+
         if at > end:
             raise Damaged("a ziplist entry that goes past the end", tail)
         values.append(value)

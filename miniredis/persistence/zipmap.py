@@ -22,22 +22,28 @@ def decode(data: bytes) -> list[bytes]:
     end = len(data) - 1
     if end < 1 or data[end] != END:
         raise Damaged("a zipmap without its end mark", max(end, 0))
+
     items: list[bytes] = []
     at = 1
     while at < end:
-        size, at = _size(data, at)
-        items.append(data[at : at + size])
-        at += size
+        field_size, at = _size(data, at)
+        items.append(data[at : at + field_size])
+        at += field_size
         if at >= end:
             raise Damaged("a zipmap that ends within a pair", end)
-        size, at = _size(data, at)
+
+        value_size, at = _size(data, at)
         free = data[at] if at < end else 0
-        items.append(data[at + 1 : at + 1 + size])
-        at += 1 + size + free
+        at += 1
+        items.append(data[at : at + value_size])
+        at += value_size + free
     if at != end:
         raise Damaged("a zipmap whose last pair goes past the end", end)
-    if data[0] < BIG and data[0] * 2 != len(items):
-        raise Damaged(f"a zipmap of {len(items) // 2} pairs that states {data[0]}", 0)
+
+    stated_pairs = data[0]
+    pairs = len(items) // 2
+    if stated_pairs < BIG and stated_pairs != pairs:
+        raise Damaged(f"a zipmap of {pairs} pairs that states {stated_pairs}", 0)
     return items
 
 

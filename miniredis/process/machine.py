@@ -66,7 +66,10 @@ class Machine:
 
     def use(self) -> ProcessUse:
         """Return the memory and CPU time that the process uses."""
-        (user, system), (children_user, children_system), (thread_user, thread_system) = cpu_times()
+        process, children, thread = cpu_times()
+        user, system = process
+        children_user, children_system = children
+        thread_user, thread_system = thread
         return ProcessUse(
             resident_bytes=resident_bytes(),
             system_seconds=system,
@@ -94,15 +97,20 @@ class Machine:
         before = path.read_bytes()
         ending = "\r\n" if b"\r\n" in before else "\n"
         skipped = ("rewrite-skips", *self.settings.rewrite_skips)
-        text = self.settings.rewrite(decode_bytes(before).replace("\r\n", "\n"), skipped)
+        old_text = decode_bytes(before).replace("\r\n", "\n")
+        text = self.settings.rewrite(old_text, skipped)
         if self.settings.user != self._written_users:
             elsewhere = self._next_settings(with_user_lines(text, ()))
             text = with_user_lines(text, own_lines(self.settings, elsewhere))
+
+        # Read the new text as the next start would.
         saved = self._next_settings(text)
         if saved.aclfile:
             self._check_acl_file(saved, self.read_acl_file(), "run ACL SAVE first")
+
         has_secret = any(option.secret and getattr(self.settings, option.attribute) for option in saved.table.options)
-        self._replace(path, text.replace("\n", ending).encode(errors="surrogateescape"), has_secret)
+        content = text.replace("\n", ending).encode(errors="surrogateescape")
+        self._replace(path, content, has_secret)
         self._written_users = self.settings.user
 
     def read_acl_file(self) -> bytes:
@@ -145,8 +153,9 @@ class Machine:
 
         The file keeps its permissions.  But if it has a secret and every user could read it, it becomes private.
         """
-        aside = path.with_name(f"{path.name}.{self.facts.process_id}")
-        with open(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        temporary = path.with_name(f"{path.name}.{self.facts.process_id}")
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        with open(descriptor, "wb") as file:
             with contextlib.suppress(FileNotFoundError):
                 mode = path.stat().st_mode & 0o777
                 if has_secret and mode & stat.S_IROTH:
@@ -156,7 +165,7 @@ class Machine:
             file.write(content)
             file.flush()
             full_fsync(file.fileno())
-        aside.replace(path)
+        temporary.replace(path)
         RealDisk().fsync_dir(str(path.parent))
 
 
@@ -169,18 +178,20 @@ def allow_clients(settings: RedisSettings) -> None:
     If the system allows fewer files, `maxclients` is lowered and the log says so.
     Raises StartError if there would be none for clients at all.  Source: Redis `server.c`, adjustOpenFilesLimit.
     """
-    wanted = settings.maxclients
-    possible = descriptors(wanted + RESERVED_FILES) - RESERVED_FILES
+    configured = settings.maxclients
+    needed_files = configured + RESERVED_FILES
+    allowed_files = descriptors(needed_files)
+    possible = allowed_files - RESERVED_FILES
     if possible < 1:
         raise StartError(
-            f"the system lets this process open {possible + RESERVED_FILES} files, which is not enough to serve a client: "
-            f"`ulimit -n {wanted + RESERVED_FILES}` allows maxclients {wanted}"
+            f"the system lets this process open {allowed_files} files, which is not enough to serve a client: "
+            f"`ulimit -n {needed_files}` allows maxclients {configured}"
         )
-    if possible < wanted:
-        logger.warning(
-            "maxclients is %d instead of %d, as the system lets this process open %d files: `ulimit -n %d` allows more",
-            *(possible, wanted, possible + RESERVED_FILES, wanted + RESERVED_FILES),
+    if possible < configured:
+        text = (
+            "maxclients is %d instead of %d, as the system lets this process open %d files: `ulimit -n %d` allows more"
         )
+        logger.warning(text, possible, configured, allowed_files, needed_files)
         setattr(settings, "maxclients", possible)  # noqa: B010 — attributes of settings come from the table
 
 
@@ -202,9 +213,9 @@ def descriptors(wanted: int) -> int:
         tries = [(wanted, hard)]
     else:
         tries = [(wanted, wanted), (hard, hard)]  # only root may go past the hard limit
-    for limits in tries:
-        if set_file_limits(*limits):
-            return limits[0]
+    for new_soft, new_hard in tries:
+        if set_file_limits(new_soft, new_hard):
+            return new_soft
     return soft
 
 
@@ -228,9 +239,13 @@ def wish_of(modes: Collection[str]) -> ShutdownOptions | None:
     >>> wish_of(["nosave", "now"])
     ShutdownOptions(save=False, now=True, force=False)
     """
-    if not set(modes) - {"default"}:
+    if all(mode == "default" for mode in modes):
         return None
-    save = True if "save" in modes else False if "nosave" in modes else None
+    save = None
+    if "save" in modes:
+        save = True
+    elif "nosave" in modes:
+        save = False
     return ShutdownOptions(save=save, now="now" in modes, force="force" in modes)
 
 

@@ -61,7 +61,9 @@ def outgoing_options(settings: RedisSettings, with_tls: bool | None = None) -> d
     options: dict[str, Any] = {}
     if settings.bind_source_addr:
         options["local_addr"] = settings.bind_source_addr, 0
-    if settings.tls_replication if with_tls is None else with_tls:
+
+    speaks_tls = settings.tls_replication if with_tls is None else with_tls
+    if speaks_tls:
         if not (settings.tls_ca_cert_file or settings.tls_ca_cert_dir):
             raise OSError(f"tls-{'cluster' if with_tls else 'replication'} needs tls-ca-cert-file or tls-ca-cert-dir")
         has_client_files = bool(settings.tls_client_cert_file)

@@ -23,10 +23,11 @@ class SavePoints(Words):
     """`3600 1 300 100`: save after 3600 seconds if 1 key changed, after 300 if 100 did.  The value is pairs."""
 
     def parse(self, words: Sequence[str], option: Option) -> tuple[tuple[int, int], ...]:
-        numbers = super().parse(words, option)
-        if len(numbers) % 2 or not all(number.isdecimal() for number in numbers):
+        texts = super().parse(words, option)
+        if len(texts) % 2 or not all(text.isdecimal() for text in texts):
             raise ValueError("Invalid save parameters")
-        points = tuple(zip(map(int, numbers[::2]), map(int, numbers[1::2]), strict=True))
+        numbers = [int(text) for text in texts]
+        points = tuple(zip(numbers[::2], numbers[1::2], strict=True))
         if any(seconds < 1 for seconds, _ in points):
             raise ValueError("Invalid save parameters")
         return points
@@ -38,7 +39,7 @@ class SavePoints(Words):
         return [f"{seconds} {changes}" for seconds, changes in value] or ['""']
 
     def repeat(self, before: Any, given: Any) -> Any:
-        return before + given if given else ()
+        return before + given if given else ()  # `save ""` removes the earlier save points
 
 
 SHUTDOWN_MODES = ("default", "save", "nosave", "now", "force")
@@ -60,16 +61,20 @@ class BufferLimits(Kind):
         if len(words) % 4:
             raise ValueError("Wrong number of arguments in buffer limit configuration.")
         limits = {}
-        for name, hard, soft, seconds in zip(*[iter(words)] * 4, strict=True):
-            known = CLIENT_CLASSES.get(name.lower())
-            if known is None:
+        for start in range(0, len(words), 4):
+            name, hard, soft, seconds = words[start : start + 4]
+            client_class = CLIENT_CLASSES.get(name.lower())
+            if client_class is None:
                 raise ValueError("Invalid client class specified in buffer limit configuration.")
             try:
-                limits[known] = (Memory().read(hard, option), Memory().read(soft, option), int(seconds))
+                hard_bytes = Memory().read(hard, option)
+                soft_bytes = Memory().read(soft, option)
+                soft_seconds = int(seconds)
             except ValueError:
-                raise ValueError(f"Error in {known} buffer limit configuration.") from None
-            if limits[known][2] < 0:
-                raise ValueError(f"Error in {known} buffer limit configuration.")
+                raise ValueError(f"Error in {client_class} buffer limit configuration.") from None
+            if soft_seconds < 0:
+                raise ValueError(f"Error in {client_class} buffer limit configuration.")
+            limits[client_class] = (hard_bytes, soft_bytes, soft_seconds)
         return limits
 
     def amend(self, before: Any, given: Any) -> Any:
@@ -147,11 +152,12 @@ class Address(Words):
             return ()
         if len(words) != 2:
             raise ValueError("wrong number of arguments")
-        if not HOST.fullmatch(words[0]):
+        host, port = words
+        if not HOST.fullmatch(host):
             raise ValueError("Invalid host name or address")
-        if not (words[1].isdecimal() and int(words[1]) <= 65535):
+        if not (port.isdecimal() and int(port) <= 65535):
             raise ValueError("Invalid master port")
-        return tuple(words)
+        return host, port
 
     def lines(self, value: tuple[str, ...]) -> list[str]:
         return super().lines(value) if value else []
@@ -180,16 +186,27 @@ def dialed(relays: Sequence[str], host: str, port: int) -> tuple[str, int]:
     >>> dialed(["db:6379=127.0.0.1:7000"], "db", 6379), dialed([], "db", 6379)
     (('127.0.0.1', 7000), ('db', 6379))
     """
-    relay_of = dict(re.sub(r"[\[\]]", "", pair).split("=") for pair in relays)
-    relay_host, _, relay_port = relay_of.get(f"{host}:{port}", f"{host}:{port}").rpartition(":")
+    relay_of = {}
+    for pair in relays:
+        without_brackets = re.sub(r"[\[\]]", "", pair)  # those around an IPv6 address
+        address, relay = without_brackets.split("=")
+        relay_of[address] = relay
+
+    destination = f"{host}:{port}"
+    relay_host, _, relay_port = relay_of.get(destination, destination).rpartition(":")
     return relay_host, int(relay_port)
 
 
 def memory_size(text: str) -> int | None:
     """Return the bytes of a size such as 100, 1k, 1kb or 2gb, as `maxmemory` reads it, or None if it is invalid."""
     found = MEMORY_SIZE.fullmatch(text)
-    unit = found and UNITS.get(found[2].lower())
-    return int(found[1] or 0) * unit if found and unit else None
+    if found is None:
+        return None
+    digits, unit = found.groups()
+    unit_bytes = UNITS.get(unit.lower())
+    if unit_bytes is None:
+        return None
+    return int(digits or 0) * unit_bytes
 
 
 def plain_name(value: str) -> None:
@@ -248,7 +265,8 @@ class Renames(Words):
             return ()
         if len(names) != 2:
             raise ValueError("wrong number of arguments")
-        return ((names[0], names[1]),)
+        old, new = names
+        return ((old, new),)
 
     def amend(self, before: Any, given: Any) -> Any:
         return possible_renames(given)

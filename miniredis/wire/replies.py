@@ -155,9 +155,12 @@ def encoded_nested_map(key: bytes, elements: list[bytes], protocol: int) -> Enco
     """Return the encoding of `NestedMap([(key, encoded_array(elements))])`, without building those values."""
     start = b"*1\r\n*2" if protocol == 2 else b"%1"
     try:
-        lines = start, BULK_HEADERS[len(key)], key, ARRAY_HEADERS[len(elements)], b"".join(elements)
+        key_header = BULK_HEADERS[len(key)]
+        array_header = ARRAY_HEADERS[len(elements)]
     except IndexError:
-        lines = start, b"$%d" % len(key), key, b"*%d" % len(elements), b"".join(elements)
+        key_header = b"$%d" % len(key)
+        array_header = b"*%d" % len(elements)
+    lines = (start, key_header, key, array_header, b"".join(elements))
     return Encoded(b"\r\n".join(lines))
 
 
@@ -168,19 +171,31 @@ def decode_nested(data: bytes) -> Any:
     def value() -> Any:
         line = source.readline()
         size = int(line[1:])
-        return [value() for _ in range(size)] if line.startswith(b"*") else source.read(size + 2)[:-2]
+        if line.startswith(b"*"):
+            return [value() for _ in range(size)]
+        with_line_end = source.read(size + 2)
+        return with_line_end[:size]
 
     return value()
 
 
 def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
-    parts = [b"%b%d\r\n" % (sign, count)]
-    if count > 8 and type(values) is list and set(map(type, values)) == {bytes} and len(set(map(len, values))) == 1:
-        header = b"$%d\r\n" % len(values[0])  # strings of one length, as ids often are: one join for all of them
-        return b"%b%b%b\r\n" % (parts[0], header, (b"\r\n" + header).join(values))
+    """Encode an array, a map, a set or a push.  Its first line has `sign` and `count`, and `values` follow."""
+    first_line = b"%b%d\r\n" % (sign, count)
+
+    # Strings of one length, as ids often are, need only one join for all of them.
+    if count > 8 and type(values) is list and set(map(type, values)) == {bytes}:
+        lengths = set(map(len, values))
+        if len(lengths) == 1:
+            header = b"$%d\r\n" % len(values[0])
+            separator = b"\r\n" + header
+            return b"%b%b%b\r\n" % (first_line, header, separator.join(values))
+
+    parts = [first_line]
     for value in values:
         if type(value) is bytes:
-            parts.append(BULK_FORMATS[size] % value if (size := len(value)) < 1024 else encode_bulk(value))
+            size = len(value)
+            parts.append(BULK_FORMATS[size] % value if size < 1024 else encode_bulk(value))
         else:
             parts.append(encode(value))
     return b"".join(parts)
@@ -283,4 +298,5 @@ class _ErrorEncoders(dict[type, Callable[[Any], bytes]]):
         return encode_error
 
 
-RESP2, RESP3 = _ErrorEncoders(RESP2), _ErrorEncoders(RESP3)
+RESP2 = _ErrorEncoders(RESP2)
+RESP3 = _ErrorEncoders(RESP3)

@@ -12,17 +12,26 @@ from struct import error as StructError
 from miniredis.persistence import listpack as plain
 
 SHORT = 64  # a shorter text has its length in its first byte
-MINUS, ZERO = b"-0"
+MINUS = ord("-")
+ZERO = ord("0")
 HEADER = Struct("<IH")
 CACHED_SHAPES = 64  # different lists of field names whose entries are kept
 CACHED_FIELDS_MAX = 32  # names in such a list
 
-TEMPLATES = [b"%c%%b%b" % (0x80 | size, bytes([size + 1]).replace(b"%", b"%%")) for size in range(SHORT)]
+
+def _template(size: int) -> bytes:
+    first_byte = bytes([plain.STRING_6_BITS | size])
+    back_length = bytes([size + 1]).replace(b"%", b"%%")
+    return first_byte + b"%b" + back_length
+
+
+TEMPLATES = [_template(size) for size in range(SHORT)]
 """For each length, a format that puts the first byte before a text, and the back length after it."""
 SMALL_ENTRIES = [plain.encode_integer(number) for number in range(1024)]
 SMALL_TEXTS = [b"%d" % number for number in range(128)]
 WIDE_SIZES = {0xF1: 3, 0xF2: 4, 0xF4: 9}  # bytes of the other integers, by their first byte
-INT32, INT64 = Struct("<BiB"), Struct("<BqB")  # the first byte, the number, the back length
+INT32 = Struct("<BiB")  # the first byte, the number, the back length
+INT64 = Struct("<BqB")
 
 
 def encode(values: Iterable[bytes]) -> bytes:
@@ -64,14 +73,16 @@ def entries_of(values: Iterable[bytes]) -> list[bytes]:
             entries.append(TEMPLATES[size] % value if is_short_text else plain.encode_entry(value))
         elif size > 18 or value[0] == ZERO:  # it may be too large for an integer, or not be written as one
             entries.append(plain.encode_entry(value))
-        elif (number := int(value)) < len(SMALL_ENTRIES):
-            entries.append(SMALL_ENTRIES[number])
-        elif number >= 1 << 31:
-            entries.append(INT64.pack(0xF4, number, 9))
-        elif number >= 1 << 23:
-            entries.append(INT32.pack(0xF3, number, 5))
         else:
-            entries.append(plain.encode_integer(number))
+            number = int(value)
+            if number < len(SMALL_ENTRIES):
+                entries.append(SMALL_ENTRIES[number])
+            elif number >= 2**31:
+                entries.append(INT64.pack(0xF4, number, 9))
+            elif number >= 2**23:
+                entries.append(INT32.pack(0xF3, number, 5))
+            else:
+                entries.append(plain.encode_integer(number))
     return entries
 
 
@@ -91,26 +102,33 @@ def _usual_elements(data: bytes) -> list[bytes] | None:
     for _ in range(count):
         # Decode one entry.  `size` is its length without the back length.
         kind = data[at]
-        if 0x80 <= kind < 0xC0:
-            size = kind - 0x7F
+        if 0x80 <= kind < 0xC0:  # 10LLLLLL: a short text
+            size = kind - 0x7F  # L + 1
             values.append(data[at + 1 : at + size])
-        elif kind < 0x80:
+        elif kind < 0x80:  # 0xxxxxxx: a number up to 127
             size = 1
             values.append(SMALL_TEXTS[kind])
-        elif kind < 0xD0:
+        elif kind < 0xD0:  # 1100xxxx: a number of 13 bits that is not negative
             size = 2
-            values.append(b"%d" % ((kind & 0x0F) << 8 | data[at + 1]))
-        elif kind == 0xF3:
+            number = ((kind & 0x0F) << 8) | data[at + 1]
+            values.append(b"%d" % number)
+        elif kind == 0xF3:  # a number of 32 bits
             size = 5
-            values.append(b"%d" % INT32.unpack_from(data, at)[1])
+            _, number, _ = INT32.unpack_from(data, at)
+            values.append(b"%d" % number)
         elif kind in WIDE_SIZES:
             size = WIDE_SIZES[kind]
-            values.append(b"%d" % int.from_bytes(data[at + 1 : at + size], "little", signed=True))
+            number = int.from_bytes(data[at + 1 : at + size], "little", signed=True)
+            values.append(b"%d" % number)
         else:
             return None
+
+        # Check its back length.
         at += size
         if data[at] != size:
             return None
         at += 1
-    is_whole = data[at] == 0xFF and at + 1 == total == len(data)
+
+    has_end_mark = data[at] == 0xFF
+    is_whole = has_end_mark and at + 1 == total == len(data)
     return values if is_whole else None
