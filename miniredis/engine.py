@@ -97,8 +97,8 @@ class Engine(Modes):
         self.replaced = False  # the running command has called `propagate_instead`
         self.pending: Unit = []
 
-        # A script may send a change only to the log, or only to the replicas.  This has its targets, by its index in `pending`.
-        self.restricted: dict[int, int] = {}
+        # A script may send a change only to the log, or only to the replicas.
+        self.restricted: dict[int, int] = {}  # the targets of such a change, by its index in `pending`
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
         self.replicate_to: Callable[[Unit], None] | None = None  # the stream of a master, once a replica has come
 

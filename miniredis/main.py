@@ -61,15 +61,19 @@ def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Ser
     with suppress(FileNotFoundError):  # a process may be started in a folder that was removed
         start_folder = os.getcwd()
     overrides = [*read_environment(os.environ, PROGRAM.environment, OPTIONS), *read_arguments(arguments).given]
+
+    # Check that the server can run here.
     try:
         enter_folder(settings)
     except OSError as error:
         raise StartError(f"cannot enter the folder {settings.dir!r}: {error.strerror}") from None
-    if not settings.unixsocket and not (settings.bind and (settings.port or settings.tls_port)):
+    has_tcp = settings.bind and (settings.port or settings.tls_port)
+    if not has_tcp and not settings.unixsocket:
         raise StartError("there is no address to listen on: set port and bind, or unixsocket")
     if taken := claim_files(settings):
         raise StartError(f"another miniredis writes {taken} in {settings.dir}: give this one its own --dir")
     allow_clients(settings)
+
     server = Server(
         settings,
         clock=with_jumps(SystemClock()),
@@ -83,8 +87,11 @@ def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Ser
     if not settings.save:  # so it has not claimed that file itself
         server.persistence.snapshot_is_foreign = lambda: is_claimed(settings.dir, settings.dbfilename)
     follow_settings(process, server)
-    if jumps:
-        jumps[0].follow(Follower(server.engine, server.after_background_work, jumps[0]).catch_up)
+
+    if jumps:  # a test moves the clock of this process
+        clock_jumps = jumps[0]
+        follower = Follower(server.engine, server.after_background_work, clock_jumps)
+        clock_jumps.follow(follower.catch_up)
     if settings.admin_port:
         from miniredis.monitoring.metrics import admin_of  # aiohttp, which takes a while to import
 
@@ -105,6 +112,7 @@ def follow_settings(process: Process[RedisSettings], server: Server) -> None:
     settings.on_change(lambda changed: logging.getLogger().setLevel(LEVELS[changed.loglevel]), "loglevel")
 
     def stop_on(signal_name: str) -> bool:
+        """Shut down as the settings say for this signal.  Return False if they leave it to the usual stop."""
         modes = settings.shutdown_on_sigint if signal_name == "SIGINT" else settings.shutdown_on_sigterm
         options = wish_of(modes)
         if process.exit_code is not None and server.engine.shutdown.is_waiting:
@@ -124,10 +132,12 @@ def log_file(settings: RedisSettings) -> str:
     Settings for 0.3.0 may say `dir data` and `logfile data/x.log`.  So the path begins in the current folder if only that
     has the log's folder.
     """
+    if not settings.logfile:
+        return ""
     folder = os.path.dirname(settings.logfile)
     if os.path.isdir(folder) and not os.path.isdir(os.path.join(settings.dir, folder)):
         return settings.logfile
-    return settings.logfile and os.path.join(settings.dir, settings.logfile)
+    return os.path.join(settings.dir, settings.logfile)
 
 
 def stay_in_foreground(settings: RedisSettings) -> bool:

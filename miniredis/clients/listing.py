@@ -72,7 +72,7 @@ def flags_of(session: Session) -> str:
         ("e", session.no_evict),
         ("T", session.no_touch),
     )
-    return "".join(letter for letter, true in letters if true) or "N"
+    return "".join(letter for letter, applies in letters if applies) or "N"
 
 
 def bytes_of(session: Session) -> int:

@@ -40,7 +40,7 @@ class PubSub:
         self._compiled = CompiledPatterns()
 
     def publish(self, channel: bytes, message: bytes) -> int:
-        """Send `message` to the listeners of `channel` and of patterns that match; returns how many."""
+        """Send `message` to the listeners of `channel` and of the patterns that match it, and return their number."""
         receivers = 0
         if listeners := self.channels.get(channel):
             receivers += _send(listeners, Push([b"message", channel, message]))

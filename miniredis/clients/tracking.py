@@ -51,7 +51,8 @@ class Tracker:
         """Whether the keys that the running command reads are to be noted."""
         if self.opt_in:
             return self.caching_said
-        return not (self.broadcast or (self.opt_out and self.caching_said))
+        has_opted_out = self.opt_out and self.caching_said
+        return not self.broadcast and not has_opted_out
 
 
 class Change(NamedTuple):
@@ -114,13 +115,18 @@ class Tracking:
 
     def invalidate(self, key: bytes, writer: Session | None) -> None:
         """Tell the clients that may have cached `key`.  `writer` is None if no client that tracks keys has changed it."""
-        client, by_script = (writer.client, writer.in_script) if writer else (None, False)
+        client = writer.client if writer else None
+        by_script = writer is not None and writer.in_script
+
+        # Broadcasts are collected, and sent at the end of the turn.
         for prefix, sessions in self.listeners.items():
             if key.startswith(prefix):
                 changed = self.unsent.setdefault(prefix, {})
-                alone = key not in changed or changed[key].client is client
-                changed[key] = Change(client if alone else None, by_script)
-                next(iter(sessions)).schedule()  # so that `end_turn` is called
+                is_only_writer = key not in changed or changed[key].client is client
+                changed[key] = Change(client if is_only_writer else None, by_script)
+                any_listener = next(iter(sessions))
+                any_listener.schedule()  # so that `end_turn` is called
+
         self._invalidate_readers(key, client)
 
     def invalidate_all(self) -> None:
@@ -137,12 +143,16 @@ class Tracking:
         for prefix in sorted(unsent):
             changes = sorted(unsent[prefix].items())
             for session in self.listeners.get(prefix, ()):
-                if keys := [
-                    key for key, change in changes if change.by_script or not _skipped_by_noloop(session, change.client)
-                ]:
+                keys = []
+                for key, change in changes:
+                    if change.by_script or not _skipped_by_noloop(session, change.client):
+                        keys.append(key)
+                if keys:
                     self._send(session, keys)
+
         while self._is_full():
-            self._invalidate_readers(next(iter(self.readers)), None)
+            oldest_key = next(iter(self.readers))
+            self._invalidate_readers(oldest_key, writer=None)
 
     def shrink(self) -> None:
         """Bring the table down to a new limit, by SHRINK_KEYS in each turn."""
@@ -158,6 +168,7 @@ class Tracking:
         return bool(0 < self.engine.settings.tracking_table_max_keys < size and size > self._tolerated)
 
     def _invalidate_readers(self, key: bytes, writer: Session | None) -> None:
+        """Tell the clients that have read `key`, and forget their notes of it."""
         for session in self.readers.pop(key, ()):
             keys = self.keys_of[session]
             del keys[key]

@@ -81,6 +81,7 @@ class SteppedCopy:
         self._file: File = owner.disk.open(path, "w")
 
     def step(self) -> None:
+        """Write the next chunk, or after the last one start the fsync."""
         if self._done is None:
             return
         try:
@@ -102,7 +103,8 @@ class SteppedCopy:
         self._end(str(error) if error else None)
 
     def _end(self, error: str | None) -> None:
-        if (done := self._done) is None:
+        done = self._done
+        if done is None:
             return
         self._done = None
         self._file.close()

@@ -16,7 +16,7 @@ def temporary_name(engine: Environment, name: str) -> str:
 
 
 def write_all(file: File, chunks: Iterable[bytes]) -> int:
-    """Append every chunk; returns how many bytes.  Raises OSError when not all of it fits."""
+    """Append every chunk, and return the number of bytes.  Raises OSError if not all of them fit."""
     size = 0
     for chunk in chunks:
         if file.append(chunk) < len(chunk):

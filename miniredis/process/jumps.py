@@ -43,7 +43,9 @@ class Follower:
     def _remove_expired(self) -> None:
         """Remove the expired keys and fields in the order of their deadlines, which is the order of their events."""
         for database in self._engine.databases:
-            for key in sorted(filter(database.peek_expired, database.expires), key=database.expires.__getitem__):
+            expired_keys = [key for key in database.expires if database.peek_expired(key)]
+            expired_keys.sort(key=database.expires.__getitem__)
+            for key in expired_keys:
                 self._remove_fields(database, database.expires.get(key, 0))
                 if key in database.values:  # a hash may have gone with its last field
                     database.expire(key)
@@ -54,7 +56,9 @@ class Follower:
         """Remove the fields that had expired by `until_ms`.  Those of one hash with the same deadline go together."""
         while (key := database.due_hash(until_ms)) is not None:
             stored = database.values[key]
-            database.fields_expired(key, stored, stored.remove_expired(database.expiring_hashes[key] + 1, len(stored)))
+            earliest_ms = database.expiring_hashes[key]
+            fields = stored.remove_expired(earliest_ms + 1, len(stored))
+            database.fields_expired(key, stored, fields)
             self._engine.end_unit()
 
     def _keep_ages(self) -> None:

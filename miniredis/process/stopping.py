@@ -25,7 +25,8 @@ def shut_down(server: Server, wish: ShutdownOptions) -> bool:
     """
     if server.rescuing and wish.save is not False:
         raise server.engine.scripts.busy_error()
-    if not wish.now and not server.rescuing and server.engine.shutdown.delay(lambda: _save_and_end(server, wish)):
+    may_wait = not wish.now and not server.rescuing
+    if may_wait and server.engine.shutdown.delay(lambda: _save_and_end(server, wish)):
         return True
     return _save_and_end(server, wish)
 
@@ -44,8 +45,10 @@ def _save_and_end(server: Server, wish: ShutdownOptions) -> bool:
 
 
 def _stop_serving(server: Server) -> None:
-    """Run no further request.  The data is saved, but the event loop still runs for some turns, and a write that is
-    acknowledged in them would be lost."""
+    """Run no further request.
+
+    The data is saved, but the event loop still runs for some turns.  A write that is acknowledged in them would be lost.
+    """
     server.ending = True
     server.stop_talking_to_peers()
     server.engine.replication.master.flush()

@@ -398,20 +398,25 @@ def settle(settings: RedisSettings) -> None:
 
 def check_cluster(settings: RedisSettings) -> None:
     """Raise SettingError if a directive does not suit a node of a cluster."""
+
+    def mistake(name: str, reason: str) -> SettingError:
+        return SettingError(name, "", settings.where.get(name, ""), reason)
+
     no_tls = "a cluster has no TLS here: its bus, and the addresses that it tells clients, are plain.  Leave it out"
-    mistakes = {
-        "tls-cluster": settings.tls_cluster and no_tls,
-        "tls-port": settings.tls_port and no_tls,
-        "replicaof": settings.replicaof and "replicaof directive not allowed in cluster mode",
-        "cluster-announce-ip": not re.fullmatch(r"[\w.:-]{0,45}", settings.cluster_announce_ip, re.ASCII)
-        and "the bus has room for an IP address or a host name of at most 45 characters",
-        "port": not settings.port and "a node of a cluster needs a TCP port",
-        "cluster-enabled": not settings.cluster_port and settings.port > 55535
-        and "the bus would listen on the port plus 10000, which is too high: set cluster-port",
-    }  # fmt: skip
-    for name, reason in mistakes.items():
-        if reason:
-            raise SettingError(name, "", settings.where.get(name, ""), reason)
+    if settings.tls_cluster:
+        raise mistake("tls-cluster", no_tls)
+    if settings.tls_port:
+        raise mistake("tls-port", no_tls)
+    if settings.replicaof:
+        raise mistake("replicaof", "replicaof directive not allowed in cluster mode")
+    if not re.fullmatch(r"[\w.:-]{0,45}", settings.cluster_announce_ip, re.ASCII):
+        reason = "the bus has room for an IP address or a host name of at most 45 characters"
+        raise mistake("cluster-announce-ip", reason)
+    if not settings.port:
+        raise mistake("port", "a node of a cluster needs a TCP port")
+    if not settings.cluster_port and settings.port + 10000 > 65535:
+        reason = "the bus would listen on the port plus 10000, which is too high: set cluster-port"
+        raise mistake("cluster-enabled", reason)
 
 
 OPTIONS = Table(
