@@ -281,7 +281,8 @@ def saved_master(folder: Path, initial_master: int | None) -> int | None:
     role_file = folder / ROLE_FILE
     if not role_file.exists():
         return initial_master
-    return json.loads(role_file.read_text())
+    port: int | None = json.loads(role_file.read_text())
+    return port
 
 
 # ---- 4. The commands: GET is the method `do_get`, and its parameters are the command's arguments
