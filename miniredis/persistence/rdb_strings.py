@@ -29,12 +29,12 @@ def string(text: bytes | bytearray, compress: bool = True, fast_paths: bool = Tr
     """Encode `text` in its shortest form: as an integer, compressed, or unchanged."""
     size = len(text)
     if size < COMPRESSED_FROM:
-        may_be_integer = 0 < size <= INTEGER_LONGEST and text[0] <= HIGHEST_DIGIT
-        number = parse_integer(text) if may_be_integer else None
-        if number is not None:
-            for code, width, limit in _INTEGERS:
-                if -limit <= number < limit:
-                    return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
+        if 0 < size <= INTEGER_LONGEST and text[0] <= HIGHEST_DIGIT:  # it may be an integer
+            number = parse_integer(text)
+            if number is not None:
+                for code, width, limit in _INTEGERS:
+                    if -limit <= number < limit:
+                        return b"%c%b" % (code, number.to_bytes(width, "little", signed=True))
         return _SHORT_LENGTHS[size] + text
 
     if compress:
