@@ -74,7 +74,8 @@ def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) ->
         page = MOVED[name]
         name = page.partition("#")[0]
     if name not in files:
-        advice = f" Did you mean {near[0]!r}?" if (near := pages_with(name)) else suggestion(name, files)
+        near = pages_with(name)
+        advice = f" Did you mean {near[0]!r}?" if near else suggestion(name, files)
         raise click.BadParameter(f"no page is called {name!r}.{advice}", param_hint="PAGE")
     if as_text:
         click.echo(files[name].read_bytes(), nl=False)

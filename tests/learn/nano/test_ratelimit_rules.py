@@ -68,7 +68,7 @@ async def test_a_key_places_one_order(nano, folder):
     fsync=("os.fsync(file)", "pass"),
     flush=("file.flush()", "pass"),
     cut=("os.truncate(self.path, len(whole))", "pass"),
-    folder=("os.fsync(folder :=", "(folder :="),
+    folder=("os.fsync(folder)", "pass"),
 )
 async def test_the_journal_syncs_each_record_and_cuts_off_a_torn_one(nano, folder):
     (path := folder / "journal").write_text("1\n[2,")
