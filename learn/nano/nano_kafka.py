@@ -69,14 +69,17 @@ from typing import Any, NamedTuple
 say = logging.getLogger(__name__).info  # prints what the node decides
 
 HOST = "127.0.0.1"
-DEFAULT_PARTITIONS, MAX_PARTITIONS = 3, 16  # of a topic
-MIN_ISR = 2
+DEFAULT_PARTITIONS = 3  # of a topic
+MAX_PARTITIONS = 16
+MIN_ISR = 2  # a committed record is on at least this many brokers
+ACKS_ALL = -1  # how a request writes acks=all
 TICK = 0.2  # seconds between two heartbeats, and between two retries
 BROKER_TIMEOUT = 3.0  # the controller takes a broker for dead after this silence
 MAX_LAG = 4.0  # a follower leaves the ISR if it has not caught up for this long
-MAX_FETCH_BYTES = 1 << 20
-MAX_BATCH_BYTES = 2 << 20
-MAX_FRAME_BYTES = 64 << 20
+MIB = 1024 * 1024
+MAX_FETCH_BYTES = 1 * MIB
+MAX_BATCH_BYTES = 2 * MIB
+MAX_FRAME_BYTES = 64 * MIB
 OFFSETS_TOPIC = "__consumer_offsets"
 
 Message = dict[str, Any]  # a request or a response; APIS in part 7 lists the fields
@@ -116,6 +119,7 @@ class KafkaError(Exception):
 
 
 def require(condition: object, otherwise: Code, reason: str = "") -> None:
+    """Refuse the current request with the error `otherwise`, unless the condition holds."""
     if not condition:
         raise KafkaError(otherwise, reason)
 
@@ -142,7 +146,8 @@ async def wait_until(condition: Callable[[], object], timeout: float) -> None:
 class Clock:
     """Measures how long others have been silent.  A node that was frozen itself must not take all others for dead."""
 
-    seconds = read_at = 0.0
+    seconds = 0.0
+    read_at = 0.0
 
     def now(self) -> float:
         """Return the time.  A running node reads it often, so a long gap was our own pause, and counts as one second."""
@@ -195,9 +200,10 @@ class Log:
 
     def read(self, start: int, end: int, max_bytes: int) -> list[Batch]:
         """Return whole batches, from the one that has the offset `start`.  The last one may exceed `max_bytes`."""
+        first = bisect_right(self.batches, start, key=lambda batch: batch.end)
         found = []
         size = 0
-        for batch in self.batches[bisect_right(self.batches, start, key=lambda each: each.end) :]:
+        for batch in self.batches[first:]:
             if batch.end > end or size > max_bytes:
                 break
             found.append(batch)
@@ -205,6 +211,7 @@ class Log:
         return found
 
     def truncate(self, end: int) -> None:
+        """Keep only the batches below the offset `end`."""
         self.batches = [batch for batch in self.batches if batch.end <= end]
         with exit_on_disk_error():
             os.truncate(self.path, sum(len(batch.data) for batch in self.batches))
@@ -212,7 +219,10 @@ class Log:
     def last_up_to(self, epoch: int) -> tuple[int, int]:
         """Return the epoch and the end of the last batch whose epoch is at most `epoch`."""
         count = bisect_right(self.batches, epoch, key=lambda each: each.epoch)
-        return (self.batches[count - 1].epoch, self.batches[count - 1].end) if count else (-1, 0)
+        if count == 0:
+            return -1, 0
+        last = self.batches[count - 1]
+        return last.epoch, last.end
 
     def find_duplicate(self, new: Batch) -> Batch | None:
         """Return the stored batch that `new` is a retry of, if any.  Refuse a batch that has overtaken an earlier one.
@@ -221,8 +231,8 @@ class Log:
         """
         if new.sequence < 0:
             return None
-        earlier = (old for old in reversed(self.batches) if old.producer == new.producer)
-        previous = next((old for old in earlier if old.sequence <= new.sequence), None)
+        newest_first = (old for old in reversed(self.batches) if old.producer == new.producer)
+        previous = next((old for old in newest_first if old.sequence <= new.sequence), None)
         if previous and (previous.sequence, previous.count) == (new.sequence, new.count):
             return previous
         expected = previous.sequence + previous.count if previous else 0
@@ -304,10 +314,12 @@ class Leader:
         follower = self.followers.setdefault(broker, Progress())
         follower.end = end
         if end >= follower.target:
-            follower.caught_up_at, follower.target = clock.now(), self.log.end
+            follower.caught_up_at = clock.now()
+            follower.target = self.log.end
         self.advance_high_watermark()
         await self.wait_as_leader(lambda: self.log.end > end, timeout=1)  # long polling
-        return {"batches": encode_batches(self.log.read(end, self.log.end, MAX_FETCH_BYTES)).hex()}
+        batches = self.log.read(end, self.log.end, MAX_FETCH_BYTES)
+        return {"batches": encode_batches(batches).hex()}
 
     async def wait_as_leader(self, condition: Callable[[], bool], timeout: float) -> None:
         """Wait, and then check that our epoch has not ended.  If it has, the log may hold another leader's records."""
@@ -315,6 +327,7 @@ class Leader:
         require(not self.deposed, Code.NOT_LEADER_OR_FOLLOWER)
 
     def advance_high_watermark(self) -> None:
+        """Commit the records that every replica has which the controller could elect."""
         # The controller may have accepted our proposal already, or may never do so.  So we wait for both ISRs.
         electable = {*self.state.isr, *self.proposed_isr}
         if len(self.state.isr) >= MIN_ISR:
@@ -335,6 +348,7 @@ class Leader:
         return self.proposed_isr
 
     def is_in_sync(self, broker: int) -> bool:
+        """Return whether a follower belongs in the ISR."""
         follower = self.followers[broker]
         has_all_committed = broker in self.state.isr or follower.end >= max(self.high_watermark, self.inherited_end)
         return has_all_committed and clock.now() - follower.caught_up_at < MAX_LAG
@@ -358,6 +372,7 @@ class Replica:
         self.leader: Leader | None = None
 
     def update(self, state: PartitionState) -> None:
+        """Take the controller's state.  A new epoch ends our old role, and may make us the leader."""
         if state.epoch != self.state.epoch:
             if self.leader:
                 self.leader.deposed = True
@@ -369,7 +384,11 @@ class Replica:
     async def follow_forever(self, ports: list[int]) -> None:
         peers = [Peer(port) for port in ports]
         while True:
-            if self.leader or not await self.fetch_from(peers[self.state.leader]):
+            if self.leader:
+                await asyncio.sleep(TICK)
+                continue
+            has_fetched = await self.fetch_from(peers[self.state.leader])
+            if not has_fetched:
                 await asyncio.sleep(TICK)
 
     async def fetch_from(self, leader: Peer) -> bool:
@@ -400,6 +419,8 @@ class Replica:
 
 
 class Controller:
+    """Knows which brokers are alive, and decides the leader and the ISR of each partition."""
+
     def __init__(self, folder: Path, brokers: list[int]) -> None:
         self.path = folder / "controller.json"
         self.brokers = brokers
@@ -412,16 +433,21 @@ class Controller:
         """Handle a broker's heartbeat, which also brings its requests.  Reply with the state of the whole cluster."""
         self.register(process)
         alive = [broker for broker in self.brokers if clock.now() - self.heard_at[broker] < BROKER_TIMEOUT]
+
+        # Carry out the broker's requests.
         for topic, partition_count in topics.items():
             self.create_topic(topic, partition_count)
         for name, (version, isr) in proposals.items():
             if version == self.partitions[name].version:  # otherwise the sender may not even be the leader any more
                 self.set_isr(name, isr, "the leader has proposed it")
+
+        # Remove the dead brokers from each ISR.
         for name, state in self.partitions.items():
             survivors = [broker for broker in state.isr if broker in alive]
             # Without a survivor, the partition waits for one.  Any other replica may lack committed records.
             if survivors and survivors != state.isr:
                 self.set_isr(name, survivors, "a broker is silent")
+
         self.save()  # before any broker hears of it, or a restarted controller could give one epoch to two leaders
         brokers = [process for broker, process in self.processes.items() if broker in alive]
         return {"brokers": brokers, "partitions": self.saved["partitions"]}
@@ -435,7 +461,8 @@ class Controller:
                 if not others:  # it leads again, but in a new epoch, so that followers notice what it has lost
                     state.epoch += 1
                 self.set_isr(name, others or state.isr, f"broker {broker} has restarted")
-        self.processes[broker], self.heard_at[broker] = process, clock.now()
+        self.processes[broker] = process
+        self.heard_at[broker] = clock.now()
 
     def create_topic(self, topic: str, partition_count: int) -> None:
         if f"{topic}-0" not in self.partitions:
@@ -447,9 +474,11 @@ class Controller:
     def set_isr(self, name: str, isr: list[int], reason: str) -> None:
         """Change an ISR.  If the leader is not in it any more, elect another: this is the whole failover."""
         state = self.partitions[name]
-        state.isr, state.version = isr, state.version + 1
+        state.isr = isr
+        state.version += 1
         if state.leader not in isr:
-            state.leader, state.epoch = isr[0], state.epoch + 1
+            state.leader = isr[0]
+            state.epoch += 1
         say(f"{name}: leader {state.leader} in epoch {state.epoch}, ISR {isr}, because {reason}")
 
     def save(self) -> None:
@@ -467,8 +496,12 @@ class Controller:
 
 
 class Broker:
+    """Holds a replica of each partition.  A method that takes a `request` answers the API of its name."""
+
     def __init__(self, node_id: int, folder: Path, ports: list[int]) -> None:
-        self.node_id, self.folder, self.ports = node_id, folder, ports  # node 0 is the controller
+        self.node_id = node_id
+        self.folder = folder
+        self.ports = ports  # by node id; node 0 is the controller
         incarnation = secrets.token_hex(8)  # differs after each restart
         self.process = {"node_id": node_id, "host": HOST, "port": ports[node_id], "incarnation": incarnation}
         self.alive: dict[int, Message] = {}  # the `process` of each broker that the controller hears from
@@ -478,24 +511,37 @@ class Broker:
         self.coordinator = Coordinator(self)
 
     async def heartbeat_forever(self, tasks: asyncio.TaskGroup) -> None:
+        """Tell the controller that we are alive and what we ask for, and take the roles in its reply."""
         controller = Peer(self.ports[0])
         while True:
-            leaders = [replica.leader for replica in self.replicas.values() if replica.leader]
-            proposals = {each.name: (each.state.version, isr) for each in leaders if (isr := each.propose_isr())}
+            proposals = self.isr_proposals()
             asked_at = monotonic()
             cluster = await controller.call(process=self.process, topics=self.wanted_topics, proposals=proposals)
             if cluster:  # without a reply, every replica keeps its role
-                self.alive = {process["node_id"]: process for process in cluster["brokers"]}
-                for name, state in cluster["partitions"].items():
-                    if name not in self.replicas:
-                        self.replicas[name] = Replica(self.node_id, self.folder / f"{name}.log")
-                        tasks.create_task(self.replicas[name].follow_forever(self.ports))
-                    self.replicas[name].update(PartitionState(**state))
+                self.update(cluster, tasks)
                 self.confirmed_at = asked_at
                 wake_waiters()
             for group in self.coordinator.groups.values():
                 group.remove_silent_members()
             await asyncio.sleep(TICK)
+
+    def isr_proposals(self) -> Message:
+        """Return the new ISRs that our leaders ask for, each with the version of the state that it would replace."""
+        proposals = {}
+        leaders = [replica.leader for replica in self.replicas.values() if replica.leader]
+        for leader in leaders:
+            if isr := leader.propose_isr():
+                proposals[leader.name] = (leader.state.version, isr)
+        return proposals
+
+    def update(self, cluster: Message, tasks: asyncio.TaskGroup) -> None:
+        """Take the controller's state of the cluster, and start a replica for each new partition."""
+        self.alive = {process["node_id"]: process for process in cluster["brokers"]}
+        for name, state in cluster["partitions"].items():
+            if name not in self.replicas:
+                self.replicas[name] = Replica(self.node_id, self.folder / f"{name}.log")
+                tasks.create_task(self.replicas[name].follow_forever(self.ports))
+            self.replicas[name].update(PartitionState(**state))
 
     def leader_of(self, partition: str) -> Leader:
         """Return our role as the leader of a partition, or raise the error that sends the client elsewhere."""
@@ -505,26 +551,33 @@ class Broker:
         raise KafkaError(Code.NOT_LEADER_OR_FOLLOWER)
 
     async def serve_peer(self, partition: str, **fetch: int) -> Message:
+        """Answer a follower's fetch, which is the only call between two brokers."""
         return await self.leader_of(partition).serve_follower(**fetch)
 
     async def produce(self, request: Message) -> Message:
+        """Append one batch to each partition of the request, and return their offsets."""
+
         async def append(partition: str, fields: Message) -> Message:
             require(partition != f"{OFFSETS_TOPIC}-0", Code.INVALID_TOPIC_EXCEPTION, "this topic is internal")
             require(len(fields["records"]) <= MAX_BATCH_BYTES, Code.MESSAGE_TOO_LARGE, "a batch has at most 2 MiB")
             batches = decode_batches(fields["records"])
             require(len(batches) == 1, Code.CORRUPT_MESSAGE, "send one whole batch for each partition")
-            acks_all = request["acks"] == -1
+            acks_all = request["acks"] == ACKS_ALL
             timeout = request["timeout_ms"] / 1000
-            return {"offset": await self.leader_of(partition).produce(batches[0], acks_all, timeout), "timestamp": -1}
+            offset = await self.leader_of(partition).produce(batches[0], acks_all, timeout)
+            return {"offset": offset, "timestamp": -1}
 
         return await for_each_partition(request, append)
 
     async def fetch(self, request: Message) -> Message:
         """Return committed records.  If there are none yet, hold the request, so that the consumer need not poll quickly."""
 
-        def has_records(partition: str, fields: Message) -> bool:
-            leader = self.replicas[partition].leader if partition in self.replicas else None
-            return leader is not None and leader.high_watermark > fields["offset"]
+        def has_records() -> bool:
+            for partition, fields in partitions_in(request):
+                leader = self.replicas[partition].leader if partition in self.replicas else None
+                if leader and leader.high_watermark > fields["offset"]:
+                    return True
+            return False
 
         async def read(partition: str, fields: Message) -> Message:
             leader = self.leader_of(partition)
@@ -538,8 +591,7 @@ class Broker:
             batches = leader.log.read(fields["offset"], end, fields["max_bytes"])
             return {"high_watermark": end, "last_stable_offset": end, "records": encode_batches(batches)}
 
-        wanted = partitions_in(request)
-        await wait_until(lambda: any(has_records(*each) for each in wanted), request["max_wait_ms"] / 1000)
+        await wait_until(has_records, request["max_wait_ms"] / 1000)
         return await for_each_partition(request, read)
 
     async def list_offsets(self, request: Message) -> Message:
@@ -555,6 +607,7 @@ class Broker:
         return await for_each_partition(request, look_up)
 
     async def init_producer_id(self, request: Message) -> Message:
+        """Give an idempotent producer the id under which it numbers its records."""
         require(not request["transactional_id"], Code.INVALID_REQUEST, "there are no transactions")
         return {"producer_id": secrets.randbits(63)}
 
@@ -568,8 +621,10 @@ class Broker:
             require(indexes, Code.UNKNOWN_TOPIC_OR_PARTITION)
             return {"partitions": [self.describe_partition(topic, index) for index in indexes]}
 
-        known = sorted({partition.rpartition("-")[0] for partition in self.replicas} - {OFFSETS_TOPIC})
-        names = known if request["topics"] is None else [topic["name"] for topic in request["topics"]]
+        if request["topics"] is None:  # the client asks for all topics
+            names = sorted({topic_of(partition) for partition in self.replicas} - {OFFSETS_TOPIC})
+        else:
+            names = [topic["name"] for topic in request["topics"]]
         topics = [{"name": name} | await or_error(describe(name)) for name in names]
         # Clients send CreateTopics to the "controller".  We name ourselves, and pass it on in our heartbeat.
         return {"brokers": self.alive.values(), "cluster_id": "nano", "controller_id": self.node_id, "topics": topics}
@@ -586,14 +641,16 @@ class Broker:
 
     async def create_topics(self, request: Message) -> Message:
         async def create(topic: Message) -> Message:
-            count = DEFAULT_PARTITIONS if topic["partition_count"] == -1 else topic["partition_count"]
             require(f"{topic['name']}-0" not in self.replicas, Code.TOPIC_ALREADY_EXISTS, f"{topic['name']} exists")
-            require(
-                1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS, f"a topic has 1 to {MAX_PARTITIONS} partitions"
-            )
+
+            count = DEFAULT_PARTITIONS if topic["partition_count"] == -1 else topic["partition_count"]
+            reason = f"a topic has 1 to {MAX_PARTITIONS} partitions"
+            require(1 <= count <= MAX_PARTITIONS, Code.INVALID_PARTITIONS, reason)
+
             brokers = len(self.ports) - 1
             reason = f"every broker has every partition, so the replication factor must be {brokers} or -1"
             require(topic["replication_factor"] in (-1, brokers), Code.INVALID_REPLICATION_FACTOR, reason)
+
             extras = topic["assignments"] or topic["configs"] or request["validate_only"]
             require(not extras, Code.INVALID_REQUEST, "assignments, configs and validate_only are left out")
             await self.ensure_topic(topic["name"], count)
@@ -602,6 +659,7 @@ class Broker:
         return {"topics": [topic | await or_error(create(topic)) for topic in request["topics"]]}
 
     async def ensure_topic(self, topic: str, partition_count: int) -> None:
+        """Ask for a topic in our next heartbeat, and wait until it exists."""
         is_file_name = re.fullmatch(r"[a-zA-Z0-9._-]{1,200}", topic)
         require(
             is_file_name, Code.INVALID_TOPIC_EXCEPTION, "a topic's name has 1 to 200 letters, digits, '.', '_' or '-'"
@@ -617,9 +675,18 @@ class Broker:
         return {"apis": apis, "error": Code.UNSUPPORTED_VERSION if request["version"] > 0 else 0}
 
 
+def topic_of(partition: str) -> str:
+    topic, _, _ = partition.rpartition("-")
+    return topic
+
+
 def partitions_in(request: Message) -> list[tuple[str, Message]]:
-    topics = request["topics"]
-    return [(f"{topic['name']}-{fields['index']}", fields) for topic in topics for fields in topic["partitions"]]
+    """Return the name of each partition in a request, with the request's fields for it."""
+    partitions = []
+    for topic in request["topics"]:
+        for fields in topic["partitions"]:
+            partitions.append((f"{topic['name']}-{fields['index']}", fields))
+    return partitions
 
 
 async def for_each_partition(request: Message, handle: Callable[[str, Message], Awaitable[Message]]) -> Message:
@@ -628,11 +695,12 @@ async def for_each_partition(request: Message, handle: Callable[[str, Message], 
     async def fill_in(partition: str, fields: Message) -> None:
         fields.update(await or_error(handle(partition, fields)))
 
-    await asyncio.gather(*(fill_in(*each) for each in partitions_in(request)))
+    await asyncio.gather(*(fill_in(partition, fields) for partition, fields in partitions_in(request)))
     return {"topics": request["topics"]}
 
 
 async def or_error(response: Awaitable[Message]) -> Message:
+    """Return the response, or the fields that report its KafkaError."""
     try:
         return await response
     except KafkaError as error:
@@ -659,6 +727,8 @@ class Member:
 
 
 class Group:
+    """The members of one consumer group, and the state of its rebalance."""
+
     def __init__(self, name: str) -> None:
         self.name = name
         self.members: dict[str, Member] = {}
@@ -673,15 +743,17 @@ class Group:
         self.members[member_id] = member
         self.start_rebalance(f"{member_id} joins")
         generation = self.generation
-        await wait_until(
-            lambda: self.generation != generation or all(each.is_joining for each in self.members.values()), timeout
-        )
+        await wait_until(lambda: self.generation != generation or self.all_have_joined(), timeout)
         require(member_id in self.members, Code.UNKNOWN_MEMBER_ID)
         if self.generation == generation:  # the first request that gets here does this for all
             self.start_generation(group_leader=member_id)
         return self.join_response | {"member_id": member_id}
 
+    def all_have_joined(self) -> bool:
+        return all(each.is_joining for each in self.members.values())
+
     def common_strategies(self, member: Member) -> list[str]:
+        """Return the assignment strategies of `member` that all other members know too."""
         others = self.members.values()
         return [name for name in member.subscriptions if all(name in other.subscriptions for other in others)]
 
@@ -691,26 +763,30 @@ class Group:
         wake_waiters()
 
     def start_generation(self, group_leader: str) -> None:
+        """End step 2: drop the members that have not joined, and prepare the response for the others."""
         self.members = {member_id: member for member_id, member in self.members.items() if member.is_joining}
-        self.generation = self.generation + 1
+        self.generation += 1
         self.is_rebalancing = False
         self.assignments = {}
+
         strategy = self.common_strategies(self.members[group_leader])[0]
         members = []
         for member_id, member in self.members.items():
-            member.is_joining, member.heard_at = False, clock.now()
+            member.is_joining = False
+            member.heard_at = clock.now()
             members.append({"member_id": member_id, "subscription": member.subscriptions[strategy]})
         self.join_response = dict(generation=self.generation, strategy=strategy, leader=group_leader, members=members)
         say(f"group {self.name!r}: generation {self.generation} has {list(self.members)}")
         wake_waiters()
 
     async def sync(self, member_id: str, generation: int, assignments: dict[str, bytes]) -> bytes:
+        """Wait until the group leader has sent the assignments, and return that of this member."""
         member = self.check_in(member_id, generation)
         if member_id == self.join_response["leader"]:
             self.assignments = assignments
             wake_waiters()
         await wait_until(lambda: self.assignments or self.is_rebalancing, member.session_timeout)
-        self.check_in(member_id, generation)
+        self.check_in(member_id, generation)  # another generation may have begun during the wait
         require(self.assignments and not self.is_rebalancing, Code.REBALANCE_IN_PROGRESS)
         return self.assignments.get(member_id, b"")
 
@@ -739,6 +815,8 @@ class Group:
 
 
 class Coordinator:
+    """Answers the requests of consumer groups."""
+
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self.groups: dict[tuple[int, str], Group] = {}  # by leader epoch and name, so each epoch starts empty
@@ -783,6 +861,8 @@ class Coordinator:
         return {}
 
     async def offset_commit(self, request: Message) -> Message:
+        """Append a record for each of the group's offsets, and answer when the whole ISR has them."""
+
         async def commit(partition: str, fields: Message) -> Message:
             group = self.group_of(request)
             if request["member_id"] or group.members:  # a client that is no member may commit for an empty group
@@ -795,6 +875,7 @@ class Coordinator:
         return await for_each_partition(request, commit)
 
     async def offset_fetch(self, request: Message) -> Message:
+        """Return the group's offset in each partition, or -1.  The log is read from its start, so the last commit wins."""
         require(request["topics"] is not None, Code.INVALID_REQUEST, "name the partitions whose offsets you want")
         with self.leading_offsets() as leader:
             commits = map(json_of_batch, leader.log.read(0, leader.readable_end(), max_bytes=sys.maxsize))
@@ -821,7 +902,7 @@ def per_partition(fields: str) -> str:
 # `name:[ ... ]` is an array.  Arrays, strings and bytes have their length before them, and -1 means null.
 REQUEST_HEADER = "api_key:i16 version:i16 correlation_id:i32 client_id:str"
 MEMBER = "group:str generation:i32 member_id:str "
-APIS = {
+APIS = {  # by the `api_key` of the header
     0: Api("produce", [3],
            "transactional_id:str acks:i16 timeout_ms:i32" + per_partition("records:bytes"),
            per_partition("error:i16 offset:i64 timestamp:i64") + "throttle_ms:i32"),
@@ -868,18 +949,23 @@ Schema = str | list["Schema"] | dict[str, "Schema"]  # a plain type, an array of
 
 
 def parse_schema(layout: str) -> Schema:
+    """Turn a layout such as `name:str ids:[ id:i32 ]` into {"name": "str", "ids": [{"id": "i32"}]}."""
+    words = iter(layout.split())
+
     def fields_until_bracket() -> Schema:
         fields: dict[str, Schema] = {}
-        while (word := next(words, "]")) != "]":
+        for word in words:  # the nested calls take their words from the same iterator
+            if word == "]":
+                break
             name, kind = word.split(":")
             fields[name] = [fields_until_bracket()] if kind == "[" else kind
         return fields
 
-    words = iter(layout.split())
     return fields_until_bracket()
 
 
 def decode(schema: Schema, source: BytesIO) -> Any:
+    """Read one value.  A null array becomes None, and null strings and bytes become empty."""
     match schema:
         case dict():
             return {name: decode(kind, source) for name, kind in schema.items()}
@@ -887,11 +973,15 @@ def decode(schema: Schema, source: BytesIO) -> Any:
             length = decode("i32", source)
             return None if length < 0 else [decode(schema[0], source) for _ in range(length)]
         case "str":
-            return source.read(max(0, decode("i16", source))).decode()
+            length = max(0, decode("i16", source))
+            return source.read(length).decode()
         case "bytes":
-            return source.read(max(0, decode("i32", source)))
+            length = max(0, decode("i32", source))
+            return source.read(length)
         case _:
-            return struct.unpack(INTEGERS[schema], source.read(struct.calcsize(INTEGERS[schema])))[0]
+            size = struct.calcsize(INTEGERS[schema])
+            (number,) = struct.unpack(INTEGERS[schema], source.read(size))
+            return number
 
 
 def encode(schema: Schema, value: Any) -> bytes:
@@ -900,10 +990,14 @@ def encode(schema: Schema, value: Any) -> bytes:
         case dict():
             return b"".join(encode(kind, value.get(name)) for name, kind in schema.items())
         case list():
-            return encode("i32", len(value or [])) + b"".join(encode(schema[0], item) for item in value or [])
-        case "str" | "bytes":
-            data: bytes = (value or "").encode() if schema == "str" else value or b""
-            return encode("i16" if schema == "str" else "i32", len(data)) + data
+            items = [encode(schema[0], item) for item in value or []]
+            return encode("i32", len(items)) + b"".join(items)
+        case "str":
+            text: bytes = (value or "").encode()
+            return encode("i16", len(text)) + text
+        case "bytes":
+            data: bytes = value or b""
+            return encode("i32", len(data)) + data
         case _:
             return struct.pack(INTEGERS[schema], value or 0)
 
@@ -921,7 +1015,8 @@ def decode_batches(data: bytes) -> list[Batch]:
     while start + BATCH_HEADER.size <= len(data):
         offset, length, epoch, producer_id, producer_epoch, sequence, count = BATCH_HEADER.unpack_from(data, start)
         end = start + LENGTH_ENDS_AT + length
-        if count < 1 or not start + BATCH_HEADER.size <= end <= len(data):
+        is_whole = start + BATCH_HEADER.size <= end <= len(data)
+        if count < 1 or not is_whole:
             break
         batches.append(Batch(offset, epoch, count, (producer_id, producer_epoch), sequence, data[start:end]))
         start = end
@@ -939,7 +1034,8 @@ def encode_batches(batches: list[Batch]) -> bytes:
 
 def batch_of_json(value: object) -> Batch:
     """Return a batch for OFFSETS_TOPIC.  No client reads it, so its one record can be JSON."""
-    data = BATCH_HEADER.pack(0, 0, 0, -1, -1, -1, 1) + json.dumps(value).encode()
+    header = BATCH_HEADER.pack(0, 0, 0, -1, -1, -1, 1)  # no producer, one record; `encode_batches` fills in the zeros
+    data = header + json.dumps(value).encode()
     return Batch(offset=0, epoch=0, count=1, producer=(-1, -1), sequence=-1, data=data)
 
 
@@ -972,22 +1068,28 @@ class Peer:
                 return None if "error" in reply else reply
         except (OSError, EOFError, ValueError):
             if self.streams:
-                self.streams[1].close()  # otherwise a late reply would be taken for that of the next call
+                _, writer = self.streams
+                writer.close()  # otherwise a late reply would be taken for that of the next call
             self.streams = None
             return None
 
 
 async def respond(node: Broker | Controller, frame: bytes) -> bytes | None:
-    if frame.startswith(b"{"):
-        return json.dumps(await or_error(node.serve_peer(**json.loads(frame)))).encode()
+    """Decode a request, call its handler, and return the encoded response."""
+    if frame.startswith(b"{"):  # JSON, so it comes from one of our own nodes
+        reply = await or_error(node.serve_peer(**json.loads(frame)))
+        return json.dumps(reply).encode()
     if isinstance(node, Controller):
         raise ValueError("this is the controller, and clients must connect to a broker")
+
     source = BytesIO(frame)
     header = decode(parse_schema(REQUEST_HEADER), source)
     api = APIS.get(header["api_key"])
+    # ApiVersions is answered in any version, because the client cannot know our versions yet.
     if api is None or (header["version"] not in api.versions and api.handler != "api_versions"):
         raise ValueError(f"unsupported request {header}")  # without its schema we cannot even encode an error
     request = header | decode(parse_schema(api.request), source)
+
     handler = getattr(node, api.handler, None) or getattr(node.coordinator, api.handler)
     response = await or_error(handler(request))
     if request.get("acks") == 0:  # this producer wants no response
@@ -1000,7 +1102,8 @@ async def serve(node: Broker | Controller, reader: StreamReader, writer: StreamW
     with closing(writer), suppress(OSError, EOFError):
         try:
             while True:
-                if response := await respond(node, await read_frame(reader)):
+                frame = await read_frame(reader)
+                if response := await respond(node, frame):
                     writer.write(encode("bytes", response))
                     await writer.drain()
         except (ValueError, TypeError, KeyError, struct.error) as error:
@@ -1024,7 +1127,8 @@ async def run_node(port: int, folder: Path, peers: list[int]) -> None:
     listener = socket.create_server((HOST, port))  # first, so that a second start fails before it touches the files
     folder.mkdir(parents=True, exist_ok=True)
     node_id = peers.index(port)
-    node = Broker(node_id, folder, peers) if node_id else Controller(folder, brokers=list(range(1, len(peers))))
+    brokers = list(range(1, len(peers)))
+    node = Controller(folder, brokers) if node_id == 0 else Broker(node_id, folder, peers)
     async with asyncio.TaskGroup() as tasks:
         if isinstance(node, Broker):
             tasks.create_task(node.heartbeat_forever(tasks))
@@ -1060,7 +1164,8 @@ def main() -> None:
     parser.add_argument("--peers", type=int, nargs="+", help="the ports of all nodes; the first is the controller")
     options = parser.parse_args()
     peers = options.peers or [9400, 9401, 9402, 9403]
-    if len(set(peers)) < max(len(peers), 3) or options.port not in (None, *peers):
+    has_duplicates = len(set(peers)) < len(peers)
+    if len(peers) < 3 or has_duplicates or options.port not in (None, *peers):
         parser.error("--peers needs at least 3 different ports, and --port must be one of them")
     if options.port is None:
         return run_cluster(options.dir or Path("nano-data"), peers)
