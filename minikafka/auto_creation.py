@@ -44,15 +44,15 @@ class AutoCreation:
 
         An internal topic is only created if this cluster writes to it.
         """
-        used = (GROUP_OFFSETS, TRANSACTIONS) if has_transactions(self.broker.image) else (GROUP_OFFSETS,)
-        wanted = [
+        internal_in_use = (GROUP_OFFSETS, TRANSACTIONS) if has_transactions(self.broker.image) else (GROUP_OFFSETS,)
+        to_create = [
             name
             for name in dict.fromkeys(names)
-            if name not in self._under_way and (name in used or not is_internal(name))
+            if name not in self._under_way and (name in internal_in_use or not is_internal(name))
         ]
-        if wanted:
-            self._under_way.update(dict.fromkeys(wanted))
-            self.broker.background.start(self._create(wanted), "topics made by asking for them")
+        if to_create:
+            self._under_way.update(dict.fromkeys(to_create))
+            self.broker.background.start(self._create(to_create), "topics made by asking for them")
 
     async def _create(self, names: list[str]) -> None:
         timeout_ms = self.broker.settings.request_timeout_ms
@@ -109,4 +109,6 @@ class AutoCreation:
         """
         settings = self.broker.settings
         alone = settings.default_replication_factor == 1 and len(self.broker.image.brokers) == 1
-        return 1 if alone and setting not in settings.where else int(getattr(settings, setting.replace(".", "_")))
+        if alone and setting not in settings.where:
+            return 1
+        return int(getattr(settings, setting.replace(".", "_")))

@@ -156,7 +156,8 @@ class Broker:
         self._flushing: dict[Key, list[Callable[[], None]]] = {}  # for each running fsync: who waits for the next
         self._without_room: set[Partition] = set()  # those with a refused batch since the last `_give_way`
         self.producer_ids = ProducerIds(self)
-        self.bytes_out = self.records_in = 0
+        self.bytes_out = 0
+        self.records_in = 0
         self.auto_creation = AutoCreation(self)
 
     # -- time -------------------------------------------------------------------------------------------------------
@@ -394,6 +395,7 @@ class Broker:
         return Effective(self.image, self.me, self.settings)
 
     async def _settings_changed(self, delta: Delta, settings: TopicSettings, turns: Turns) -> None:
+        """Apply changed settings to the throttles, and to each partition that they concern."""
         effective = self.effective()
         with contextlib.suppress(ValueError):  # an older version may have stored a rate that is no number
             self.sessions.throttle.set_rate(effective.broker_value("leader.replication.throttled.rate"))
@@ -402,11 +404,16 @@ class Broker:
             if names := effective.without_effect(resource, name):
                 logger.info("Without effect here, for the %s %r: %r", resource.name.lower(), name, ", ".join(names))
             await turns.give()
+
+        # A broker's setting may be the default of any topic.
         if any(kind == ResourceType.BROKER for kind, _ in delta.configs):
             keys = list(self.partitions)
         else:
-            topics = [self.image.topic(name) for kind, name in sorted(delta.configs) if kind == ResourceType.TOPIC]
-            keys = [(topic.id, index) for topic in topics if topic for index in range(len(topic.partitions))]
+            keys = []
+            topic_names = [name for kind, name in sorted(delta.configs) if kind == ResourceType.TOPIC]
+            for name in topic_names:
+                if topic := self.image.topic(name):
+                    keys += [(topic.id, index) for index in range(len(topic.partitions))]
         for key in keys:
             if (partition := self.partitions.get(key)) is not None:
                 partition.log.configure(settings.of_log(partition.topic))

@@ -152,6 +152,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
             self._is_appending = False
 
     def _wake_when_due(self) -> None:
+        """Set a timer for the coordinator's next deadline, unless one is set that fires no later."""
         at_ms = self.coordinator.next_deadline_ms
         deadline = self._deadline
         if deadline is not None and not deadline.done:
@@ -159,7 +160,8 @@ class CoordinatorLog(Generic[CoordinatorType]):
                 return
             self.broker.deadlines.cancel(deadline)
         if at_ms is not None:
-            self._due_ms, self._deadline = at_ms, self.broker.deadlines.add(at_ms + self.broker.paused_ms(), self._tick)
+            self._due_ms = at_ms
+            self._deadline = self.broker.deadlines.add(at_ms + self.broker.paused_ms(), self._tick)
 
     def _tick(self) -> None:
         self.coordinator.tick(self.moment())

@@ -56,7 +56,7 @@ def quick_produce(
     """
     by_id = version >= WITH_TOPIC_IDS
     try:
-        no_id, acks, _, topics, name_length = HEAD.unpack_from(frame, position)
+        has_transactional_id, acks, _, topics, name_length = HEAD.unpack_from(frame, position)
         start = position + HEAD.size - 1  # of the topic: its id, or its name with the length in front
         end_of_topic = start + (TOPIC_ID_BYTES if by_id else name_length)
         partitions, index = PART.unpack_from(frame, end_of_topic)
@@ -66,7 +66,9 @@ def quick_produce(
     end = begin + size - 1
 
     # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.
-    if no_id or topics != ONE or partitions != ONE or not (by_id or 1 < name_length < 128) or frame[end:] != NO_TAGS:
+    if has_transactional_id or topics != ONE or partitions != ONE or frame[end:] != NO_TAGS:
+        return None
+    if not by_id and not 1 < name_length < 128:
         return None
     records = memoryview(frame)[begin:end]
     if is_transactional(records):
@@ -75,10 +77,11 @@ def quick_produce(
     partition = find_by_id(broker, bytes(topic), index) if by_id else find(broker, topic[1:], index)
 
     # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
-    if partition is None or (acks != 1 and (acks != -1 or not commits_at_once(partition))):
+    if partition is None or not (acks == 1 or (acks == -1 and commits_at_once(partition))):
         return None
     if partition.settings.flush_messages != FOREVER:  # the response may have to wait for an fsync
         return None
+
     error = 0
     try:
         base_offset, _, append_time_ms, log_start_offset, _, count = partition.append(
@@ -95,6 +98,7 @@ def quick_produce(
         append_time_ms = -1
         log_start_offset = -1
         count = 0
+
     broker.records_in += count
     head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
     outcome = OUTCOME.pack(ONE, index, error, base_offset, append_time_ms, log_start_offset)

@@ -230,14 +230,15 @@ def arguments_of(argv: Sequence[str], refusals: Collector = AT_ONCE) -> list[str
     rest = iter(argv)
     for word in rest:
         if word == "--override" or word.startswith("--override="):
-            override = word.partition("=")[2] if "=" in word else next(rest, "")
+            override = next(rest, "") if word == "--override" else word.removeprefix("--override=")
             key, equals, value = override.partition("=")
             if not equals or not key:
                 raise SettingError("--override", override, "arguments", "expected key=value")
             for given in known([Given(trimmed(key), [value], f"--override {trimmed(key)}")], refusals):
                 words += [f"--{given.name}", *given.words]
         elif word == "--port":
-            if not (port := next(rest, "")).isdecimal() or not 0 < int(port) < 65535:
+            port = next(rest, "")
+            if not port.isdecimal() or not 0 < int(port) < 65535:
                 raise SettingError("--port", port, "arguments", "expected a port from 1 to 65534")
             words += ["--listeners", f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{int(port) + 1}"]
         else:

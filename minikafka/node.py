@@ -420,7 +420,8 @@ class Node:
             self._start_once("full disks", lambda: register_again(self, own, channel))
 
     def _refill_reserves(self) -> None:
-        if isinstance(disk := self.folders.disk, ReservingDisk):
+        disk = self.folders.disk
+        if isinstance(disk, ReservingDisk):
             disk.refill(self._reserved - {each.path for each in self.folders.folders if not each.online})
 
     def _flush_by_time(self) -> None:
@@ -454,7 +455,8 @@ class Node:
         """Return whether to try a controlled shutdown.  It needs a controller that can move our leaderships."""
         if self.lifecycle is None or self.lifecycle.epoch < 0 or not self.settings.controlled_shutdown_enable:
             return False
-        return self.quorum is None or not self.quorum.failed or any(voter != self.me for voter in self.voters)
+        has_other_voters = any(voter != self.me for voter in self.voters)
+        return self.quorum is None or not self.quorum.failed or has_other_voters
 
     async def stop(self) -> None:
         """Move leaderships away, answer what can be answered, leave the disk clean."""

@@ -53,10 +53,18 @@ from minikafka.wire.messages.topics import (
 )
 
 TIMEOUT_MS = 30_000
-TOPIC, BROKER, BROKER_LOGGER, GROUP = 2, 4, 8, 32
-"""Kinds of resources that have settings."""
-SET, DELETE, APPEND, SUBTRACT = 0, 1, 2, 3
-"""What can be done to one setting."""
+
+# Kinds of resources that have settings.
+TOPIC = 2
+BROKER = 4
+BROKER_LOGGER = 8
+GROUP = 32
+
+# What can be done to one setting.
+SET = 0
+DELETE = 1
+APPEND = 2
+SUBTRACT = 3
 
 Config = DescribeConfigsResponse.Resource.Config
 Group = DescribeGroupsResponse.Group

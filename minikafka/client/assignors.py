@@ -33,7 +33,9 @@ def assign_range(wanted: Mapping[str, list[str]], partitions: Mapping[str, int])
         members = [member for member, topics in wanted.items() if topic in topics]
         start = 0
         for rank, member in enumerate(members):
-            size = partitions[topic] // len(members) + (rank < partitions[topic] % len(members))
+            size, left_over = divmod(partitions[topic], len(members))
+            if rank < left_over:
+                size += 1
             assignments[member] += [(topic, index) for index in range(start, start + size)]
             start += size
     return assignments

@@ -38,9 +38,10 @@ Address = tuple[str, int]
 
 PAUSE_S = 0.1
 PAUSE_MAX_S = 1.0
-GROUP = 0
+GROUP = 0  # the key type of FindCoordinator for a consumer group
 
-DATA, COORDINATION = "data", "coordination"
+DATA = "data"
+COORDINATION = "coordination"
 """The two lanes to a broker.  Responses come in order, so on a shared connection a heartbeat would wait behind a fetch."""
 
 
@@ -147,22 +148,17 @@ class Cluster:
 
         Raises KafkaError(BROKER_NOT_AVAILABLE) when none can be reached.
         """
-        # Prefer brokers to which a connection is open, and then those that the caller has named.
-        named = {node for node, broker in self.brokers.items() if (broker.host, broker.port) in self.bootstrap}
-        nodes = sorted(
-            self.brokers,
-            key=lambda node: ((node, DATA) not in self._connections, node not in named, self.random.random()),
-        )
-        for node in nodes:
+        for node in sorted(self.brokers, key=self._broker_rank):
             try:
                 return await self.ask(node, request)
             except KafkaError as error:
                 if error.code != ErrorCode.NETWORK_EXCEPTION:
                     raise
+
         failures = []
         for host, port in self.bootstrap:
             try:
-                connection = await connect(host, port, self.client_id, _forget, self.timeouts.dial, self.dialler)
+                connection = await connect(host, port, self.client_id, _ignore_loss, self.timeouts.dial, self.dialler)
             except (OSError, TimeoutError, KafkaError) as error:
                 failures.append(f"{host}:{port}: {_reason(error)}")
                 continue
@@ -173,6 +169,13 @@ class Cluster:
             finally:
                 connection.close()
         raise KafkaError(ErrorCode.BROKER_NOT_AVAILABLE, f"no broker answers ({'; '.join(failures)})")
+
+    def _broker_rank(self, node_id: int) -> tuple[bool, bool, float]:
+        """Return a sort key that puts connected brokers first, and then those at a bootstrap address.  Ties are random."""
+        broker = self.brokers[node_id]
+        is_connected = (node_id, DATA) in self._connections
+        is_bootstrap = (broker.host, broker.port) in self.bootstrap
+        return not is_connected, not is_bootstrap, self.random.random()
 
     async def ask_controller(self, request: Any) -> Any:
         """Return the controller's response, which a broker forwards."""
@@ -198,11 +201,13 @@ class Cluster:
         """Return the id of the group's coordinator.  Raises KafkaError, for example COORDINATOR_NOT_AVAILABLE."""
         node = self._coordinators.get(group)
         if node is None:
+            # Older versions ask for one key, and newer ones for a list.  The response has the same two forms.
             request = FindCoordinatorRequest(key=group, key_type=GROUP, coordinator_keys=[group])
             response: FindCoordinatorResponse = await self.ask_any(request)
             found: Any = response.coordinators[0] if response.coordinators else response
             raise_for(found.error_code, found.error_message)
-            node = self._coordinators[group] = found.node_id
+            node = found.node_id
+            self._coordinators[group] = node
             self.brokers.setdefault(node, Broker(node, found.host, found.port))
         return node
 
@@ -213,7 +218,7 @@ class Cluster:
     async def connection(self, node_id: int, lane: str = DATA) -> ClientConnection:
         """Return a lane's connection to a broker, and open it if needed.  Raises KafkaError(NETWORK_EXCEPTION)."""
         key = node_id, lane
-        async with self._dialling.setdefault(key, asyncio.Lock()):
+        async with self._dialling.setdefault(key, asyncio.Lock()):  # so that two tasks do not both connect
             connection = self._connections.get(key)
             if connection is not None:
                 return connection
@@ -221,15 +226,16 @@ class Cluster:
             if broker is None:
                 raise KafkaError(ErrorCode.NETWORK_EXCEPTION, f"the address of broker {node_id} is unknown")
 
-            def lost(link: PeerLink) -> None:
+            def on_lost(link: PeerLink) -> None:
                 if self._connections.get(key) is link:
                     del self._connections[key]
-                for group in [group for group, node in self._coordinators.items() if node == node_id]:
-                    del self._coordinators[group]
+                for group, coordinator in list(self._coordinators.items()):
+                    if coordinator == node_id:
+                        del self._coordinators[group]
 
             try:
                 connection = await connect(
-                    broker.host, broker.port, self.client_id, lost, self.timeouts.dial, self.dialler
+                    broker.host, broker.port, self.client_id, on_lost, self.timeouts.dial, self.dialler
                 )
             except (OSError, TimeoutError) as error:
                 where = f"broker {node_id} at {broker.host}:{broker.port}"
@@ -251,20 +257,23 @@ class Cluster:
         )
         if not response.brokers:
             raise KafkaError(ErrorCode.LEADER_NOT_AVAILABLE, "the broker knows of no brokers yet")
+
         self.brokers = {
             each.node_id: Broker(each.node_id, each.host, each.port, each.rack) for each in response.brokers
         }
-        self.cluster_id, self.controller_id = response.cluster_id, response.controller_id
+        self.cluster_id = response.cluster_id
+        self.controller_id = response.controller_id
+
         if names is None:
             self.topics = {}
         errors = {}
-        for each in response.topics:
-            name = each.name or ""
-            if each.error_code:
-                errors[name] = KafkaError(error_named(each.error_code), _topic_error_text(each.error_code, name))
+        for topic in response.topics:
+            name = topic.name or ""
+            if topic.error_code:
+                errors[name] = KafkaError(error_named(topic.error_code), _topic_error_text(topic.error_code, name))
                 self.topics.pop(name, None)
             else:
-                self.topics[name] = _topic(each)
+                self.topics[name] = _topic(topic)
         return errors
 
     async def topic(self, name: str, patience_s: float | None = None) -> Topic:
@@ -275,13 +284,13 @@ class Cluster:
         if name in self.topics:
             return self.topics[name]
 
-        async def look() -> Topic:
+        async def fetch_topic() -> Topic:
             errors = await self.refresh([name])
             if name in errors:
                 raise errors[name]
             return self.topics[name]
 
-        return await self.retrying(look, patience_s)
+        return await self.retrying(fetch_topic, patience_s)
 
     def leader(self, topic: str, partition: int) -> int:
         """Return the id of a partition's leader, from the cached metadata.
@@ -317,7 +326,7 @@ class Cluster:
 
 
 class Pauses:
-    """Pauses between attempts.  They double up to a second, and vary by 20% so that clients do not retry together."""
+    """Exponential backoff: the pauses double up to a second, and vary by 20% so that clients do not retry together."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -337,23 +346,34 @@ def raise_for(code: int, message: str | None = None) -> None:
 
 def parse_bootstrap(text: str) -> list[Address]:
     """Return the addresses in `host:port,host:port`.  The default port is 9092.  Raises ValueError."""
-    found = []
-    for each in text.split(","):
-        host, _, port = each.strip().rpartition(":") if ":" in each else (each.strip(), "", "9092")
-        if not host or not port.isdecimal() or not 0 < int(port) < 65536:
-            raise ValueError(f"{each.strip()!r} is not host:port")
-        found.append((host.strip("[]"), int(port)))
-    return found
+    addresses = []
+    for entry in text.split(","):
+        address = entry.strip()
+        if ":" in address:
+            host, _, port = address.rpartition(":")
+        else:
+            host = address
+            port = "9092"
+        is_port = port.isdecimal() and 0 < int(port) < 65536
+        if not host or not is_port:
+            raise ValueError(f"{address!r} is not host:port")
+        addresses.append((host.strip("[]"), int(port)))  # an IPv6 address is written in brackets
+    return addresses
 
 
-def _topic(each: MetadataResponse.Topic) -> Topic:
+def _topic(topic: MetadataResponse.Topic) -> Topic:
     partitions = [
         PartitionInfo(
-            one.partition_index, one.leader_id, one.leader_epoch, one.replica_nodes, one.isr_nodes, one.offline_replicas
+            index=partition.partition_index,
+            leader=partition.leader_id,
+            leader_epoch=partition.leader_epoch,
+            replicas=partition.replica_nodes,
+            isr=partition.isr_nodes,
+            offline=partition.offline_replicas,
         )
-        for one in sorted(each.partitions, key=lambda one: one.partition_index)
+        for partition in sorted(topic.partitions, key=lambda each: each.partition_index)
     ]
-    return Topic(each.name or "", each.topic_id, each.is_internal, partitions)
+    return Topic(topic.name or "", topic.topic_id, topic.is_internal, partitions)
 
 
 def _topic_error_text(code: int, topic: str) -> str:
@@ -368,7 +388,7 @@ def _reason(error: BaseException) -> str:
     return str(error)
 
 
-def _forget(link: PeerLink) -> None:
+def _ignore_loss(link: PeerLink) -> None:
     """Ignore the loss of a bootstrap connection, which is used only once."""
 
 

@@ -120,8 +120,9 @@ class GroupConsumer(Consumer):
 
         # A partition without a committed offset begins where the setting `reset` says.
         reset = self.settings.reset
-        if reset is None and (lost := [partition for partition in assignment if partition not in committed]):
-            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"nothing is committed for {lost}")
+        uncommitted = [partition for partition in assignment if partition not in committed]
+        if reset is None and uncommitted:
+            raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE, f"nothing is committed for {uncommitted}")
         default = LATEST if reset is None else reset
         await self.assign({partition: committed.get(partition, default) for partition in assignment})
         self.committed = committed

@@ -93,8 +93,10 @@ class GroupMember:
                     self._forget()
 
     async def _join_once(self) -> list[TopicPartition]:
+        """Send JoinGroup and then SyncGroup, and return this member's partitions."""
         joined = await self._ask_to_join()
-        self.member_id, self.generation = joined.member_id, joined.generation_id
+        self.member_id = joined.member_id
+        self.generation = joined.generation_id
         assignments: dict[str, list[TopicPartition]] = {}
         if joined.leader == joined.member_id and not joined.skip_assignment:
             assignments = await self._assign(joined)
@@ -139,18 +141,18 @@ class GroupMember:
 
     async def _assign(self, joined: JoinGroupResponse) -> dict[str, list[TopicPartition]]:
         """Compute the assignments of all members.  Only the group's leader does this."""
-        wanted = {
+        subscriptions = {
             member.member_id: decode_of_consumer(ConsumerProtocolSubscription, member.metadata).topics
             for member in sorted(joined.members, key=turn_of)
         }
-        await self.cluster.refresh(sorted({topic for topics in wanted.values() for topic in topics}))
+        await self.cluster.refresh(sorted({topic for topics in subscriptions.values() for topic in topics}))
         partitions = {
             topic: len(self.cluster.topics[topic].partitions)
-            for topics in wanted.values()
+            for topics in subscriptions.values()
             for topic in topics
             if topic in self.cluster.topics
         }
-        return ASSIGNORS[joined.protocol_name or ""](wanted, partitions)
+        return ASSIGNORS[joined.protocol_name or ""](subscriptions, partitions)
 
     async def beat_for_ever(self) -> None:
         """Send heartbeats while the member is part of a generation.  Errors set `must_join` or `failure`."""

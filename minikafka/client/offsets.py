@@ -16,8 +16,10 @@ from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsRespons
 TopicPartition = tuple[str, int]
 """The name of a topic, and the index of one of its partitions."""
 
-LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
-"""Special values that may be given instead of a time."""
+# Special values that may be given instead of a time.
+LATEST = -1
+EARLIEST = -2
+MAX_TIMESTAMP = -3
 
 
 class Found(NamedTuple):

@@ -18,27 +18,36 @@ from random import Random
 
 SEED = 0x9747B28C
 MULTIPLIER = 0x5BD1E995
-MASK = 0xFFFFFFFF
+MASK = 0xFFFFFFFF  # Python's integers do not overflow, so each product is cut to 32 bits
 
 
 def murmur2(data: bytes) -> int:
     """Return the hash that Kafka's clients use for keys, as an unsigned 32-bit number."""
     length = len(data)
-    whole = length & ~3
+    tail_start = length - length % 4
     state = SEED ^ length
-    for start in range(0, whole, 4):
-        word = int.from_bytes(data[start : start + 4], "little") * MULTIPLIER & MASK
-        word = (word ^ word >> 24) * MULTIPLIER & MASK
-        state = state * MULTIPLIER & MASK ^ word
-    if length != whole:
-        state = (state ^ int.from_bytes(data[whole:], "little")) * MULTIPLIER & MASK
-    state = (state ^ state >> 13) * MULTIPLIER & MASK
-    return state ^ state >> 15
+
+    # Mix in the words of four bytes, and then the one to three bytes that are left.
+    for start in range(0, tail_start, 4):
+        word = int.from_bytes(data[start : start + 4], "little")
+        word = (word * MULTIPLIER) & MASK
+        word ^= word >> 24
+        word = (word * MULTIPLIER) & MASK
+        state = (state * MULTIPLIER) & MASK
+        state ^= word
+    if tail_start < length:
+        state ^= int.from_bytes(data[tail_start:], "little")
+        state = (state * MULTIPLIER) & MASK
+
+    # Mix once more, so that the last bytes affect all bits.
+    state ^= state >> 13
+    state = (state * MULTIPLIER) & MASK
+    return state ^ (state >> 15)
 
 
 def partition_of_key(key: bytes, partitions: int) -> int:
     """Return the partition of `key` in a topic with that many partitions."""
-    return (murmur2(key) & 0x7FFFFFFF) % partitions
+    return (murmur2(key) & 0x7FFFFFFF) % partitions  # the mask clears the bit that is the sign in Java
 
 
 class Partitioner:
@@ -46,7 +55,7 @@ class Partitioner:
 
     def __init__(self, random: Random) -> None:
         self._random = random
-        self._turns: dict[str, int] = {}
+        self._sticky_index: dict[str, int] = {}  # by topic: which available partition gets the records without a key
 
     def choose(self, topic: str, key: bytes | None, partitions: int, available: Sequence[int]) -> int:
         """Return the partition for a record that names none.
@@ -57,11 +66,11 @@ class Partitioner:
         if key is not None:
             return partition_of_key(key, partitions)
         choices = available or range(partitions)
-        if topic not in self._turns:
-            self._turns[topic] = self._random.randrange(partitions)
-        return choices[self._turns[topic] % len(choices)]
+        if topic not in self._sticky_index:
+            self._sticky_index[topic] = self._random.randrange(partitions)
+        return choices[self._sticky_index[topic] % len(choices)]
 
     def batch_is_full(self, topic: str) -> None:
         """Move on to the next partition for records without a key."""
-        if topic in self._turns:
-            self._turns[topic] += 1
+        if topic in self._sticky_index:
+            self._sticky_index[topic] += 1

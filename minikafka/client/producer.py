@@ -169,9 +169,10 @@ class Producer:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
         stamp = self.clock.now_ms() if timestamp_ms < 0 else timestamp_ms
         record = Record(key, value, headers, stamp)
-        size = RECORD_OVERHEAD + sum(
-            len(part) for pair in ((key, value), *((n.encode(), v) for n, v in headers)) for part in pair if part
-        )
+        size = RECORD_OVERHEAD + len(key or b"") + len(value or b"")
+        for header_name, header_value in headers:
+            size += len(header_name.encode()) + len(header_value or b"")
+
         async with self._next_in_line:  # otherwise small records would take all the room that a large one waits for
             while self._waiting_bytes and self._waiting_bytes + size > self.settings.buffer_bytes:
                 self._buffer_freed.clear()
@@ -179,19 +180,25 @@ class Producer:
             return self._append((topic, partition), record, size)
 
     def _append(self, partition: TopicPartition, record: Record, size: int) -> Promise:
+        """Add a record to the last batch of its partition, and return the future of its outcome."""
         queue = self._queues.setdefault(partition, Queue())
         batch = queue.batches[-1] if queue.batches else None
 
-        # Begin a new batch if there is none, if the last one was sent already, or if the record does not fit in it.
-        if batch is None or batch.bytes or (batch.records and batch.size + size > self.settings.batch_bytes):
-            if batch is not None and not batch.bytes:
-                batch.due = 0.0
-                self._partitioner.batch_is_full(partition[0])
+        # The last batch takes no more records if it was sent already, or if this one does not fit in it.
+        if batch is not None and batch.bytes:
+            batch = None
+        if batch is not None and batch.records and batch.size + size > self.settings.batch_bytes:
+            batch.due = 0.0  # a full batch does not wait for linger.ms
+            topic, _ = partition
+            self._partitioner.batch_is_full(topic)
+            batch = None
+        if batch is None:
             now = self._loop.time()
             expires = now + self.settings.delivery_timeout_ms / 1000
             batch = Batch(now + self.settings.linger_ms / 1000, expires, self._loop.create_future())
             queue.batches.append(batch)
             self._wake.set()
+
         future: Promise = self._loop.create_future()
         batch.records.append(record)
         batch.promises.append(future)

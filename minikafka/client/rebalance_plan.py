@@ -27,7 +27,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby, product
+from itertools import product
 from typing import NamedTuple
 
 from minikafka.client.offsets import TopicPartition
@@ -36,6 +36,8 @@ Assignment = dict[TopicPartition, list[int]]
 """The replicas of each partition.  The first is the preferred leader."""
 Racks = Mapping[int, str | None]
 """The rack of each broker that may hold replicas."""
+Step = tuple[TopicPartition, int, int]
+"""A partition, the broker that gives it, and the broker that gets it."""
 COPY = 1000
 """What it costs to take a partition from a broker that has it today.  Taking it from its preferred leader costs 1 more."""
 
@@ -47,37 +49,48 @@ class CannotPlan(Exception):
 def plan(before: Assignment, racks: Racks, replication_factor: int | None = None) -> Assignment:
     """Return the new replicas of every partition.  Without a `replication_factor`, each keeps its own.  Raises CannotPlan."""
 
-    def keeps_racks(place: TopicPartition, source: int, target: int) -> bool:
-        held = replicas.now[place]
-        return len({racks[each] for each in held - {source} | {target}}) == len({racks[each] for each in held})
+    def rack_count(brokers: set[int]) -> int:
+        return len({racks[broker] for broker in brokers})
 
-    allowed = {place: first_choice(place, old, replication_factor or len(old), racks) for place, old in before.items()}
-    replicas = Spread(sorted(racks), before, allowed, keeps_racks)
+    def keeps_racks(partition: TopicPartition, source: int, target: int) -> bool:
+        brokers = replicas.now[partition]
+        after_step = (brokers - {source}) | {target}
+        return rack_count(after_step) == rack_count(brokers)
+
+    # Meet the first aim, and then balance the replicas with steps that keep it.
+    start = {}
+    for partition, old in before.items():
+        start[partition] = first_choice(partition, old, replication_factor or len(old), racks)
+    replicas = Spread(sorted(racks), before, now=start, allows=keeps_racks)
     replicas.balance()
 
-    # A partition keeps its preferred leader at first, if that is still a replica.
-    kept = {place: sorted(held, key=order_of(before[place])) for place, held in replicas.now.items()}
+    # Balance the preferred leaders.  A partition keeps its own at first, if that is still a replica.
+    after = {partition: sorted(brokers, key=order_of(before[partition])) for partition, brokers in replicas.now.items()}
     leaders = Spread(
         sorted(racks),
-        {place: old[:1] for place, old in before.items()},
-        {place: {held[0]} for place, held in kept.items()},
-        lambda place, _, target: target in kept[place],
+        before={partition: old[:1] for partition, old in before.items()},
+        now={partition: {brokers[0]} for partition, brokers in after.items()},
+        allows=lambda partition, _, target: target in after[partition],
     )
     leaders.balance()
-    return {place: sorted(held, key=lambda each: each not in leaders.now[place]) for place, held in kept.items()}
+    for partition, brokers in after.items():
+        (leader,) = leaders.now[partition]
+        brokers.remove(leader)
+        brokers.insert(0, leader)
+    return after
 
 
 def first_choice(place: TopicPartition, old: Sequence[int], count: int, racks: Racks) -> set[int]:
     """Return `count` brokers in as many racks as possible, with as many of `old` as that allows.  Raises CannotPlan."""
     if count > len(racks):
-        raise CannotPlan(
-            f"{place[0]}-{place[1]} needs {count} replicas, but there are only {len(racks)} brokers for them"
-        )
+        topic, index = place
+        raise CannotPlan(f"{topic}-{index} needs {count} replicas, but there are only {len(racks)} brokers for them")
     others = sorted(racks, key=order_of(old))
     chosen = set[int]()
     while len(chosen) < count:
-        used = {racks[each] for each in chosen}
-        broker = next((each for each in others if racks[each] not in used), others[0])
+        used_racks = {racks[broker] for broker in chosen}
+        in_new_rack = (broker for broker in others if racks[broker] not in used_racks)
+        broker = next(in_new_rack, others[0])
         chosen.add(broker)
         others.remove(broker)
     return chosen
@@ -94,9 +107,7 @@ class Chain(NamedTuple):
     source: int
     target: int
     cost: int  # it is negative if an earlier step is taken back
-    steps: tuple[
-        tuple[TopicPartition, int, int], ...
-    ]  # a partition, the broker that gives it, and the broker that gets it
+    steps: tuple[Step, ...]
     touched: frozenset[int]  # the numbers of its partitions or groups; chains that share one cannot be joined
 
 
@@ -105,17 +116,22 @@ def cheapest_chains(parts: Iterable[Chain], brokers: Sequence[int]) -> Collectio
     best: dict[tuple[int, int], Chain] = {}
 
     def is_better(source: int, target: int, cost: int, length: int) -> bool:
+        if source == target:
+            return False
         known = best.get((source, target))
-        return source != target and (known is None or (cost, length) < (known.cost, len(known.steps)))
+        return known is None or (cost, length) < (known.cost, len(known.steps))
 
     for part in parts:
         if is_better(part.source, part.target, part.cost, len(part.steps)):
             best[part.source, part.target] = part
+
     for middle in brokers:
         arriving = [best[each, middle] for each in brokers if (each, middle) in best]
         leaving = [best[middle, each] for each in brokers if (middle, each) in best]
         for first, second in product(arriving, leaving):
-            source, target, cost = first.source, second.target, first.cost + second.cost
+            source = first.source
+            target = second.target
+            cost = first.cost + second.cost
             steps = first.steps + second.steps
             if is_better(source, target, cost, len(steps)) and first.touched.isdisjoint(second.touched):
                 best[source, target] = Chain(source, target, cost, steps, first.touched | second.touched)
@@ -133,32 +149,41 @@ class Spread:
 
     def balance(self) -> None:
         """Even out each topic, and then all topics together."""
-        topics = [list(places) for _, places in groupby(sorted(self.now), key=lambda place: place[0])]
-        for places in topics:
-            self._even_out([[place] for place in places])
-        self._even_out(topics)
+        by_topic: dict[str, list[TopicPartition]] = defaultdict(list)
+        for topic, index in sorted(self.now):
+            by_topic[topic].append((topic, index))
+        for partitions in by_topic.values():
+            self._even_out([[partition] for partition in partitions])
+        self._even_out(list(by_topic.values()))
 
     def _even_out(self, groups: Sequence[Sequence[TopicPartition]]) -> None:
         """Even out the sum of the groups over the brokers.  No group becomes less even."""
         # The offers are filed by their ends and their cost, so that finding the cheapest does not go through all groups.
         offers: dict[tuple[int, int, int], dict[int, Chain]] = defaultdict(dict)
-        load = self._load(place for group in groups for place in group)
+        load = self._load(partition for group in groups for partition in group)
         changed: Collection[int] = range(len(groups))
         while True:
+            # Replace the offers of the groups that have changed.
             for number in changed:
                 for filed in offers.values():
                     filed.pop(number, None)
                 for chain in self._offers(groups[number]):
                     offers[chain.source, chain.target, chain.cost][number] = chain._replace(touched=frozenset([number]))
 
-            # A chain helps if it narrows a gap.  Across a gap of one, it helps only if its cost is negative.
-            chains = cheapest_chains((next(iter(filed.values())) for filed in offers.values() if filed), self.brokers)
-            gains = {chain: (load[chain.source] - load[chain.target], -chain.cost) for chain in chains}
-            best = max(gains, key=lambda chain: gains[chain], default=None)
-            if best is None or gains[best] <= (1, 0):
+            # Find the chain across the widest gap in load, and among those the cheapest.
+            one_of_each = [next(iter(filed.values())) for filed in offers.values() if filed]
+            chains = cheapest_chains(one_of_each, self.brokers)
+            if not chains:
                 return
-            for place, source, target in best.steps:
-                self.now[place] ^= {source, target}
+            best = max(chains, key=lambda chain: (load[chain.source] - load[chain.target], -chain.cost))
+
+            # A chain helps if it narrows a gap.  Across a gap of one, it helps only if its cost is negative.
+            gap = load[best.source] - load[best.target]
+            helps = gap > 1 or (gap == 1 and best.cost < 0)
+            if not helps:
+                return
+            for partition, source, target in best.steps:
+                self.now[partition] ^= {source, target}  # the source leaves the set, and the target enters it
             load[best.source] -= 1
             load[best.target] += 1
             changed = sorted(best.touched)
@@ -171,14 +196,18 @@ class Spread:
 
     def _steps(self, group: Sequence[TopicPartition]) -> Iterator[Chain]:
         """Yield each way in which one broker can give a partition of the group to another."""
-        for number, place in enumerate(group):
-            held = self.now[place]
-            old = self.before[place]
-            worth = dict.fromkeys(old, COPY) | {old[0]: COPY + 1}
-            for source, target in product(sorted(held), self.brokers):
-                if target not in held and self.allows(place, source, target):
+        for number, partition in enumerate(group):
+            holders = self.now[partition]
+            old = self.before[partition]
+            worth = dict.fromkeys(old, COPY)
+            preferred_leader = old[0]
+            worth[preferred_leader] += 1
+            for source, target in product(sorted(holders), self.brokers):
+                if target not in holders and self.allows(partition, source, target):
                     cost = worth.get(source, 0) - worth.get(target, 0)
-                    yield Chain(source, target, cost, ((place, source, target),), frozenset([number]))
+                    step = (partition, source, target)
+                    yield Chain(source, target, cost, steps=(step,), touched=frozenset([number]))
 
-    def _load(self, places: Iterable[TopicPartition]) -> Counter[int]:
-        return Counter(broker for place in places for broker in self.now[place])
+    def _load(self, partitions: Iterable[TopicPartition]) -> Counter[int]:
+        """Return how many of the partitions each broker has."""
+        return Counter(broker for partition in partitions for broker in self.now[partition])

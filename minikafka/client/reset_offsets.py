@@ -45,16 +45,23 @@ async def new_offsets(
     first = await offsets_at(cluster, partitions, EARLIEST)
     last = await offsets_at(cluster, partitions, LATEST)
     if target.earliest:
-        wanted = first
+        offsets = first
     elif target.latest:
-        wanted = last
+        offsets = last
     elif target.offset is not None:
-        wanted = dict.fromkeys(partitions, target.offset)
+        offsets = dict.fromkeys(partitions, target.offset)
     elif target.time_ms is not None:
         found = await offsets_at(cluster, partitions, target.time_ms)
-        wanted = {each: offset if offset >= 0 else last[each] for each, offset in found.items()}
+        offsets = {each: offset if offset >= 0 else last[each] for each, offset in found.items()}
     else:
-        wanted = {
-            each: committed[each].offset + target.shift if each in committed else last[each] for each in partitions
-        }
-    return {each: min(max(offset, first[each]), last[each]) for each, offset in wanted.items()}
+        offsets = {}
+        for partition in partitions:
+            if partition in committed:
+                offsets[partition] = committed[partition].offset + target.shift
+            else:
+                offsets[partition] = last[partition]
+
+    inside_log = {}
+    for partition, offset in offsets.items():
+        inside_log[partition] = min(max(offset, first[partition]), last[partition])
+    return inside_log

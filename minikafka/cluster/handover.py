@@ -64,13 +64,14 @@ async def wait_for(missing: Callable[[], Collection[int]], seconds: float) -> li
 
 def lagging_followers(broker: Broker) -> set[int]:
     """Return the brokers that may be elected for a partition although they lack one of its acknowledged records."""
-    return {
-        replica
-        for partition in broker.partitions.values()
-        if partition.log.high_watermark < partition.acknowledged_end and partition.log.offline is None
-        for replica, follower in partition.followers.items()
-        if follower.log_end_offset < partition.acknowledged_end and may_be_elected(broker, partition, replica)
-    }
+    lagging = set()
+    for partition in broker.partitions.values():
+        if partition.log.high_watermark >= partition.acknowledged_end or partition.log.offline is not None:
+            continue
+        for replica, follower in partition.followers.items():
+            if follower.log_end_offset < partition.acknowledged_end and may_be_elected(broker, partition, replica):
+                lagging.add(replica)
+    return lagging
 
 
 def leaders_ahead(broker: Broker) -> set[int]:
@@ -86,7 +87,8 @@ def leaders_ahead(broker: Broker) -> set[int]:
 def may_be_elected(broker: Broker, partition: Partition, replica: int) -> bool:
     """Return whether `replica` is in sync, is about to be, or is an eligible leader replica."""
     registration = broker.image.partition(partition.topic_id, partition.index)
-    return partition.waits_for(replica, broker.now_ms()) or (registration is not None and replica in registration.elr)
+    is_eligible = registration is not None and replica in registration.elr
+    return partition.waits_for(replica, broker.now_ms()) or is_eligible
 
 
 def named(broker: Broker, peer: int) -> str:

@@ -27,7 +27,8 @@ class ProducerIds:
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self._next = self._end = 0
+        self._next = 0
+        self._end = 0
         self._ahead: tuple[int, int] | None = None
         self._ask_at = 0
         self._asking = False
@@ -48,7 +49,8 @@ class ProducerIds:
 
     def _use(self, block: tuple[int, int]) -> None:
         start, length = block
-        self._next, self._end = start, start + length
+        self._next = start
+        self._end = start + length
         self._ask_at = start + int(length * FETCH_AHEAD)
 
     def prefetch(self) -> None:

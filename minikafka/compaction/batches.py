@@ -39,7 +39,8 @@ Span = tuple[int, int]
 def read_batches(disk: Disk, path: str, size: int) -> Iterator[tuple[Batch, memoryview]]:
     """Yield the header and the bytes of each batch of a segment.  Raises OSError, or BadBatch for a corrupt one."""
     with closing(disk.open(path)) as file:
-        position, ahead = 0, memoryview(b"")
+        position = 0
+        ahead = memoryview(b"")  # the bytes from `position` on that have been read already
         while position < size:
             if len(ahead) < HEADER_SIZE:
                 ahead = memoryview(file.pread(READ_BYTES, position))
@@ -49,7 +50,8 @@ def read_batches(disk: Disk, path: str, size: int) -> Iterator[tuple[Batch, memo
             if len(ahead) < batch.size or not checksum_holds(ahead, 0, batch):
                 raise BadBatch(f"{path} is damaged at position {position}")
             yield batch, ahead[: batch.size]
-            position, ahead = position + batch.size, ahead[batch.size :]
+            position += batch.size
+            ahead = ahead[batch.size :]
 
 
 def payload_of(batch: Batch, data: memoryview) -> bytes:
@@ -68,20 +70,32 @@ def keyed_records(batch: Batch, payload: bytes) -> list[Keyed]:
     base_offset = batch.base_offset
     try:
         for _ in range(batch.record_count):
-            low, high = payload[start], payload[start + 1]
-            if low & 0x81 == 0x80 and high < 0x80:
-                length, body = (low & 0x7F) >> 1 | high << 6, start + 2
+            # Read the record's length.
+            low = payload[start]
+            high = payload[start + 1]
+            if low & 0x81 == 0x80 and high < 0x80:  # it is positive, and has two bytes
+                length = ((low & 0x7F) >> 1) | (high << 6)
+                body = start + 2
             else:
                 length, body = read_varint(payload, start)
-            position, end = body + 2, body + length  # behind the attributes and the first byte of the timestamp
+            end = body + length
+
+            # Skip the attributes and the timestamp.
+            position = body + 2  # behind the first byte of the timestamp
             while payload[position - 1] > 0x7F:
                 position += 1
-            first, second = payload[position], payload[position + 1]
-            if (first | second) & 0x81:
+
+            # Read the offset delta and the key's length.
+            first = payload[position]
+            second = payload[position + 1]
+            if (first | second) & 0x81:  # one of them is negative, or has several bytes
                 offset_delta, position = read_varint(payload, position)
                 key_length, position = read_varint(payload, position)
             else:
-                offset_delta, key_length, position = first >> 1, second >> 1, position + 2
+                offset_delta = first >> 1
+                key_length = second >> 1
+                position += 2
+
             value_at = position + key_length
             if not start < value_at < end:
                 raise ValueError("a key is longer than its record")
@@ -112,7 +126,8 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | No
         body = start + 1
         while payload[body - 1] > 0x7F:  # skip the length
             body += 1
-        if (first := payload[body + 1]) & 0x81:
+        first = payload[body + 1]  # of the timestamp delta, which follows the attributes
+        if first & 0x81:  # it is negative, or has several bytes
             delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
         else:  # the usual delta has one byte
             delta_ms = first >> 1
@@ -127,12 +142,15 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | No
             append_varint(head, timestamp_ms - base_ms)
             append_varint(records, len(head) + end - rest)
             records += head + view[rest:end]
+
+    # Build the header.  An empty batch has no codec, no horizon and no base timestamp.
     codec = batch.codec if kept else 0
     horizon_bit = DELETE_HORIZON if kept and horizon_ms is not None else 0
+    other_attributes = batch.attributes & ~(CODEC_MASK | DELETE_HORIZON)
     packed = pack(codec, records) if codec else records
     header = batch._replace(
         length=LENGTH_MIN + len(packed),
-        attributes=batch.attributes & ~(CODEC_MASK | DELETE_HORIZON) | codec | horizon_bit,
+        attributes=other_attributes | codec | horizon_bit,
         base_timestamp=base_ms if kept else -1,
         max_timestamp=newest_ms if kept and not batch.is_log_append_time else batch.max_timestamp,
         record_count=len(kept),

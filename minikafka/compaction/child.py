@@ -59,7 +59,8 @@ async def clean_and_sync(job: Job, bytes_per_second: float) -> Cleaned:
     disk = RealDisk()
     cleaning = asyncio.create_task(clean_in_slices(disk, job, bytes_per_second, SLICE_BYTES))
     while not cleaning.done():
-        if written := [name for name in disk.listdir(job.folder) if name.endswith(LOG + CLEANED)]:
+        written = [name for name in disk.listdir(job.folder) if name.endswith(LOG + CLEANED)]
+        if written:
             with closing(disk.open(f"{job.folder}/{written[-1]}")) as newest:
                 await newest.fsync()
         await asyncio.wait([cleaning], timeout=SYNC_EVERY_S)

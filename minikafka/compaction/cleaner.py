@@ -167,5 +167,6 @@ class Cleaner:
             except OSError as error:
                 log.offline = error  # only recovery can finish half a swap
                 raise
-        log.first_dirty_offset, log.delete_horizon_ms = cleaned.end_offset, cleaned.horizon_ms or FOREVER
+        log.first_dirty_offset = cleaned.end_offset
+        log.delete_horizon_ms = cleaned.horizon_ms or FOREVER
         logger.info("%s is compacted up to offset %d, and has %d bytes", log.name, cleaned.end_offset, log.size)

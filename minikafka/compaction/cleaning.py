@@ -87,7 +87,10 @@ class Cleaning:
             return None
         aborted = self._aborted.get(batch.producer_id, [])
         index = bisect_left(aborted, batch.base_offset, key=lambda each: each.last_offset)
-        return aborted[index] if index < len(aborted) and aborted[index].first_offset <= batch.base_offset else None
+        if index == len(aborted):
+            return None
+        next_to_end = aborted[index]
+        return next_to_end if next_to_end.first_offset <= batch.base_offset else None
 
     def _map_keys(self) -> Iterator[int]:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
@@ -114,14 +117,16 @@ class Cleaning:
             self._remember_positions(batch, offsets, starts, ends[-1])
         # A dict keeps its order, so the new keys are its last ones.
         added = len(newest) - known
-        return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))
+        new_keys = islice(reversed(newest), added)
+        return added * MAP_ENTRY_BYTES + sum(map(len, new_keys))
 
     def _write_segment(self, groups: deque[list[Source]], files: OpenFiles) -> Iterator[int]:
         """Write a new segment with its indexes.  It takes the first of `groups`, and further ones while it is empty."""
+        first_group = groups[0]
         segment = Segment(
             files,
             self.job.folder,
-            groups[0][0].base_offset,
+            first_group[0].base_offset,
             index_interval_bytes=self.job.settings.index_interval_bytes,
             index_bytes_max=self.job.settings.segment_index_bytes,
             created_ms=self.job.now_ms,
@@ -132,7 +137,10 @@ class Cleaning:
         may_join = True
         while may_join and not segment.size:
             group = groups.popleft()
-            may_join = bool(groups) and groups[0][-1].end_offset - segment.base_offset <= RELATIVE_MAX
+            may_join = False
+            if groups:  # the offsets of the next group must fit into the indexes
+                next_group = groups[0]
+                may_join = next_group[-1].end_offset - segment.base_offset <= RELATIVE_MAX
             yield from self._copy(group, segment, may_join)
             joined += group
         segment.retire()
@@ -146,11 +154,15 @@ class Cleaning:
             kept: Buffer = data
             if batch.base_offset < self.result.end_offset:
                 ends_segment = not unread and (segment.size > 0 or not may_join)
-                kept = (self._filter_marker if batch.is_control else self._filter_records)(batch, data, ends_segment)
+                if batch.is_control:
+                    kept = self._filter_marker(batch, data, ends_segment)
+                else:
+                    kept = self._filter_records(batch, data, ends_segment)
             if kept:
                 segment.note(segment.size, len(kept), batch.last_offset, read_header(kept).max_timestamp)
                 segment.append(kept)
-                if batch.is_control and (aborted := self._aborted_with(batch)):
+                aborted = self._aborted_with(batch) if batch.is_control else None
+                if aborted:
                     segment.transactions.append(aborted)
             yield batch.size + len(kept)
 

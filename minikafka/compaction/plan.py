@@ -98,12 +98,15 @@ def is_due(log: PartitionLog, dirty: list[Segment], total_bytes: int, now_ms: in
 
 def grouped(sources: list[Source], settings: LogSettings) -> list[list[Source]]:
     """Join neighbours that fit into one segment and its indexes, so that a log does not end up as many small files."""
-    indexed_bytes = settings.segment_index_bytes // TIME_ENTRY.size * max(settings.index_interval_bytes, 1)
+    entries_max = settings.segment_index_bytes // TIME_ENTRY.size
+    indexed_bytes = entries_max * max(settings.index_interval_bytes, 1)
     groups: list[list[Source]] = []
-    room = -1
+    room = -1  # so the first source begins a group
+    base_offset = 0  # of the last group
     for source in sources:
-        if source.size > room or source.end_offset - groups[-1][0].base_offset > RELATIVE_MAX:
+        if source.size > room or source.end_offset - base_offset > RELATIVE_MAX:
             groups.append([])
+            base_offset = source.base_offset
             room = min(settings.segment_bytes, indexed_bytes)
         groups[-1].append(source)
         room -= source.size

@@ -36,7 +36,9 @@ from minikafka.wire.messages.controller import (
     BrokerRegistrationResponse,
 )
 
-FENCE, UNFENCE = 1, -1  # in a BrokerRegistrationChangeRecord
+# The changes in a BrokerRegistrationChangeRecord.
+FENCE = 1
+UNFENCE = -1
 SHUTTING_DOWN = 1
 
 

@@ -68,7 +68,8 @@ def incremental_alter_configs(state: ControllerState, request: IncrementalAlterC
             checked = checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
             records += keeping_candidates(state, with_cleared_elr(checked))
         except KafkaError as error:
-            code, message = error.code, str(error) or None
+            code = error.code
+            message = str(error) or None
         responses.append(
             IncrementalAlterConfigsResponse.Resource(
                 error_code=code,
@@ -99,7 +100,8 @@ def alter_configs(state: ControllerState, request: AlterConfigsRequest, now_ms: 
             checked = checked_changes(state, known_type(resource.resource_type), resource.resource_name, changes)
             records += keeping_candidates(state, with_cleared_elr(checked))
         except KafkaError as error:
-            code, message = error.code, str(error)
+            code = error.code
+            message = str(error)
         responses.append(
             AlterConfigsResponse.Resource(
                 error_code=code,
@@ -256,6 +258,8 @@ def keeping_candidates(state: ControllerState, records: list[MetadataRecord]) ->
     Such a partition has no leader and commits nothing, so its ELR is still right.  Without it, nobody could be elected.
     """
     cleared = {record.topic_name for record in records if isinstance(record, ClearElrRecord)}
+    if not cleared:
+        return list(records)
     kept = [
         PartitionChangeRecord(
             partition_id=index,
@@ -263,7 +267,7 @@ def keeping_candidates(state: ControllerState, records: list[MetadataRecord]) ->
             eligible_leader_replicas=list(partition.elr),
             last_known_elr=list(partition.last_known_elr),
         )
-        for topic, index, partition in (state.image.partitions() if cleared else ())
-        if not partition.isr and cleared & {topic.name, ""}
+        for topic, index, partition in state.image.partitions()
+        if not partition.isr and (topic.name in cleared or "" in cleared)  # the empty name stands for all topics
     ]
     return [*records, *kept]

@@ -34,6 +34,7 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
         asked = {}
         for named in request.topic_partitions:
             asked.setdefault(named.topic, []).extend(named.partitions)
+
     records: list[MetadataRecord] = []
     results = []
     for name, indexes in asked.items():
@@ -48,7 +49,8 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
                 seen.add(index)
                 records.append(elect_one(state, name, index, election))
             except KafkaError as error:
-                code, message = error.code, str(error)
+                code = error.code
+                message = str(error)
             if not (everything and code is ErrorCode.ELECTION_NOT_NEEDED):
                 outcomes.append(PartitionResult(partition_id=index, error_code=code, error_message=message))
         results.append(TopicResult(topic=name, partition_result=outcomes))

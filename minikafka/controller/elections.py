@@ -91,8 +91,9 @@ def eligible_after(
     isr = set(isr)
     if len(isr) >= min(min_isr, len(partition.replicas)):
         return ()
-    lost = isr.union(unclean_stopped)
-    return tuple(replica for replica in dict.fromkeys(partition.elr + partition.isr) if replica not in lost)
+    candidates = dict.fromkeys(partition.elr + partition.isr)
+    excluded = isr.union(unclean_stopped)
+    return tuple(replica for replica in candidates if replica not in excluded)
 
 
 def end_move(partition: PartitionRegistration, dropped: Collection[int]) -> PartitionRegistration:

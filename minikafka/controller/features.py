@@ -30,7 +30,10 @@ from minikafka.records.metadata import ClusterIdRecord, ConfigRecord, FeatureLev
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
 
-UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3  # upgrade_type
+# The values of `upgrade_type`.
+UPGRADE = 1
+SAFE_DOWNGRADE = 2
+UNSAFE_DOWNGRADE = 3
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,7 +46,11 @@ from minikafka.records.metadata import (
 from minikafka.topic_names import folded
 
 NO_LEADER = -1
-NO_LEADER_CHANGE, NO_RECOVERY_CHANGE = -2, -1  # in a PartitionChangeRecord
+
+# In a PartitionChangeRecord, these values leave a field as it is.
+NO_LEADER_CHANGE = -2
+NO_RECOVERY_CHANGE = -1
+
 EPOCH_OF_THIS_RECORD = -1  # in a RegisterBrokerRecord
 
 UNASSIGNED_DIRECTORY = bytes(16)  # Kafka's DirectoryId for a replica whose broker has not reported one
@@ -59,7 +63,9 @@ FULL_DISK = "minikafka.full."
 Kafka's registration has no field for that, and nodes of every version store a feature that they do not know.
 """
 
-RECOVERED, RECOVERING = 0, 1  # leader_recovery_state: RECOVERING after an election that may have lost records
+# The values of `leader_recovery_state`.  It is RECOVERING after an election that may have lost records.
+RECOVERED = 0
+RECOVERING = 1
 
 
 class ResourceType(IntEnum):
@@ -492,7 +498,9 @@ def clear_elr(image: MetadataImage, record: ClearElrRecord, offset: int, delta: 
 def remove_topic(image: MetadataImage, record: RemoveTopicRecord, offset: int, delta: Delta) -> None:
     topic = image.topics.pop(record.topic_id)
     del image.topic_ids[topic.name]
-    if others := tuple(name for name in image.similar_names.pop(folded(topic.name), ()) if name != topic.name):
+    similar = image.similar_names.pop(folded(topic.name), ())
+    others = tuple(name for name in similar if name != topic.name)
+    if others:
         image.similar_names[folded(topic.name)] = others
     image.configs.pop((ResourceType.TOPIC, topic.name), None)
     for index in range(len(topic.partitions)):

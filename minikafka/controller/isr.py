@@ -121,8 +121,9 @@ def check_proposal(
         raise KafkaError(ErrorCode.INVALID_UPDATE_VERSION)
 
     # The new ISR must consist of distinct replicas and include the leader.
-    named = len(proposal.new_isr or proposal.new_isr_with_epochs)
-    if named != len(members) or not members.keys() <= set(partition.replicas) or broker_id not in members:
+    are_distinct = len(proposal.new_isr or proposal.new_isr_with_epochs) == len(members)
+    are_replicas = members.keys() <= set(partition.replicas)
+    if not (are_distinct and are_replicas and broker_id in members):
         raise KafkaError(ErrorCode.INVALID_REQUEST)
     if proposal.leader_recovery_state not in (RECOVERED, RECOVERING):
         raise KafkaError(ErrorCode.INVALID_REQUEST)

@@ -133,7 +133,8 @@ def empty_replica(
     """
     brokers = [state.image.brokers[replica] for replica in partition.replicas if replica in state.image.brokers]
     running = [broker for broker in brokers if broker.active or broker.id == coming]
-    for broker in running if is_requested else brokers:
+    awaited = running if is_requested else brokers
+    for broker in awaited:
         if broker.has_online(partition.directory_of(broker.id)):
             return None
     for broker in running:

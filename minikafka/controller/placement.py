@@ -78,7 +78,8 @@ def in_turns_of_racks(brokers: Iterable[Broker]) -> list[Broker]:
 def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> list[Broker]:
     """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate."""
     if all(broker.rack is None for broker in candidates):
-        return [*replicas, *candidates[: max(0, wanted - len(replicas))]]
+        missing = max(0, wanted - len(replicas))
+        return [*replicas, *candidates[:missing]]
     chosen = list(replicas)
     left = list(candidates)
     used = Counter(broker.rack for broker in chosen)

@@ -132,7 +132,8 @@ class Quorum:
         self.recent_bytes = 0
         self.begins_after = -1
         """The offset before the first entry in `recent`.  A broker that is behind it gets a snapshot."""
-        self._snapshot_bytes = self._bytes_since_snapshot = 0
+        self._snapshot_bytes = 0
+        self._bytes_since_snapshot = 0
 
         # What this node needs as the active controller.
         self._overheard: dict[int, Overheard] = {}
@@ -185,13 +186,15 @@ class Quorum:
         while self.waits_for():
             await self.until_voting(REFILL_LOG_S)
             if self.waits_for() not in ("", logged):
-                logger.warning("%s", logged := self.waits_for(), extra={"event": "refilling"})
+                logged = self.waits_for()
+                logger.warning("%s", logged, extra={"event": "refilling"})
         if self.image.offset >= 0:
             logger.info("Controller %d has copied the metadata log, and votes", self.me, extra={"event": "refilled"})
 
     async def stop(self) -> None:
         """Hand leadership to the most advanced voter if this node leads, and then leave the quorum."""
-        if self.active is not None and (successor := self._successor()) is not None:
+        successor = self._successor() if self.active is not None else None
+        if successor is not None:
             try:
                 self.driver.transfer_leadership(successor)
                 async with asyncio.timeout(HAND_OVER_S):

@@ -134,20 +134,23 @@ def list_reassignments(state: ControllerState, request: ListPartitionReassignmen
         asked = [(topic, range(len(topic.partitions))) for topic in image.topics.values()]
     else:
         asked = [(image.topic(named.name), named.partition_indexes) for named in request.topics]
+
     topics = []
     for topic, indexes in asked:
         if topic is None:
             continue
-        moving = [
-            Listed.Partition(
-                partition_index=index,
-                replicas=list(partition.replicas),
-                adding_replicas=list(partition.adding),
-                removing_replicas=list(partition.removing),
-            )
-            for index in indexes
-            if (partition := image.partition(topic.id, index)) is not None and partition.moving
-        ]
+        moving = []
+        for index in indexes:
+            partition = image.partition(topic.id, index)
+            if partition is not None and partition.moving:
+                moving.append(
+                    Listed.Partition(
+                        partition_index=index,
+                        replicas=list(partition.replicas),
+                        adding_replicas=list(partition.adding),
+                        removing_replicas=list(partition.removing),
+                    )
+                )
         if moving:
             topics.append(Listed(name=topic.name, partitions=moving))
     return decided([], ListPartitionReassignmentsResponse(error_message=None, topics=topics))

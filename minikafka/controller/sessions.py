@@ -112,9 +112,9 @@ class Sessions:
 
     def applied_by_all(self, brokers: Iterable[Broker]) -> int | None:
         """Return the offset up to which every active broker has applied the log, or None if no broker is active."""
-        offsets = [
-            session.metadata_offset if (session := self.by_broker.get(broker.id)) else -1
-            for broker in brokers
-            if broker.active
-        ]
+        offsets = []
+        for broker in brokers:
+            if broker.active:
+                session = self.by_broker.get(broker.id)
+                offsets.append(session.metadata_offset if session else -1)
         return min(offsets, default=None)

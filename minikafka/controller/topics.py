@@ -71,9 +71,11 @@ def check_case(taken: Mapping[str, str], name: str) -> None:
 
 def new_topic_id(random: Random) -> bytes:
     """Return a random id whose text does not begin with a dash, which tools would mistake for an option."""
-    while uuid_text(topic_id := random.randbytes(16)).startswith("-") or topic_id[:8] == bytes(8):
-        pass
-    return topic_id
+    while True:
+        topic_id = random.randbytes(16)
+        looks_reserved = topic_id[:8] == bytes(8)  # such as ZERO_UUID
+        if not uuid_text(topic_id).startswith("-") and not looks_reserved:
+            return topic_id
 
 
 def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: int) -> Decision:
@@ -221,24 +223,27 @@ def effective_settings(
 
 
 def create_partitions(state: ControllerState, request: CreatePartitionsRequest, now_ms: int) -> Decision:
-    asked = Counter(topic.name for topic in request.topics)
+    """Add partitions to topics.  Each topic gets its own result, and one that is named twice is refused."""
+    name_counts = Counter(topic.name for topic in request.topics)
     records: list[MetadataRecord] = []
     results = []
-    for name, times in asked.items():
+    for name, times in name_counts.items():
         if times > 1:
             invalid = ErrorCode.INVALID_REQUEST
             results.append(
                 CreatePartitionsResponse.Topic(name=name, error_code=invalid, error_message="Duplicate topic name.")
             )
+
     for topic in request.topics:
-        if asked[topic.name] > 1:
+        if name_counts[topic.name] > 1:
             continue
         code = ErrorCode.NONE
         message = None
         try:
             records += grow_topic(state, topic)
         except KafkaError as error:
-            code, message = error.code, str(error)
+            code = error.code
+            message = str(error)
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             message = None  # Kafka sends no message in this one response
         results.append(CreatePartitionsResponse.Topic(name=topic.name, error_code=code, error_message=message))

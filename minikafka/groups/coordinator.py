@@ -221,7 +221,8 @@ class GroupCoordinator:
 
         try:
             self.check()
-            if isinstance(group := self.groups.get(asked.group_id), ConsumerGroup):
+            group = self.groups.get(asked.group_id)
+            if isinstance(group, ConsumerGroup):
                 group.check_fetch(asked.member_id, asked.member_epoch)
         except KafkaError as error:
             reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
@@ -374,12 +375,14 @@ class GroupCoordinator:
                 yield
             else:
                 membership.groups[group.group_id] = group
-        self.offsets.by_group, self.offsets.pending = self.loading.offsets, self.loading.pending
+        self.offsets.by_group = self.loading.offsets
+        self.offsets.pending = self.loading.pending
         for group_id in self.offsets.pending.by_group:  # its first commit may be in a transaction that is still open
             membership.groups.setdefault(group_id, Group(group_id, now.wall_ms))
         self.loading = Loading()
         if self.phase is Phase.RESIGNED:
             return
+
         self.phase = Phase.ACTIVE
         for group in list(membership.groups.values()):
             if isinstance(group, ConsumerGroup):

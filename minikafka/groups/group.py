@@ -51,7 +51,9 @@ class State(StrEnum):
     DEAD = "Dead"
 
 
-EMPTY, DEAD, STABLE = State.EMPTY, State.DEAD, State.STABLE
+EMPTY = State.EMPTY
+DEAD = State.DEAD
+STABLE = State.STABLE
 PREPARING = State.PREPARING_REBALANCE
 COMPLETING = State.COMPLETING_REBALANCE
 
@@ -202,7 +204,8 @@ class Group:
         member = self.members.pop(member_id, None)
         if member is not None:
             self._forget_protocols(member)
-            self.awaiting_join -= member.join_reply is not None
+            if member.join_reply is not None:
+                self.awaiting_join -= 1
             if member.group_instance_id is not None and self.static_members.get(member.group_instance_id) == member_id:
                 del self.static_members[member.group_instance_id]
         if self.leader == member_id:
@@ -304,7 +307,9 @@ class Group:
         """
         if self.state is EMPTY:
             return bool(protocol_type) and any(True for _ in names)
-        return self.protocol_type == protocol_type and any(self.supporters[name] == len(self.members) for name in names)
+        if self.protocol_type != protocol_type:
+            return False
+        return any(self.supporters[name] == len(self.members) for name in names)
 
     def select_protocol(self) -> str:
         """Return the protocol with the most votes.  Each member votes for one that all members support."""
@@ -364,7 +369,8 @@ class Group:
 
         Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID or ILLEGAL_GENERATION.
         """
-        if generation < 0 and (self.state is EMPTY or (not member_id and group_instance_id is None)):
+        names_no_member = not member_id and group_instance_id is None
+        if generation < 0 and (self.state is EMPTY or names_no_member):
             return
         self.validated(member_id, group_instance_id)
         if generation != self.generation:

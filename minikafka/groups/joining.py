@@ -191,10 +191,14 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
         add_member(membership, group, joining, member_id)
         return
     member = group.validated(member_id, request.group_instance_id)
-    same = member.protocols == joining.protocols
     if group.state is EMPTY:
         raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-    if same and (group.state is COMPLETING or (group.state is STABLE and group.leader != member_id)):
+
+    # A member whose protocols are unchanged gets the current generation again.  Only the leader of a stable group
+    # starts a rebalance in this way.
+    is_unchanged = member.protocols == joining.protocols
+    is_stable_follower = group.state is STABLE and group.leader != member_id
+    if is_unchanged and (group.state is COMPLETING or is_stable_follower):
         joining.reply(membership.joined(group, member))
         return
     update_member(group, member, joining)

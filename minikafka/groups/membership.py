@@ -159,20 +159,26 @@ class Membership:
         if group.state is DEAD:
             return
         self.timers.cancel(("join", group.group_id))
+
+        # Remove the members that have not joined.
         for member in list(group.members.values()):
             if member.join_reply is None and member.group_instance_id is None:  # static ones may be restarting
                 self._forget(group, member.member_id)
         if group.members and not group.elect_joined_leader():
             self._wait_for_joins(group)
             return
+
         group.begin_generation(self.now.wall_ms)
         text = "Group %.100r has rebalanced: generation %d has %d member%s"
         count = len(group.members)
-        logger.info(text, group.group_id, group.generation, count, "s" * (count != 1), extra={"event": "rebalanced"})
+        plural = "" if count == 1 else "s"
+        logger.info(text, group.group_id, group.generation, count, plural, extra={"event": "rebalanced"})
         if group.state is EMPTY:
             # If this write fails, the next coordinator loads the old generation, whose members then time out.
             self.write_group(group, {}, lambda error: None)
             return
+
+        # Answer each JoinGroup, and wait for each member's SyncGroup.
         for member in group.members.values():
             group.answer_join(member, self.joined(group, member))
             self.keep_alive(group, member)

@@ -3,7 +3,10 @@
     group -> (topic, partition) -> the value of its record in __consumer_offsets, as bytes
 
 An offset stays encoded, because a consumer reads it back only once, and a million short byte strings are cheap.  An
-offset is added or removed only when its record or tombstone is committed.
+offset is added or removed only when its record or its tombstone, a record without a value, is committed.  So each change
+is passed to writes.py with two callbacks: `ended` changes the memory, and `on_outcome` answers the request.
+
+A long job is a generator that yields after each slice of its work, so that the broker can serve requests in between.
 
 Source: Kafka `OffsetMetadataManager.java`; KIP-211 (what expires when).  offsets.py answers the requests.
 """
@@ -41,6 +44,7 @@ class Deletion:
 
 
 def read_value(value: bytes) -> OffsetCommitValue:
+    """Decode a stored offset."""
     return decode_versioned(OffsetCommitValue, value)
 
 
@@ -51,48 +55,54 @@ class OffsetStore:
         self.membership = membership
         self.by_group: dict[str, dict[TopicPartition, bytes]] = {}
         self.pending = PendingOffsets()
-        self.in_flight: Counter[str] = Counter()  # group -> commits on their way
+        self.in_flight: Counter[str] = Counter()  # group -> how many of its commits are being written
         self.deletions: list[Deletion] = []  # those in progress; nearly always none
 
     def keep(self, group_id: str, offsets: Iterable[tuple[TopicPartition, bytes | None]]) -> None:
         """Apply committed offsets; a value of None deletes one.  An unknown group is created without members."""
-        kept = self.by_group.setdefault(group_id, {})
+        stored = self.by_group.setdefault(group_id, {})
         for partition, value in offsets:
             if value is None:
                 self.pending.delete(group_id, partition)
-                kept.pop(partition, None)
+                stored.pop(partition, None)
             else:
                 self.pending.supersede(group_id, partition)
-                kept[partition] = value
-        if not kept:
+                stored[partition] = value
+        if not stored:
             del self.by_group[group_id]
         else:
             self._ensure_group(group_id)
 
     def _partitions(self, group_id: str) -> list[TopicPartition]:
         """Return the partitions for which a group has an offset, committed or pending."""
-        return list(dict.fromkeys((*self.by_group.get(group_id, ()), *self.pending.places(group_id))))
+        committed = self.by_group.get(group_id, ())
+        pending = self.pending.places(group_id)
+        return list(dict.fromkeys((*committed, *pending)))
 
     def _in_use(self, group_id: str) -> bool:
         """Return whether a commit of the group is being written, or waits for the end of its transaction."""
         return group_id in self.in_flight or group_id in self.pending.by_group
 
     def _ensure_group(self, group_id: str) -> None:
+        """Create the group without members if it does not exist."""
         if group_id not in self.membership.groups:
             self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
 
     def _forget(self, group_id: str, partitions: list[TopicPartition], on_outcome: Callable[[ErrorCode], None]) -> None:
+        """Write the tombstones for some offsets of a group, and remove the offsets when those are committed."""
+
         def ended(committed: bool) -> None:
             if committed:
-                self.keep(group_id, ((partition, None) for partition in partitions))
+                self.drop(group_id, partitions)
 
         records = [offset_tombstone(group_id, *partition) for partition in partitions]
         self.membership.writes.add(records, self.membership.now.now_ms, on_outcome, ended)
 
     def tombstones(self, group_id: str) -> list[Record]:
         """Return the tombstones for all offsets of a group, and for the group itself."""
-        partitions = self._partitions(group_id)
-        return [*(offset_tombstone(group_id, *partition) for partition in partitions), group_tombstone(group_id)]
+        records = [offset_tombstone(group_id, topic, index) for topic, index in self._partitions(group_id)]
+        records.append(group_tombstone(group_id))
+        return records
 
     def drop(self, group_id: str, offsets: Iterable[TopicPartition]) -> None:
         """Remove offsets whose tombstones are committed."""
@@ -112,13 +122,16 @@ class OffsetStore:
         def earlier_ended(committed: bool) -> None:
             deletion.earlier_ended = True
 
+        # A write without records ends when all earlier writes have ended.
         self.membership.writes.add([], self.membership.now.now_ms, lambda error: None, earlier_ended)
         return self._forget_topic(deletion)
 
     def _forget_topic(self, deletion: Deletion) -> Iterator[None]:
-        all_seen = deletion.earlier_ended
+        """Delete the topic's offsets, in two passes if earlier commits are still in flight."""
+        had_commits_in_flight = not deletion.earlier_ended
         yield from self._forget_offsets_in(deletion)
-        if not all_seen:
+        if had_commits_in_flight:
+            # Their offsets were not in memory yet, so the first pass may have missed them.
             while not deletion.earlier_ended:
                 yield
             yield from self._forget_offsets_in(deletion)
@@ -126,30 +139,31 @@ class OffsetStore:
 
     def _forget_offsets_in(self, deletion: Deletion) -> Iterator[None]:
         """Write a topic's tombstones in few, large writes: after a failover, the remaining offsets would stay."""
-        gone: list[tuple[str, TopicPartition]] = []
-        for count, group_id in enumerate({**self.by_group, **self.pending.by_group}, 1):
-            gone += [
-                (group_id, partition)
-                for partition in self._partitions(group_id)
-                if partition[0] == deletion.topic and (group_id, partition) not in deletion.again
-            ]
-            if count % SLICE == 0 or len(gone) >= SLICE:
-                self._forget_all(gone)
-                gone = []
+        to_delete: list[tuple[str, TopicPartition]] = []
+        group_ids = list(self.by_group | self.pending.by_group)  # a copy, because both may change between slices
+        for count, group_id in enumerate(group_ids, 1):
+            for partition in self._partitions(group_id):
+                topic, _ = partition
+                if topic == deletion.topic and (group_id, partition) not in deletion.again:
+                    to_delete.append((group_id, partition))
+            if count % SLICE == 0 or len(to_delete) >= SLICE:
+                self._forget_all(to_delete)
+                to_delete = []
                 yield
-        self._forget_all(gone)
+        self._forget_all(to_delete)
         yield
 
-    def _forget_all(self, gone: list[tuple[str, TopicPartition]]) -> None:
+    def _forget_all(self, to_delete: list[tuple[str, TopicPartition]]) -> None:
         """Write the tombstones for offsets of several groups."""
-        if not gone:
+        if not to_delete:
             return
 
         def ended(committed: bool) -> None:
-            for group_id, partition in gone if committed else ():
-                self.drop(group_id, [partition])
+            if committed:
+                for group_id, partition in to_delete:
+                    self.drop(group_id, [partition])
 
-        records = [offset_tombstone(group_id, *partition) for group_id, partition in gone]
+        records = [offset_tombstone(group_id, *partition) for group_id, partition in to_delete]
         self.membership.writes.add(records, self.membership.now.now_ms, lambda error: None, ended)
 
     # -- expired offsets and deleted groups ----------------------------------------------------------------------------
@@ -167,21 +181,27 @@ class OffsetStore:
             yield from self._expire_group(group)
 
     def _expire_group(self, group: Group | ConsumerGroup) -> Iterator[None]:
+        """Delete a group's expired offsets, and the group itself if it is unused and has no others."""
         group_id = group.group_id
         wall_ms = self.membership.now.wall_ms
+
+        # Find the expired offsets.  Those of a topic that the group still reads never expire.
         expired: list[tuple[TopicPartition, bytes]] = []
-        kept = self.by_group.get(group_id, {})
-        for count, (partition, value) in enumerate(list(kept.items()), 1):
-            if not group.subscribes_to(partition[0]) and self._has_expired(group, value, wall_ms):
+        stored = self.by_group.get(group_id, {})
+        for count, (partition, value) in enumerate(list(stored.items()), 1):
+            topic, _ = partition
+            if not group.subscribes_to(topic) and self._has_expired(group, value, wall_ms):
                 expired.append((partition, value))
             if count % SLICE == 0:
                 yield
         yield
+
+        # Delete them, except those that have been committed again since we looked.
         if self._in_use(group_id) or self.membership.groups.get(group_id) is not group:
             return  # the group was used or replaced between two slices
-        kept = self.by_group.get(group_id, {})
-        partitions = [partition for partition, value in expired if kept.get(partition) == value]
-        if len(partitions) == len(kept) and group.is_unused:
+        stored = self.by_group.get(group_id, {})
+        partitions = [partition for partition, value in expired if stored.get(partition) == value]
+        if len(partitions) == len(stored) and group.is_unused:
             self.delete_group(group, lambda error: None)
         elif partitions:
             self._forget(group_id, partitions, lambda error: None)
@@ -191,7 +211,7 @@ class OffsetStore:
         since_ms = group.expiry_base(offset.commit_timestamp)
         if since_ms is None:
             return False
-        if offset.expire_timestamp >= 0:
+        if offset.expire_timestamp >= 0:  # the commit has named a retention time of its own
             return wall_ms >= offset.expire_timestamp
         return wall_ms - since_ms >= self.membership.settings.offsets_retention_ms
 
@@ -212,7 +232,8 @@ class OffsetStore:
             self.drop(group_id, partitions)
             joined_since = classic.generation != generation or not pending_ids.issuperset(classic.pending_members)
             unused = classic.state is EMPTY and not joined_since
-            if unused and group_id not in self.by_group and self.membership.groups.get(group_id) is classic:
+            is_same_group = self.membership.groups.get(group_id) is classic
+            if unused and is_same_group and group_id not in self.by_group:
                 self.membership.remove_group(classic)
 
         self.membership.writes.add(self.tombstones(group_id), self.membership.now.now_ms, settled, ended)

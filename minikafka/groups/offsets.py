@@ -31,7 +31,7 @@ from minikafka.wire.messages.offsets import (
 )
 
 GROUP_NOT_FOUND_SINCE = 9  # a version of OffsetCommit
-NOTHING = -1
+NOTHING = -1  # the offset of a partition for which the group has committed none
 
 FetchedGroup = OffsetFetchResponse.Group
 FetchedTopic = OffsetFetchResponse.Group.Topic
@@ -67,10 +67,10 @@ class Offsets(OffsetStore):
                     responses.add(topic.name, partition.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
         # Check the sender, and build a record for each accepted offset.
-        written: list[OffsetCommitResponse.Topic.Partition] = []
+        accepted: list[OffsetCommitResponse.Topic.Partition] = []
         records: list[Record] = []
         partitions: list[TopicPartition] = []
-        error = self._refusal(request, version, transaction is not None) if known else ErrorCode.NONE
+        error = self._check_sender(request, version, transaction is not None) if known else ErrorCode.NONE
         for name, partition in known:
             index = partition.partition_index
             if error is not ErrorCode.NONE:
@@ -78,7 +78,7 @@ class Offsets(OffsetStore):
             elif self._too_long(partition.committed_metadata):
                 responses.add(name, index, ErrorCode.OFFSET_METADATA_TOO_LARGE)
             else:
-                written.append(responses.add(name, index, ErrorCode.NONE))
+                accepted.append(responses.add(name, index, ErrorCode.NONE))
                 partitions.append((name, index))
                 records.append(offset_record(request.group_id, name, index, self._value(request, partition)))
         response = responses.response()
@@ -89,9 +89,9 @@ class Offsets(OffsetStore):
         # Protect the new offsets from a topic deletion that is in progress, and from expiry.
         group_id = request.group_id
         for deletion in self.deletions:
-            deletion.again.update(
-                (group_id, topic_partition) for topic_partition in partitions if topic_partition[0] == deletion.topic
-            )
+            for name, index in partitions:
+                if name == deletion.topic:
+                    deletion.again.add((group_id, (name, index)))
         self.in_flight[group_id] += 1
 
         # Write the records.  The offsets become visible only when the records are committed.
@@ -108,7 +108,7 @@ class Offsets(OffsetStore):
                 self.keep(group_id, offsets)
 
         def on_outcome(error: ErrorCode) -> None:
-            for result in written:
+            for result in accepted:
                 result.error_code = answer_for(error)
             reply(response)
 
@@ -126,12 +126,12 @@ class Offsets(OffsetStore):
         transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
         self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, ended, transaction)
 
-    def _refusal(self, request: OffsetCommitRequest, version: int, transactional: bool) -> ErrorCode:
+    def _check_sender(self, request: OffsetCommitRequest, version: int, transactional: bool) -> ErrorCode:
         """Return the error that forbids this commit, or NONE.  A classic member's commit also extends its session."""
         generation = request.generation_id_or_member_epoch
         group = self.membership.groups.get(request.group_id)
         if group is None:
-            if generation < 0:
+            if generation < 0:  # the sender is no member: it only stores its offsets here
                 return ErrorCode.NONE
             return ErrorCode.GROUP_ID_NOT_FOUND if version >= GROUP_NOT_FOUND_SINCE else ErrorCode.ILLEGAL_GENERATION
         try:
@@ -149,11 +149,18 @@ class Offsets(OffsetStore):
         return ErrorCode.NONE
 
     def _too_long(self, text: str | None) -> bool:
-        most = self.membership.settings.offset_metadata_bytes_max
+        """Return whether the text that a client stores with an offset exceeds offset.metadata.max.bytes."""
+        if text is None:
+            return False
+        units_max = self.membership.settings.offset_metadata_bytes_max
         # Java counts UTF-16 units.  A character has at most two, so a short text need not be encoded.
-        return text is not None and len(text) * 2 > most and len(text.encode("utf-16-be")) // 2 > most
+        if len(text) * 2 <= units_max:
+            return False
+        units = len(text.encode("utf-16-be")) // 2
+        return units > units_max
 
     def _value(self, request: OffsetCommitRequest, partition: OffsetCommitRequest.Topic.Partition) -> OffsetCommitValue:
+        """Return what is stored for one partition.  A retention time of -1 means that the broker's setting applies."""
         wall_ms = self.membership.now.wall_ms
         retention_ms = request.retention_time_ms
         return OffsetCommitValue(
@@ -184,27 +191,29 @@ class Offsets(OffsetStore):
             else:
                 reply(FetchedGroup(group_id=asked.group_id, error_code=answer_for(error)))
 
+        # A write without records ends when all earlier writes have ended.
         self.membership.writes.add([], self.membership.now.now_ms, on_outcome)
 
-    def _fetched(self, asked: OffsetFetchRequest.Group, unstable: Collection[TopicPartition] = ()) -> FetchedGroup:
-        kept = self.by_group.get(asked.group_id, {})
+    def _fetched(self, request: OffsetFetchRequest.Group, unstable: Collection[TopicPartition] = ()) -> FetchedGroup:
+        """Build the response from the offsets in memory.  The `unstable` partitions get an error instead."""
+        stored = self.by_group.get(request.group_id, {})
         topics: dict[str, FetchedTopic] = {}
-        if asked.topics is None:
-            partitions: Iterable[TopicPartition] = kept
+        if request.topics is None:  # the client asks for all offsets of the group
+            partitions: Iterable[TopicPartition] = stored
         else:
-            partitions = ((topic.name, index) for topic in asked.topics for index in topic.partition_indexes)
-            topics = {topic.name: FetchedTopic(name=topic.name) for topic in asked.topics}
+            partitions = ((topic.name, index) for topic in request.topics for index in topic.partition_indexes)
+            topics = {topic.name: FetchedTopic(name=topic.name) for topic in request.topics}
+
         for name, index in partitions:
-            topic = topics.get(name)
-            if topic is None:
-                topic = topics[name] = FetchedTopic(name=name)
+            if name not in topics:
+                topics[name] = FetchedTopic(name=name)
             if (name, index) in unstable:
                 response = fetched_partition(index, None)
                 response.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
             else:
-                response = fetched_partition(index, kept.get((name, index)))
-            topic.partitions.append(response)
-        return FetchedGroup(group_id=asked.group_id, topics=list(topics.values()))
+                response = fetched_partition(index, stored.get((name, index)))
+            topics[name].partitions.append(response)
+        return FetchedGroup(group_id=request.group_id, topics=list(topics.values()))
 
     # -- delete -------------------------------------------------------------------------------------------------------
 
@@ -224,38 +233,37 @@ class Offsets(OffsetStore):
             return
 
         # Decide for each partition.  A commit in flight may still add an offset, so that needs a tombstone too.
-        kept = self.by_group.get(group_id, {})
-        gone: list[TopicPartition] = []
+        stored = self.by_group.get(group_id, {})
+        to_delete: list[TopicPartition] = []
         topics = []
         for topic in request.topics:
             unknown = []
             known = []
-            for each in topic.partitions:
-                response = OffsetDeleteResponse.Topic.Partition(partition_index=each.partition_index)
-                if not exists(topic.name, each.partition_index):
+            for partition in topic.partitions:
+                response = OffsetDeleteResponse.Topic.Partition(partition_index=partition.partition_index)
+                if not exists(topic.name, partition.partition_index):
                     response.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
                     unknown.append(response)
                     continue
                 known.append(response)
                 if group.subscribes_to(topic.name):
                     response.error_code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
-                elif (topic.name, each.partition_index) in kept or self._in_use(group_id):
-                    gone.append((topic.name, each.partition_index))
+                elif (topic.name, partition.partition_index) in stored or self._in_use(group_id):
+                    to_delete.append((topic.name, partition.partition_index))
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
 
         # Write the tombstones.
-        self._forget(
-            group_id,
-            gone,
-            lambda error: reply(
-                OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics)
-                if error is ErrorCode.NONE
-                else OffsetDeleteResponse(error_code=answer_for(error))
-            ),
-        )
+        def on_outcome(error: ErrorCode) -> None:
+            if error is ErrorCode.NONE:
+                reply(OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics))
+            else:
+                reply(OffsetDeleteResponse(error_code=answer_for(error)))
+
+        self._forget(group_id, to_delete, on_outcome)
 
 
 def fetched_partition(index: int, value: bytes | None) -> FetchedPartition:
+    """Return a partition's part of an OffsetFetch response.  `value` is its stored offset, or None."""
     if value is None:
         return FetchedPartition(partition_index=index, committed_offset=NOTHING, metadata="")
     offset = read_value(value)
@@ -274,6 +282,7 @@ class CommitAnswers:
         self._topics: dict[str, OffsetCommitResponse.Topic] = {}
 
     def add(self, topic: str, partition: int, error: ErrorCode) -> OffsetCommitResponse.Topic.Partition:
+        """Add the result for a partition, and return it, so that the caller can still change its error."""
         response = OffsetCommitResponse.Topic.Partition(partition_index=partition, error_code=error)
         if topic not in self._topics:
             self._topics[topic] = OffsetCommitResponse.Topic(name=topic, partitions=[])

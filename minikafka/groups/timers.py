@@ -47,7 +47,7 @@ class Timers:
 
     def __init__(self) -> None:
         self._timers: dict[Hashable, Timer] = {}
-        self._heap: list[tuple[int, int, Hashable, Timer]] = []
+        self._heap: list[tuple[int, int, Hashable, Timer]] = []  # (time, number, name, timer)
         self._number = 0  # equal times keep their order
 
     def __len__(self) -> int:
@@ -73,8 +73,10 @@ class Timers:
         timer = self._timers.pop(name, None)
         if timer is not None:
             timer.at_ms = None
-            if len(self._heap) > COMPACT_FROM and len(self._heap) > 2 * len(self._timers):
-                self._heap = [entry for entry in self._heap if entry[3].at_ms is not None]
+            if len(self._heap) > max(COMPACT_FROM, 2 * len(self._timers)):  # most entries are cancelled
+                self._heap = [
+                    (at_ms, number, key, each) for at_ms, number, key, each in self._heap if each.at_ms is not None
+                ]
                 heapq.heapify(self._heap)
 
     def clear(self) -> None:

@@ -181,7 +181,9 @@ class Writes:
 
     def expire(self, now_ms: int) -> None:
         """Answer the changes that have waited too long with REQUEST_TIMED_OUT."""
-        while (next_ms := self.next_ms) is not None and next_ms <= now_ms:
+        while (next_ms := self.next_ms) is not None:
+            if next_ms > now_ms:
+                break
             self._by_deadline.popleft().answer(ErrorCode.REQUEST_TIMED_OUT)
 
     def fail(self, error: ErrorCode) -> None:

@@ -38,7 +38,8 @@ UNKNOWN_TO_OLDER_NODES = {
 def forward(broker: Broker, request: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
     """Send `request` to the active controller, and pass its response to the client."""
     api = APIS[request.__api_key__]
-    if api.name in UNKNOWN_TO_OLDER_NODES and (older := older_brokers(broker)):
+    older = older_brokers(broker) if api.name in UNKNOWN_TO_OLDER_NODES else []
+    if older:
         refusal: Any = api.response()
         refusal.error_code = UNKNOWN_TO_OLDER_NODES[api.name]
         refusal.error_message = f"Broker {older[0]} does not support {api.name}: upgrade it first."

@@ -30,7 +30,10 @@ SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 OFFERED_BY_CONTROLLERS = ("ApiVersions", "SaslHandshake", "SaslAuthenticate")
 NAMED_SINCE = 3
 MINIMUM_ZERO_SINCE = 4
-BROKERS, CONTROLLERS = 1, 2  # endpoint_type
+
+# The values of `endpoint_type`.
+BROKERS = 1
+CONTROLLERS = 2
 
 
 def api_versions(
@@ -55,11 +58,14 @@ def versions_response(
         SOFTWARE.fullmatch(request.client_software_name) and SOFTWARE.fullmatch(request.client_software_version)
     ):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+
+    offered = [api for api in APIS.values() if api.offered.first in api.offered]  # the range of versions is not empty
+    if role != "broker":
+        offered = [api for api in offered if api.name in OFFERED_BY_CONTROLLERS]
     return ApiVersionsResponse(
         api_keys=[
             ApiVersionsResponse.Api(api_key=api.key, min_version=api.offered.first, max_version=api.offered.last or 0)
-            for api in APIS.values()
-            if api.offered.first in api.offered and (role == "broker" or api.name in OFFERED_BY_CONTROLLERS)
+            for api in offered
         ],
         supported_features=[
             ApiVersionsResponse.SupportedFeature(name=name, min_version=each.minimum, max_version=each.maximum)
@@ -89,21 +95,25 @@ def describe_cluster(
             message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER"
         reply(DescribeClusterResponse(error_code=error, error_message=message, brokers=[]))
         return
+
+    brokers = []
+    for each in broker.image.brokers.values():
+        if each.fenced and not request.include_fenced_brokers:
+            continue
+        endpoint = each.endpoint(context.listener)
+        if endpoint is not None:
+            brokers.append(
+                DescribeClusterResponse.Broker(
+                    broker_id=each.id, host=endpoint.host, port=endpoint.port, rack=each.rack, is_fenced=each.fenced
+                )
+            )
+    operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_ASKED
     reply(
         DescribeClusterResponse(
             error_message=None,
             cluster_id=broker.image.cluster_id,
             controller_id=broker.any_live_broker(),
-            brokers=[
-                DescribeClusterResponse.Broker(
-                    broker_id=each.id, host=endpoint.host, port=endpoint.port, rack=each.rack, is_fenced=each.fenced
-                )
-                for each in broker.image.brokers.values()
-                if (request.include_fenced_brokers or not each.fenced)
-                and (endpoint := each.endpoint(context.listener)) is not None
-            ],
-            cluster_authorized_operations=CLUSTER_OPERATIONS
-            if request.include_cluster_authorized_operations
-            else NOT_ASKED,
+            brokers=brokers,
+            cluster_authorized_operations=operations,
         )
     )

@@ -56,7 +56,8 @@ def describe_configs(
         try:
             result.configs = list(configs_of(broker, asked, request))
         except KafkaError as error:
-            result.error_code, result.error_message = error.code, str(error)
+            result.error_code = error.code
+            result.error_message = str(error)
         results.append(result)
     reply(DescribeConfigsResponse(results=results))
 
@@ -156,6 +157,7 @@ def config(
 ) -> Config:
     """Describe one setting with the details that the client asked for.  The value of a password is left out."""
     secret = kind is Type.PASSWORD
+    synonyms = told if request.include_synonyms else ()
     return Config(
         name=name,
         value=None if secret else value,
@@ -164,7 +166,7 @@ def config(
         is_sensitive=secret,
         synonyms=[
             Config.Synonym(name=each.name, value=None if secret else each.value, source=each.source)
-            for each in (told if request.include_synonyms else ())
+            for each in synonyms
         ],
         config_type=kind,
         documentation=doc if request.include_documentation else None,

@@ -100,7 +100,8 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
     done = True
     for partition, response, start in waiting:
         if not partition.leading:
-            response.low_watermark, response.error_code = -1, ErrorCode.NOT_LEADER_OR_FOLLOWER
+            response.low_watermark = -1
+            response.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             continue
         response.low_watermark = low_watermark(broker, partition)
         late = response.low_watermark < start

@@ -37,7 +37,8 @@ def envelope(
         reply(wrapped)
 
     try:
-        if not isinstance(inside := unwrap(request), FOR_CONTROLLERS):
+        inside = unwrap(request)
+        if not isinstance(inside, FOR_CONTROLLERS):
             raise WireError(f"{type(inside).__name__} is not for a controller")
     except WireError as error:
         logger.info("Closing the connection of %s: in an Envelope: %s", context.client_host, error)

@@ -133,7 +133,9 @@ class Consume:
                 unknown += 1
             elif response.error_code or response.diverging_epoch is not None:
                 urgent = True
-        if not (last or urgent or total >= self.min_bytes or unknown == len(responses)):
+
+        all_unknown = unknown == len(responses)
+        if not (last or urgent or total >= self.min_bytes or all_unknown):
             return False
         self.broker.bytes_out += total
         self.reply(self._response(responses, urgent))
@@ -173,7 +175,8 @@ class Consume:
 
     def _below_min_bytes(self) -> bool:
         """Return whether the fetch must certainly wait for `min_bytes`.  This uses the indexes and reads no records."""
-        total = unknown = 0
+        total = 0
+        unknown = 0
         for key, asked in self.wanted.items():
             partition = self._find(key)
             if partition is None and not self._is_known(key):

@@ -45,23 +45,12 @@ def describe(folder: DataFolder, wanted: set[tuple[str, int]] | None) -> LogDir:
     if not folder.online:
         return LogDir(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=folder.path, topics=[])
     held = sorted(partition for partition in folder.logs if wanted is None or partition in wanted)
-    return LogDir(
-        log_dir=folder.path,
-        usable_bytes=0 if folder.is_full else -1,
-        topics=[
-            LogDir.Topic(
-                name=name,
-                partitions=[
-                    LogDir.Topic.Partition(
-                        partition_index=index,
-                        partition_size=folder.logs[name, index].size,
-                        offset_lag=max(
-                            0, folder.logs[name, index].high_watermark - folder.logs[name, index].log_end_offset
-                        ),
-                    )
-                    for _, index in partitions
-                ],
-            )
-            for name, partitions in groupby(held, key=itemgetter(0))
-        ],
-    )
+    topics = []
+    for name, keys in groupby(held, key=itemgetter(0)):
+        partitions = []
+        for _, index in keys:
+            log = folder.logs[name, index]
+            lag = max(0, log.high_watermark - log.log_end_offset)
+            partitions.append(LogDir.Topic.Partition(partition_index=index, partition_size=log.size, offset_lag=lag))
+        topics.append(LogDir.Topic(name=name, partitions=partitions))
+    return LogDir(log_dir=folder.path, usable_bytes=0 if folder.is_full else -1, topics=topics)

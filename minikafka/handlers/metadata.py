@@ -111,8 +111,10 @@ def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | N
     if version < BY_ID_SINCE:
         mixed = any(each.name is None or each.topic_id != ZERO_UUID for each in asked)
         return ErrorCode.INVALID_REQUEST if mixed else None
-    nothing = any(each.name is None for each in asked) and all(each.topic_id == ZERO_UUID for each in asked)
-    return ErrorCode.UNKNOWN_SERVER_ERROR if nothing else None
+    lacks_a_name = any(each.name is None for each in asked)
+    if lacks_a_name and all(each.topic_id == ZERO_UUID for each in asked):
+        return ErrorCode.UNKNOWN_SERVER_ERROR
+    return None
 
 
 def asked_once(asked: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic]:

@@ -16,7 +16,7 @@ WITH_TOPIC_IDS = 13
 
 def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Partition]]]:
     """Return each topic with its partitions.  If a partition occurs twice, its last records count, as in Kafka."""
-    if len(topics) == 1 and len(topics[0].partition_data) == 1:
+    if len(topics) == 1 and len(topics[0].partition_data) == 1:  # a shortcut: one partition cannot occur twice
         return ((topics[0], topics[0].partition_data),)
     once: dict[tuple[str, bytes], tuple[Asked, dict[int, Asked.Partition]]] = {}
     for topic in topics:

@@ -97,7 +97,8 @@ def first_reason(refused: KafkaError, records: Buffer, version: int) -> KafkaErr
 def expect_again(partition: Partition, records: Buffer, wall_ms: int) -> None:
     """Note a refused batch.  If it is the first of its producer, a later batch that is in flight must not overtake it."""
     with suppress(BadBatch):
-        if (batch := read_header(records)).producer_id >= 0 and batch.base_sequence >= 0:
+        batch = read_header(records)
+        if batch.producer_id >= 0 and batch.base_sequence >= 0:
             first = FirstBatch(batch.producer_epoch, batch.base_sequence, wall_ms)
             partition.log.producers.expect(batch.producer_id, first)
 

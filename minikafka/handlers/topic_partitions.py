@@ -41,10 +41,11 @@ def describe_topic_partitions(
     cursor = request.cursor
 
     # Find the topics from the cursor on.  Refuse a cursor that points outside of the request.
-    asked = {topic.name for topic in request.topics}
-    begins = cursor.topic_name if cursor is not None else ""
-    names = sorted(name for name in asked or image.topic_ids if name >= begins)
-    if cursor is not None and (cursor.partition_index < 0 or (asked and begins not in names)):
+    requested = {topic.name for topic in request.topics}
+    first_name = cursor.topic_name if cursor is not None else ""
+    names = sorted(name for name in requested or image.topic_ids if name >= first_name)
+    is_outside = bool(requested) and first_name not in names
+    if cursor is not None and (cursor.partition_index < 0 or is_outside):
         refused = [
             Topic(name=each.name, error_code=ErrorCode.INVALID_REQUEST, partitions=[]) for each in request.topics
         ]
@@ -62,7 +63,7 @@ def describe_topic_partitions(
         if topic is None:
             page.topics.append(absent(name))
             continue
-        first = cursor.partition_index if cursor is not None and name == begins else 0
+        first = cursor.partition_index if cursor is not None and name == first_name else 0
         partitions = list(enumerate(topic.partitions))[first : first + room]
         page.topics.append(
             Topic(

@@ -111,11 +111,14 @@ def matching(pattern: str | None, names: list[str]) -> set[str]:
     if all(name.isascii() and name.isprintable() for name in names):
         with suppress(ValueError, re.error, RecursionError):  # a pattern that only Python knows keeps its meaning
             pattern = re.compile(translated(pattern)).pattern
-    if re.search(r"\)[*+{]|\(\?[a-zA-Z]*x", pattern):
+    if re.search(r"\)[*+{]|\(\?[a-zA-Z]*x", pattern):  # a repeated group, or the flag x
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
+
+    # Estimate the ways to match: a repeat may end at any character, and a choice has two branches.
     repeats = sum(map(pattern.count, "*+,"))
     choices = sum(map(pattern.count, "?|"))
-    if max(map(len, names), default=0) ** repeats * 2**choices > MATCH_STEPS_MAX:
+    longest = max(map(len, names), default=0)
+    if longest**repeats * 2**choices > MATCH_STEPS_MAX:
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
     try:
         return set(filter(re.compile(pattern).fullmatch, names))

@@ -53,7 +53,8 @@ if TYPE_CHECKING:
     from minikafka.groups.service import Coordinating
     from minikafka.network.client_connection import RequestContext
 
-FENCED_SINCE, INIT_FENCED_SINCE = 2, 4  # the versions that know PRODUCER_FENCED
+FENCED_SINCE = 2  # the first version that knows PRODUCER_FENCED
+INIT_FENCED_SINCE = 4  # the same for InitProducerId
 FROM_BROKERS_SINCE = 4  # of AddPartitionsToTxn
 ABORTABLE_SINCE = 4  # of TxnOffsetCommit
 SECOND_PROTOCOL_SINCE = 5  # of EndTxn and TxnOffsetCommit

@@ -159,11 +159,10 @@ def read_partition_metadata(disk: Disk, path: str) -> bytes:
 
 def made_by_kafka(disk: Disk, path: str) -> bool:
     """Return whether Apache Kafka wrote this partition.metadata and its log.  Kafka leaves out the last newline."""
-    return (
-        disk.exists(path)
-        and PARTITION_METADATA.fullmatch(content := disk.read(path)) is not None
-        and content[-1:] != b"\n"
-    )
+    if not disk.exists(path):
+        return False
+    content = disk.read(path)
+    return PARTITION_METADATA.fullmatch(content) is not None and not content.endswith(b"\n")
 
 
 def deleted_folder(folder: str, uuid: bytes) -> str:

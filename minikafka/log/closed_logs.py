@@ -77,8 +77,8 @@ def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
 
 def segments_in(disk: Disk, folder: str) -> list[int]:
     """Return the base offsets of the segments in `folder`, in order.  Raises OSError."""
-    names = [name for name in disk.listdir(folder) if name.endswith(LOG)]
-    return sorted(base for name in names if (base := offset_in(name)) is not None)
+    offsets = [offset_in(name) for name in disk.listdir(folder) if name.endswith(LOG)]
+    return sorted(offset for offset in offsets if offset is not None)
 
 
 def size_of(disk: Disk, folder: str) -> int:

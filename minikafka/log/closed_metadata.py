@@ -52,9 +52,14 @@ def check_end(disk: Disk, metadata_folder: str, founded: bool) -> None:
     name = noted[1].decode()
     size = int(noted[2])
     crc = int(noted[3])
-    names = [each for each in disk.listdir(folder) if each.endswith(SUFFIX)] if disk.exists(folder) else []
-    if name in names and crc32(disk.read(join(folder, name))[:size]) == crc:
-        return
+
+    names = []
+    if disk.exists(folder):
+        names = [each for each in disk.listdir(folder) if each.endswith(SUFFIX)]
+    if name in names:
+        content = disk.read(join(folder, name))
+        if crc32(content[:size]) == crc:
+            return
     if names and names[0] > name:  # a snapshot has replaced that segment since
         return
     raise FolderError(

@@ -76,7 +76,9 @@ class DataFolders(FolderSet):
         self.remover = Remover(self.logs)
         self.damages = Damages(self.logs)
         self.loader = Loader(self.logs, self.damages, self.remover)
-        self.clock, self.files, self.damaged = clock, self.logs.files, self.damages.damaged
+        self.clock = clock
+        self.files = self.logs.files
+        self.damaged = self.damages.damaged
 
     async def load(self) -> None:
         """Open every log that is there.  Raises FolderError if no disk can be read."""
@@ -168,7 +170,8 @@ class DataFolders(FolderSet):
         A log in the log directory that the metadata names comes first.  Among the others, the newest records win.
         """
         named_in_metadata = self.logs.log_dir_of[log].id == directory
-        return named_in_metadata, self.logs.topic_ids[log] == topic_id, log.epochs.latest, log.log_end_offset
+        has_topic_id = self.logs.topic_ids[log] == topic_id
+        return named_in_metadata, has_topic_id, log.epochs.latest, log.log_end_offset
 
     def set_strays_aside(self, image: MetadataImage) -> None:
         """Set aside, after a start, the logs of partitions that do not exist or have no replica on this broker.

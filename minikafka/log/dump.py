@@ -60,6 +60,7 @@ def dump_file(disk: Disk, path: str, write: Write, options: DumpOptions | None =
 
 
 def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
+    """Print the batches of a segment, and return the number of faults in it."""
     base_offset = int(splitext(basename(path))[0])
     write(f"Log starting offset: {base_offset}")
     data = disk.view(path, 0, disk.size(path))
@@ -69,7 +70,8 @@ def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
     holes = []
     for position, batch in _batches(data, 0):
         sound = checksum_holds(data, position, batch)
-        faults += not sound
+        if not sound:
+            faults += 1
         if not options.quiet:
             write(_batch_line(batch, position, sound))
         if batch.base_offset <= last_offset:
@@ -78,6 +80,7 @@ def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
         if (options.deep or options.print_data or options.offsets) and not options.quiet:
             faults += _dump_records(data, position, batch, write, options)
         position += batch.size
+
     if position < len(data):
         write(f"Found {len(data) - position} invalid bytes at the end of {basename(path)}")
         faults += 1
@@ -157,12 +160,14 @@ def _offsets(record: Record) -> str:
 def _fields(value: object, version: int) -> object:
     """Convert a struct to JSON values with Kafka's field names.  Tagged fields at their default are left out."""
     if isinstance(value, Struct):
-        shown = {
-            field.name: getattr(value, field.name)
-            for field in value.__fields__
-            if version in field.versions and (field.tag is None or getattr(value, field.name) != field.default)
-        }
-        return {_camel(name): _fields(content, version) for name, content in shown.items()}
+        shown = {}
+        for field in value.__fields__:
+            if version not in field.versions:
+                continue
+            content = getattr(value, field.name)
+            if field.tag is None or content != field.default:
+                shown[_camel(field.name)] = _fields(content, version)
+        return shown
     if isinstance(value, list):
         return [_fields(item, version) for item in value]
     return b64encode(value).decode() if isinstance(value, bytes | memoryview) else value

@@ -106,8 +106,11 @@ class LeaderEpochs:
     def truncate_from_start(self, start_offset: int) -> None:
         """Drop the epochs that end before `start_offset`, the new start of the log."""
         index = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])
-        if index and self.entries[index - 1][1] < start_offset:
-            self._set([(self.entries[index - 1][0], start_offset), *self.entries[index:]])
+        if index == 0:
+            return
+        epoch, epoch_start = self.entries[index - 1]  # the epoch that contains `start_offset`
+        if epoch_start < start_offset:
+            self._set([(epoch, start_offset), *self.entries[index:]])
             self.write()
 
     def clear(self) -> None:
@@ -161,10 +164,14 @@ def encode(entries: list[tuple[int, int]]) -> bytes:
 def decode(content: bytes) -> list[tuple[int, int]]:
     """Return the entries in a file.  Raises ValueError unless the file is complete and has version 0."""
     lines = content.decode("ascii").split("\n")
-    if len(lines) < 3 or lines[0] != "0" or lines.pop() != "" or len(lines) != int(lines[1]) + 2:
-        raise ValueError(f"invalid leader epoch checkpoint: {content[:100]!r}")
+    invalid = ValueError(f"invalid leader epoch checkpoint: {content[:100]!r}")
+    if len(lines) < 3:
+        raise invalid
+    version, count, *entry_lines, after_last_newline = lines
+    if version != "0" or after_last_newline or len(entry_lines) != int(count):
+        raise invalid
     entries = []
-    for line in lines[2:]:
+    for line in entry_lines:
         epoch, start = line.split(" ")
         entries.append((int(epoch), int(start)))
     return entries

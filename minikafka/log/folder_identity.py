@@ -85,11 +85,8 @@ def check_metadata_log(disk: Disk, metadata_folder: str, found: bool, folders: M
 
     Raises FolderError, OSError.
     """
-    elsewhere = [
-        path
-        for folder in folders
-        if (path := join(folder, METADATA_FOLDER)) != metadata_folder and disk.exists(path) and disk.listdir(path)
-    ]
+    paths = [join(folder, METADATA_FOLDER) for folder in folders]
+    elsewhere = [path for path in paths if path != metadata_folder and disk.exists(path) and disk.listdir(path)]
     if found and not elsewhere:
         return
     if found:
@@ -97,6 +94,8 @@ def check_metadata_log(disk: Disk, metadata_folder: str, found: bool, folders: M
             f"there are two metadata logs, in {metadata_folder} and in {elsewhere[0]}: set metadata.log.dir to the folder "
             "of the right one, and move the other away"
         )
+
+    # There is no metadata log.  That is right only if no log directory belongs to a cluster yet.
     member = next((folder for folder, meta in folders.items() if meta.get("cluster.id")), "")
     if not member:
         return

@@ -65,14 +65,18 @@ class FolderSet:
         except FolderError:
             self._release()
             raise
+
         for log_dir in self.online():
             try:
                 log_dir.complete_identity(self.settings.node_id, self.random)
                 log_dir.left_by = read_clean_shutdown(self.disk, log_dir.path)
             except OSError as error:
                 self._unusable(log_dir, error)
+
+        # The last stop was clean if all log directories name the same broker epoch.
         epochs = {log_dir.left_by for log_dir in self.folders}
-        if len(epochs) == 1 and (epoch := epochs.pop()) is not None:
+        epoch = epochs.pop() if len(epochs) == 1 else None
+        if epoch is not None:
             self.previous_epoch = self._broker_epoch = epoch  # a stop before the next registration is clean, too
 
     def _take_log_dirs(self) -> None:

@@ -60,7 +60,8 @@ def found_full(logs: OpenLogs, log: PartitionLog) -> None:
     if not log_dir.is_full:
         logger.error("The disk of %s is full: delete records or topics, or free some space", log_dir.path)
         leave_marker(log_dir.disk, join(log_dir.path, FULL_MARKER))
-    log_dir.is_full, log_dir.full_ms = True, logs.monotonic_ms()
+    log_dir.is_full = True
+    log_dir.full_ms = logs.monotonic_ms()
 
 
 def look_for_room(logs: OpenLogs) -> None:

@@ -24,6 +24,8 @@ from durable.replace_file import replace_file
 
 OFFSET_ENTRY = Struct(">ii")
 TIME_ENTRY = Struct(">qi")
+KEY = 0  # the column of an entry's offset in .index, and of its timestamp in .timeindex
+VALUE = 1  # the column of its position in .index, and of its offset in .timeindex
 
 
 class BadIndex(ValueError):
@@ -57,6 +59,7 @@ class SparseIndex:
         yield from self.ENTRY.iter_unpack(bytes(self.entries()))
 
     def last(self) -> tuple[int, int] | None:
+        """Return the last entry as it is stored, or None if the index is empty."""
         entries = self.entries()
         return self.ENTRY.unpack_from(entries, len(entries) - self.ENTRY.size) if entries else None
 
@@ -80,7 +83,8 @@ class SparseIndex:
             return False
         file = self._disk.open(self.path, "a" if self._written > 0 else "w")
         try:
-            start, self._written = max(self._written, 0), -1  # stays -1 if the write fails
+            start = max(self._written, 0)
+            self._written = -1  # stays -1 if the write fails
             if start < len(entries):
                 rest = bytes(entries[start:])
                 if file.append(rest) < len(rest):
@@ -122,15 +126,18 @@ class SparseIndex:
                 low = middle + 1
             else:
                 high = middle
-        return low, unpack(entries, (low - 1) * size) if low else None
+        last = unpack(entries, (low - 1) * size) if low else None
+        return low, last
 
     def _check(self, rises: Callable[[tuple[int, int], tuple[int, int]], bool]) -> None:
+        """Raise BadIndex if one of the last two entries has a negative value, or if `rises` refuses their order."""
         entries = self.entries()
         size = self.ENTRY.size
-        last_two = [
-            self.ENTRY.unpack_from(entries, at) for at in range(max(0, len(entries) - 2 * size), len(entries), size)
-        ]
-        if any(entry[1] < 0 for entry in last_two) or (len(last_two) == 2 and not rises(*last_two)):
+        start = max(0, len(entries) - 2 * size)
+        last_two = [self.ENTRY.unpack_from(entries, at) for at in range(start, len(entries), size)]
+        is_negative = any(value < 0 for _, value in last_two)
+        is_out_of_order = len(last_two) == 2 and not rises(*last_two)
+        if is_negative or is_out_of_order:
             raise BadIndex(f"{self.path} ends in the entries {last_two}")
 
 
@@ -140,29 +147,32 @@ class OffsetIndex(SparseIndex):
     ENTRY = OFFSET_ENTRY
 
     def append(self, offset: int, position: int) -> None:
+        """Add an entry for the batch that ends with `offset`, and begins at `position` of the .log."""
         assert self._growing is not None
         self._growing += OFFSET_ENTRY.pack(offset - self.base_offset, position)
 
     def lookup(self, offset: int) -> int:
         """Return the position of the last indexed batch that ends at or before `offset`, or 0 if there is none."""
-        _, entry = self._entries_below(0, offset - self.base_offset)
-        return entry[1] if entry else 0
+        _, entry = self._entries_below(KEY, offset - self.base_offset)
+        return entry[VALUE] if entry else 0
 
     def batch_at(self, position: int) -> int:
         """Return the position of the last indexed batch that begins at or before `position`, or 0 if there is none."""
-        _, entry = self._entries_below(1, position)
-        return entry[1] if entry else 0
+        _, entry = self._entries_below(VALUE, position)
+        return entry[VALUE] if entry else 0
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries of `offset` and above."""
-        self._truncate_entries(self._entries_below(0, offset - self.base_offset - 1)[0])
+        count, _ = self._entries_below(KEY, offset - self.base_offset - 1)
+        self._truncate_entries(count)
 
     def check(self, log_size: int) -> None:
         """Raise BadIndex if the last entries do not ascend, or point beyond the log's end."""
-        self._check(lambda before, after: before[0] < after[0] and before[1] < after[1])
-        last = self.last()
-        if last and (last[1] >= log_size or last[0] < 0):
-            raise BadIndex(f"{self.path} points to {last[1]} in a log of {log_size} bytes")
+        self._check(lambda before, after: before[KEY] < after[KEY] and before[VALUE] < after[VALUE])
+        if last := self.last():
+            relative_offset, position = last
+            if position >= log_size or relative_offset < 0:
+                raise BadIndex(f"{self.path} points to {position} in a log of {log_size} bytes")
 
 
 class TimeIndex(SparseIndex):
@@ -174,18 +184,21 @@ class TimeIndex(SparseIndex):
         """Add an entry, if its timestamp is above that of the last entry."""
         assert self._growing is not None
         last = self.last()
-        if timestamp_ms > (last[0] if last else -1):
+        newest_ms = last[KEY] if last else -1
+        if timestamp_ms > newest_ms:
             self._growing += TIME_ENTRY.pack(timestamp_ms, offset - self.base_offset)
 
     def lookup(self, timestamp_ms: int) -> int:
         """Return an offset before which all records are older than `timestamp_ms`; at least the base offset."""
-        _, entry = self._entries_below(0, timestamp_ms - 1)
-        return self.base_offset + (entry[1] if entry else 0)
+        _, entry = self._entries_below(KEY, timestamp_ms - 1)
+        relative_offset = entry[VALUE] if entry else 0
+        return self.base_offset + relative_offset
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries of `offset` and above."""
-        self._truncate_entries(self._entries_below(1, offset - self.base_offset - 1)[0])
+        count, _ = self._entries_below(VALUE, offset - self.base_offset - 1)
+        self._truncate_entries(count)
 
     def check(self) -> None:
         """Raise BadIndex if the last entries do not ascend."""
-        self._check(lambda before, after: before[0] < after[0] and before[1] <= after[1])
+        self._check(lambda before, after: before[KEY] < after[KEY] and before[VALUE] <= after[VALUE])

@@ -94,10 +94,13 @@ def end_offset(disk: Disk, path: str, base_offset: int) -> int:
     try:
         position = 0
         end = base_offset
-        while len(header := file.pread(HEADER_SIZE, position)) == HEADER_SIZE:
+        while True:
+            header = file.pread(HEADER_SIZE, position)
+            if len(header) < HEADER_SIZE:
+                return end
             batch = read_header(header)
-            position, end = position + batch.size, batch.last_offset + 1
-        return end
+            position += batch.size
+            end = batch.last_offset + 1
     finally:
         file.close()
 

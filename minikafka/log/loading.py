@@ -78,7 +78,8 @@ class Loader:
             try:
                 log_dir.read_checkpoints()
                 if self.disk.exists(join(log_dir.path, FULL_MARKER)):
-                    log_dir.is_full, log_dir.full_ms = not has_room(log_dir), self.logs.monotonic_ms()
+                    log_dir.is_full = not has_room(log_dir)
+                    log_dir.full_ms = self.logs.monotonic_ms()
                 logs = log_dir.closed_logs() | log_dir.read_damaged()
                 expected |= {(log_dir, partition): closed for partition, closed in logs.items()}
                 found += [(log_dir, partition) for partition in self._list(log_dir)]
@@ -112,8 +113,10 @@ class Loader:
                 self.remover.remove_later(path)
             elif name.endswith(STRAY):
                 logger.warning("%s was set aside at an earlier start, and is kept", path)
-            elif (partition := partition_of(name)) is not None and self._is_directory(path):
-                partitions.append(partition)
+            else:
+                partition = partition_of(name)
+                if partition is not None and self._is_directory(path):
+                    partitions.append(partition)
         return partitions
 
     def _load(self, log_dir: DataFolder, partition: TopicPartition, closed: ClosedLog | None) -> None:

@@ -74,7 +74,8 @@ class PartitionLog(SegmentedLog):
         """Set up an empty object.  Callers use `open` instead."""
         super().__init__(files, folder, settings, random)
         self.configure(settings)
-        self.log_start_offset = self.high_watermark = 0
+        self.log_start_offset = 0
+        self.high_watermark = 0
         self.epochs = LeaderEpochs(files.disk, join(folder, "leader-epoch-checkpoint"))
         self.producers = ProducerState(self.name)
         self.offline: OSError | None = None

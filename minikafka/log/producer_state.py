@@ -15,6 +15,9 @@ the state from the batches, so it survives a change of leader.  They check nothi
 A snapshot has room for one batch of each producer, so `recall` finds the four before it in the log.  Otherwise a
 restarted broker would refuse the retry of an earlier batch as out of order, as Kafka does.
 
+The state also has each producer's open transaction.  A *marker*, which the transaction coordinator writes, commits or
+aborts it.
+
 Nothing is read or written here: the log feeds batches in and keeps snapshots (producer_snapshot.py).
 
 Source: KIP-98, KIP-360; Kafka's `ProducerAppendInfo.java`, `ProducerStateEntry.java`.
@@ -52,7 +55,9 @@ class SeenBatch(NamedTuple):
 
 def is_next(seen: Sequence[SeenBatch], first: int) -> bool:
     """Return whether a batch that begins with the sequence number `first` follows the last of the `seen` batches."""
-    expected = (seen[-1].last_sequence + 1) & SEQUENCE_MASK if seen else 0
+    if not seen:
+        return first == 0
+    expected = (seen[-1].last_sequence + 1) & SEQUENCE_MASK
     return first == expected
 
 
@@ -82,6 +87,8 @@ class Producer:
 
 
 class EndedTransaction(NamedTuple):
+    """A transaction whose marker is in the log."""
+
     producer_id: int
     first_offset: int
     last_offset: int  # of the marker
@@ -126,9 +133,13 @@ class ProducerState:
 
         If its first batch is refused and the second were appended, the retry of the first would be out of order forever.
         """
+        if producer_id in self.producers:
+            return
         known = self._first_batches.get(producer_id, first)
-        if producer_id not in self.producers:
-            self._first_batches[producer_id] = min(first, known, key=lambda each: (-each.epoch, each.sequence))
+        has_newer_epoch = first.epoch > known.epoch
+        is_no_later = first.epoch == known.epoch and first.sequence <= known.sequence
+        if has_newer_epoch or is_no_later:
+            self._first_batches[producer_id] = first
 
     def check_epochs(self, batch: Batch, marker: Marker | None) -> None:
         """Check a batch that a coordinator writes for a producer: offsets, or the `marker`.
@@ -155,6 +166,8 @@ class ProducerState:
             if expected is not None and batch.base_sequence > expected.sequence:
                 raise KafkaError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, f"Expected sequence {expected.sequence} first")
             return None
+
+        # A known producer may not write outside of its open transaction, or go back to an older epoch.
         first = batch.base_sequence
         epoch = batch.producer_epoch
         if producer.open_since >= 0 and epoch >= producer.epoch and not batch.is_transactional:
@@ -204,15 +217,18 @@ class ProducerState:
             producer = Producer(epoch)
             self.producers[batch.producer_id] = producer
             self._first_batches.pop(batch.producer_id, None)
-        elif producer.epoch != epoch:
+        elif producer.epoch != epoch:  # the sequence numbers begin again
             producer.epoch = epoch
             producer.batches.clear()
+
         attributes = batch.attributes
         delta = batch.last_offset_delta
         last_offset = base_offset + delta
         producer.last_timestamp = batch.base_timestamp if batch.understates_max_timestamp else batch.max_timestamp
+
+        # A marker ends a transaction.  Any other batch is remembered for its retries, and may begin a transaction.
         if attributes & CONTROL:
-            return self._end(batch.producer_id, producer, last_offset, marker) if marker else None
+            return self._end_transaction(batch.producer_id, producer, last_offset, marker) if marker else None
         if batch.base_sequence >= 0:
             seen = producer.batches
             last_sequence = (batch.base_sequence + delta) & SEQUENCE_MASK
@@ -233,24 +249,30 @@ class ProducerState:
                 continue
             delta = batch.last_offset_delta
             last_offset = batch.base_offset + delta
-            if batch.base_sequence >= 0 and not batch.is_control and last_offset < producer.batches[0].last_offset:
+            oldest_known = producer.batches[0]
+            if batch.base_sequence >= 0 and not batch.is_control and last_offset < oldest_known.last_offset:
                 last_sequence = (batch.base_sequence + delta) & SEQUENCE_MASK
                 found = earlier.setdefault(batch.producer_id, [])
                 found.append(SeenBatch(last_sequence, last_offset, delta, batch.max_timestamp))
+
         for producer_id, found in earlier.items():
             producer = self.producers[producer_id]
             producer.batches = [*found, *producer.batches][-KEPT_BATCHES:]
 
-    def _end(self, producer_id: int, producer: Producer, offset: int, marker: Marker) -> EndedTransaction | None:
+    def _end_transaction(
+        self, producer_id: int, producer: Producer, offset: int, marker: Marker
+    ) -> EndedTransaction | None:
+        """Apply the marker at `offset`.  Return the transaction that it ends, or None if none was open."""
         producer.coordinator_epoch = marker.coordinator_epoch
         for guard in self.guards:
-            guard.broken |= guard.producer_id == producer_id
+            if guard.producer_id == producer_id:
+                guard.broken = True
         first_offset = producer.open_since
         producer.open_since = -1
         if first_offset < 0:
             return None
         del self.open[producer_id]
-        ended = EndedTransaction(producer_id, first_offset, offset, marker.kind == ABORT)
+        ended = EndedTransaction(producer_id, first_offset, last_offset=offset, aborted=marker.kind == ABORT)
         self.ended.append(ended)
         return ended
 
@@ -266,22 +288,23 @@ class ProducerState:
         return min(starts, default=None)
 
     def expire(self, now_ms: int, expiration_ms: int) -> int:
-        """Forget producers that wrote nothing for `expiration_ms`; returns how many."""
-        old = [
+        """Forget the producers that wrote nothing for `expiration_ms` and have no open transaction.  Return how many."""
+        expired = [
             producer_id
             for producer_id, producer in self.producers.items()
             if producer.open_since < 0 and now_ms - producer.last_timestamp >= expiration_ms
         ]
-        for producer_id in old:
+        for producer_id in expired:
             del self.producers[producer_id]
         self._first_batches = {
             producer_id: first
             for producer_id, first in self._first_batches.items()
             if now_ms - first.announced_ms < expiration_ms
         }
-        return len(old)
+        return len(expired)
 
     def clear(self, end_offset: int) -> None:
+        """Forget all producers and transactions, as if the log began at `end_offset`."""
         self.producers.clear()
         self.open.clear()
         self.ended.clear()

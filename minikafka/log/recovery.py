@@ -145,12 +145,16 @@ def _restore_first_epochs(log: PartitionLog) -> None:
     records without their epochs, and a follower could not find out where it diverges from them.
     """
     known = log.epochs.entries
-    if not known or known[0][1] <= log.log_start_offset:
+    if not known:
         return
+    first_epoch, first_start = known[0]
+    if first_start <= log.log_start_offset:
+        return
+
     log.epochs.forget_from(0)
     with suppress(BadBatch):  # a reader of that batch reports the corruption
         for _, batch in chain.from_iterable(each.batches() for each, _ in log.segments_from(log.log_start_offset)):
-            if batch.base_offset >= known[0][1] or batch.leader_epoch > known[0][0]:
+            if batch.base_offset >= first_start or batch.leader_epoch > first_epoch:
                 break
             log.epochs.note(batch.leader_epoch, batch.base_offset)
     for epoch, start_offset in known:
@@ -274,7 +278,8 @@ def load_producers(log: PartitionLog) -> None:
     newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
     offsets = []
     for name in log.disk.listdir(log.folder):
-        if name.endswith(SNAPSHOT) and (offset := offset_in(name)) is not None:
+        offset = offset_in(name) if name.endswith(SNAPSHOT) else None
+        if offset is not None:
             if start_offset <= offset <= newest:
                 offsets.append(offset)
             else:
@@ -319,7 +324,8 @@ def _batches_before(log: PartitionLog, offset: int) -> list[Batch]:
         if room > 0 and segment.base_offset < offset:
             end = segment.locate(offset)
             start = segment.index.batch_at(max(0, end - room))
-            found = [*(batch for position, batch in segment.batches(start) if position < end), *found]
+            earlier = [batch for position, batch in segment.batches(start) if position < end]
+            found = earlier + found
             room -= end - start
     return found
 

@@ -157,7 +157,8 @@ class Segment:
         self.time_index.check()
         last = self.time_index.last()
         if last:
-            self.max_timestamp, self.max_timestamp_offset = last[0], self.base_offset + last[1]
+            self.max_timestamp, relative_offset = last
+            self.max_timestamp_offset = self.base_offset + relative_offset
         if self.size and not self.time_index:
             raise BadIndex(f"{self.time_index.path} is empty, the log is not")
 
@@ -177,7 +178,9 @@ class Segment:
         if self.size < WALKED_BELOW:
             self.index.start_afresh()
             self.time_index.start_afresh()
-            self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
+            self.max_timestamp = -1
+            self.max_timestamp_offset = self.base_offset
+            self._since_index_entry = 0
             next_offset = self.base_offset
             for position, batch in self.batches():
                 if not self._may_follow(batch, next_offset):
@@ -186,14 +189,16 @@ class Segment:
                 next_offset = batch.last_offset + 1
         self.index.resume()
         self.time_index.resume()
-        last = self.index.last()
-        end = last[1] if last else 0
+
+        # Read the batches from the last index entry on, to find the end and the largest timestamp.
+        _, end = self.index.last() or (0, 0)
         end_offset = self.base_offset
         for position, batch in self.batches(end):
             end = position + batch.size
             end_offset = batch.last_offset + 1
             if batch.max_timestamp > self.max_timestamp:
-                self.max_timestamp, self.max_timestamp_offset = batch.max_timestamp, batch.last_offset
+                self.max_timestamp = batch.max_timestamp
+                self.max_timestamp_offset = batch.last_offset
         if end < self.size:
             raise BadBatch(f"{self.path} ends in {self.size - end} bytes of a batch")
         if self.size:
@@ -364,11 +369,16 @@ class Segment:
             self.index.truncate_to(offset)
             self.time_index.truncate_to(offset)
             self.transactions.truncate_to(offset)
-        self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
+
+        # The largest timestamp may be gone.  Take that of the time index, and let `activate` read the rest.
+        self.max_timestamp = -1
+        self.max_timestamp_offset = self.base_offset
+        self._since_index_entry = 0
         self.full = False
         last = self.time_index.last()
         if last:
-            self.max_timestamp, self.max_timestamp_offset = last[0], self.base_offset + last[1]
+            self.max_timestamp, relative_offset = last
+            self.max_timestamp_offset = self.base_offset + relative_offset
         self.activate()
         return end_offset
 
@@ -420,21 +430,25 @@ class Segment:
         self.size = self.disk.size(self.path)
         self.index.start_afresh()
         self.time_index.start_afresh()
-        self.max_timestamp, self.max_timestamp_offset, self._since_index_entry = -1, self.base_offset, 0
+        self.max_timestamp = -1
+        self.max_timestamp_offset = self.base_offset
+        self._since_index_entry = 0
         self.active = True
-        good = 0
+
+        good_bytes = 0
         next_offset = self.base_offset
         for batch, data in self.good_batches():
-            self.note(good, batch.size, batch.last_offset, batch.max_timestamp)
+            self.note(good_bytes, batch.size, batch.last_offset, batch.max_timestamp)
             on_batch(batch, data)
-            good = good + batch.size
+            good_bytes += batch.size
             next_offset = batch.last_offset + 1
-        cut = self.size - good
+
+        cut = self.size - good_bytes
         if cut:
-            self._check_format(good)
+            self._check_format(good_bytes)
             if end_offset not in (None, next_offset):
-                raise BadBatch(f"{self.path} cannot be read from position {good} on")
-            self.cut(good)
+                raise BadBatch(f"{self.path} cannot be read from position {good_bytes} on")
+            self.cut(good_bytes)
         self.transactions.clear()
         return cut
 
@@ -452,7 +466,9 @@ class Segment:
     def good_batches(self) -> Iterator[tuple[Batch, memoryview]]:
         """Yield the header and the bytes of each batch, and stop at the first one that is incomplete or corrupt."""
         next_offset = self.base_offset
-        data, start, position = memoryview(b""), 0, 0  # `data` begins at `start` of the file
+        data = memoryview(b"")
+        start = 0  # where `data` begins in the file
+        position = 0
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
                 data = memoryview(self._read(SCAN, position))
@@ -466,10 +482,11 @@ class Segment:
             if position + batch.size > start + len(data):
                 data = memoryview(self._read(max(SCAN, batch.size), position))
                 start = position
-            if not self._may_follow(batch, next_offset) or not checksum_holds(data, position - start, batch):
+            in_data = position - start
+            if not self._may_follow(batch, next_offset) or not checksum_holds(data, in_data, batch):
                 return
-            yield batch, data[position - start : position - start + batch.size]
-            position = position + batch.size
+            yield batch, data[in_data : in_data + batch.size]
+            position += batch.size
             next_offset = batch.last_offset + 1
 
     # Former names

@@ -68,11 +68,13 @@ class SegmentedLog:
         self.name = basename(folder)  # "topic-0"
         self.segments: list[Segment] = []
         self.active: Segment
-        self.log_end_offset = self.recovery_point = 0
+        self.log_end_offset = 0
+        self.recovery_point = 0
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.name_changes = self._durable_name_changes = 0  # how often the names in the directory have changed
+        self.name_changes = 0  # how often the names in the directory have changed
+        self._durable_name_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
@@ -326,13 +328,21 @@ class SegmentedLog:
 
     def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
         """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
-        count = 0
+        if not self._to_remove:
+            return 0
+        first_due_ms, _, _ = self._to_remove[0]
         latest_ms = now_ms + self.settings.file_delete_delay_ms
-        if self._to_remove and self._to_remove[0][0] > latest_ms:  # the clock was set back
+        if first_due_ms > latest_ms:  # the clock was set back
             self._to_remove = [(min(when_ms, latest_ms), paths, size) for when_ms, paths, size in self._to_remove]
-        while count < count_max and self._to_remove and self._to_remove[0][0] <= now_ms:
+
+        count = 0
+        while count < count_max and self._to_remove:
+            due_ms, paths, _ = self._to_remove[0]
+            if due_ms > now_ms:
+                break
+            del self._to_remove[0]
             count += 1
-            for path in self._to_remove.pop(0)[1]:
+            for path in paths:
                 with suppress(FileNotFoundError):
                     self.disk.unlink(path)
         return count

@@ -92,7 +92,8 @@ class TransactionIndex:
 def decode(content: bytes) -> list[AbortedTransaction]:
     """Return the entries of a file.  Raises ValueError for another version."""
     found = []
-    for version, *fields in ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]):
+    whole_bytes = len(content) - len(content) % ENTRY.size  # an incomplete last entry is left out
+    for version, *fields in ENTRY.iter_unpack(content[:whole_bytes]):
         if version != VERSION:
             raise ValueError(f"version {version} of an aborted transaction, expected {VERSION}")
         found.append(AbortedTransaction(*fields))

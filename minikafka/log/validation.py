@@ -189,7 +189,8 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
         raise NoBatch(
             ErrorCode.INVALID_RECORD, "Produce requests are only allowed to contain record batches with magic version 2"
         )
-    if len(records) >= length + PREFIX_SIZE and len(records) >= length + _length(records, length):
+    bytes_after = len(records) - length
+    if bytes_after >= PREFIX_SIZE and bytes_after >= _length(records, length):
         raise NoBatch(
             ErrorCode.INVALID_RECORD,
             "Produce requests are only allowed to contain exactly one record batch per partition",
@@ -382,7 +383,8 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
     newest = now_ms + settings.timestamp_after_max_ms
 
     # The fast path accepts a batch whose records are all valid.
-    if settings.fast_paths and (times := fast.timestamp_range(records, batch, settings.compact)):
+    times = fast.timestamp_range(records, batch, settings.compact) if settings.fast_paths else None
+    if times:
         smallest, largest = times
         if settings.log_append_time or oldest <= smallest <= largest <= newest:
             return max(largest, NO_TIMESTAMP)
@@ -411,6 +413,7 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
                 bad_time.append((index, message))
     except BadBatch as error:
         raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
+
     if bad_time:
         raise bad_timestamps(bad_time)
     if no_key:

@@ -178,12 +178,14 @@ class ControllerChannel:
                 return None
             self.local.request(request, answered)
             return await future
+
         link: PeerLink | None = None
         try:
             async with asyncio.timeout(try_s):
                 link = await self._link(voter)
             link.call(wrap(request), answered)
-            if try_s is None and (informed := self.informed) is not None:
+            informed = self.informed
+            if try_s is None and informed is not None:
                 envelope = await unless_silent(link, future, DOUBT_S, lambda: informed.active in (None, voter))
             else:
                 envelope = await unless_silent(link, future, try_s)
@@ -191,10 +193,12 @@ class ControllerChannel:
             if link is not None:
                 link.abort("no answer in time")
             return None
+
         if envelope is None or envelope.error_code or envelope.response_data is None:
             return None
         api = APIS[request.__api_key__]
-        return decode(api.response, api.newest, envelope.response_data)[0]
+        response, _ = decode(api.response, api.newest, envelope.response_data)
+        return response
 
     def tell_standbys(self, request: Any) -> None:
         """Send `request` to every controller except the one that answered last, without waiting for the responses.

@@ -40,10 +40,12 @@ class ProtocolDetector(asyncio.Protocol):
             return
         self._timeout.cancel()
         if self._data[4:6] == HELLO_BEGINS:
-            self._hand_over(peer := self.raft())
+            peer = self.raft()
+            self._hand_over(peer)
             peer.data_received(self._data)
         else:
-            self._hand_over(client := self.kafka())
+            client = self.kafka()
+            self._hand_over(client)
             feed(client, self._data)
 
     def _hand_over(self, protocol: asyncio.BaseProtocol) -> None:

@@ -37,6 +37,7 @@ class PeerLink(FrameConnection):
         self.is_open = True
         self._correlation = 0
         self._asked: deque[tuple[int, Api, int, Answered]] = deque()
+        """The unanswered requests, oldest first: (correlation id, API, version, callback)."""
 
     def __len__(self) -> int:
         """Return the number of unanswered requests."""

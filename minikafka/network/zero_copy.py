@@ -34,7 +34,10 @@ def send_directly(transport: asyncio.Transport, pieces: list[Piece], zero_copy: 
         end = start + 1
         end_max = min(start + PIECES_MAX, len(pieces))
         sent = 0
-        if zero_copy and (file := _file_of(pieces[start])):
+
+        # Send one piece straight from its file, or else all pieces up to the next file in one call.
+        file = _file_of(pieces[start]) if zero_copy else None
+        if file:
             with suppress(OSError):
                 sent = file.send_to(socket_fd)
         if not sent:

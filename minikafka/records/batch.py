@@ -219,11 +219,12 @@ def recompress(data: Buffer, batch: Batch, codec: int) -> bytearray:
         packed = pack(codec, unpack(batch.codec, memoryview(data)[HEADER_SIZE : batch.size]))
     except CompressionError as error:
         raise BadBatch(str(error)) from None
-    attributes = batch.attributes & ~CODEC_MASK | codec
-    again = bytearray(HEADER.pack(*batch._replace(length=LENGTH_MIN + len(packed), attributes=attributes)))
-    again += packed
-    seal(again)
-    return again
+    attributes = (batch.attributes & ~CODEC_MASK) | codec
+    header = batch._replace(length=LENGTH_MIN + len(packed), attributes=attributes)
+    rebuilt = bytearray(HEADER.pack(*header))
+    rebuilt += packed
+    seal(rebuilt)
+    return rebuilt
 
 
 def stamp_time(data: bytearray | memoryview, batch: Batch, append_time_ms: int | None) -> Batch:

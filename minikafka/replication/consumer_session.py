@@ -70,14 +70,15 @@ class ConsumerSession:
         for key, response in answers:
             failed = response.error_code != 0 or response.diverging_epoch is not None
             offsets = response.high_watermark, response.log_start_offset
-            elsewhere = response.preferred_read_replica >= 0
-            if not (first or response.records or failed or elsewhere or self._last_sent.get(key) != offsets):
+            is_redirected = response.preferred_read_replica >= 0
+            must_send = first or response.records or failed or is_redirected
+            if not must_send and self._last_sent.get(key) == offsets:
                 continue
             sent.append((key, response))
             if key not in self.partitions:
                 continue  # forgotten while this fetch waited
             self._last_sent[key] = (-1, response.log_start_offset) if failed else offsets
-            if response.records and not first:
+            if response.records and not first:  # it goes to the end, so that the other partitions get their turns
                 self.partitions[key] = self.partitions.pop(key)
         return sent
 

@@ -145,7 +145,12 @@ class Fetcher:
     def unflushed(self) -> list[Partition]:
         """Return the partitions for which the next request would acknowledge records that are not durable yet."""
         named = (*self._changed, *self._backing_off)
-        return [partition for key in named if (partition := self.partitions[key].partition).awaits_flush]
+        unflushed = []
+        for key in named:
+            partition = self.partitions[key].partition
+            if partition.awaits_flush:
+                unflushed.append(partition)
+        return unflushed
 
     def next_rest_ends_ms(self) -> int | None:
         """Return the time at which the next backoff of a partition ends, or None if there is none."""
@@ -197,11 +202,16 @@ class Fetcher:
     def _pause_throttled(self, now_ms: int) -> int:
         """Take the throttled partitions out of the session if the rate is exceeded.  Return for how long, or 0."""
         self._throttled = {key: None for key in (*self._throttled, *self._changed) if self._is_throttled(key)}
-        pause_ms = min(self.throttle.wait_ms(now_ms, self.leader), PAUSE_MS_MAX) if self._throttled else 0
-        for key in self._throttled if pause_ms else ():
+        if not self._throttled:
+            return 0
+        pause_ms = min(self.throttle.wait_ms(now_ms, self.leader), PAUSE_MS_MAX)
+        if not pause_ms:
+            return 0
+        for key in self._throttled:
             if key not in self._backing_off:
                 self.partitions[key].resting_until_ms = now_ms + pause_ms
-                self._backing_off[key] = self._forgotten[key] = None
+                self._backing_off[key] = None
+                self._forgotten[key] = None
         return pause_ms
 
     def _is_throttled(self, key: Key) -> bool:

@@ -104,7 +104,9 @@ class LeaderLink:
         for timer in (self._timer, self._overdue, self._applying):
             if timer is not None:
                 timer.cancel()
-        self._timer = self._overdue = self._applying = None
+        self._timer = None
+        self._overdue = None
+        self._applying = None
 
     def stop(self) -> None:
         self._stopped = True

@@ -1,4 +1,4 @@
-"""Asking the controller to change in-sync sets: one request at a time, with every partition that needs a change.
+"""A leader asks the controller to change the in-sync replicas (ISR) of its partitions, with one AlterPartition at a time.
 
 A partition has at most one proposal.  It is sent until it is answered or outdated.  An accepted set arrives twice: with
 the response, and through the metadata log.  The first to arrive counts; the partition epoch shows which state is newer.
@@ -26,7 +26,7 @@ from minikafka.wire.messages.controller import AlterPartitionRequest, AlterParti
 
 logger = logging.getLogger("minikafka.isr")
 
-Key = tuple[bytes, int]
+Key = tuple[bytes, int]  # a topic id and a partition index
 OVERTAKEN = frozenset(
     {
         ErrorCode.FENCED_LEADER_EPOCH,
@@ -35,6 +35,7 @@ OVERTAKEN = frozenset(
         ErrorCode.NEW_LEADER_ELECTED,
     }
 )
+"""The errors that show that a proposal is outdated, so that it is not sent again."""
 ANSWER_S = 1.0  # the timeout of a request to the controller
 RETRY_S = 0.05
 PROPOSALS_MAX = 200  # in one request: the controller sends no heartbeat while it decides on them
@@ -50,31 +51,68 @@ class IsrChanges:
         self.channel = channel
         self.broker_epoch = broker_epoch
         self.now_ms = now_ms
-        self._wanted: dict[Key, Partition] = {}
+        self._queued: dict[Key, Partition] = {}
         self._has_proposals = asyncio.Event()
 
     def want(self, partition: Partition) -> None:
         """Queue the new `partition.proposal` for the next request."""
-        self._wanted[partition.topic_id, partition.index] = partition
+        self._queued[partition.topic_id, partition.index] = partition
         self._has_proposals.set()
 
     async def run(self) -> None:
         """Send the queued proposals to the controller, until the task is cancelled."""
         while True:
             await self._has_proposals.wait()
-            wanted = {key: self._wanted.pop(key) for key in list(islice(self._wanted, PROPOSALS_MAX))}
-            if not self._wanted:
-                self._has_proposals.clear()
-            asked = {key: (each, each.proposal) for key, each in wanted.items() if each.leading and each.proposal}
-            if asked and (again := await self._ask(asked)):
-                self._wanted = {**{key: wanted[key] for key in again}, **self._wanted}
+            proposals = self._take_proposals()
+            if not proposals:
+                continue
+
+            undecided = {}
+            for key in await self._ask(proposals):
+                partition, _ = proposals[key]
+                undecided[key] = partition
+            if undecided:
+                self._queued = undecided | self._queued  # they go back to the front of the queue
                 self._has_proposals.set()
                 await asyncio.sleep(RETRY_S)
 
-    async def _ask(self, asked: dict[Key, tuple[Partition, Proposal]]) -> list[Key]:
+    def _take_proposals(self) -> dict[Key, tuple[Partition, Proposal]]:
+        """Take the oldest partitions from the queue, as many as one request holds.  Return each with its proposal."""
+        proposals = {}
+        for key in list(islice(self._queued, PROPOSALS_MAX)):
+            partition = self._queued.pop(key)
+            if partition.leading and partition.proposal:  # new metadata may have ended either during the wait
+                proposals[key] = (partition, partition.proposal)
+        if not self._queued:
+            self._has_proposals.clear()
+        return proposals
+
+    async def _ask(self, proposals: dict[Key, tuple[Partition, Proposal]]) -> list[Key]:
         """Send one AlterPartition and apply its response.  Return the partitions whose proposals must be sent again."""
+        request = self._build_request(proposals)
+        try:
+            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
+        except ControllerUnavailable:
+            return list(proposals)
+        if response.error_code:
+            logger.info("The controller refuses our ISR changes: %s", error_named(response.error_code).name)
+            return list(proposals)
+
+        undecided = []
+        for topic in response.topics:
+            for result in topic.partitions:
+                key = topic.topic_id, result.partition_index
+                if key not in proposals:
+                    continue
+                partition, proposal = proposals[key]
+                if not self._apply_result(partition, proposal, result):
+                    undecided.append(key)
+        return undecided
+
+    def _build_request(self, proposals: dict[Key, tuple[Partition, Proposal]]) -> AlterPartitionRequest:
+        """Return the request for `proposals`.  Its epochs let the controller refuse one that is outdated."""
         topics: dict[bytes, list[AlterPartitionRequest.Topic.Partition]] = {}
-        for (topic_id, index), (partition, proposal) in asked.items():
+        for (topic_id, index), (partition, proposal) in proposals.items():
             members = [
                 AlterPartitionRequest.Topic.Partition.BrokerState(broker_id=broker, broker_epoch=epoch)
                 for broker, epoch in partition.isr_member_epochs()
@@ -87,36 +125,25 @@ class IsrChanges:
                     partition_epoch=proposal.partition_epoch,
                 )
             )
-        request = AlterPartitionRequest(
+        return AlterPartitionRequest(
             broker_id=self.me,
             broker_epoch=self.broker_epoch(),
-            topics=[AlterPartitionRequest.Topic(topic_id=each, partitions=parts) for each, parts in topics.items()],
+            topics=[
+                AlterPartitionRequest.Topic(topic_id=topic_id, partitions=partitions)
+                for topic_id, partitions in topics.items()
+            ],
         )
-        try:
-            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
-        except ControllerUnavailable:
-            return list(asked)
-        if response.error_code:
-            logger.info("The controller refuses our ISR changes: %s", error_named(response.error_code).name)
-            return list(asked)
-        again = []
-        for topic in response.topics:
-            for decided in topic.partitions:
-                key = topic.topic_id, decided.partition_index
-                if key in asked and not self._decided(*asked[key], decided):
-                    again.append(key)
-        return again
 
-    def _decided(
-        self, partition: Partition, proposal: Proposal, decided: AlterPartitionResponse.Topic.Partition
+    def _apply_result(
+        self, partition: Partition, proposal: Proposal, result: AlterPartitionResponse.Topic.Partition
     ) -> bool:
         """Apply the response for one partition.  Return False if the proposal must be sent again.
 
         Until the outcome is known, the larger of the two sets counts, because an earlier attempt may have succeeded.
         """
-        error = error_named(decided.error_code)
+        error = error_named(result.error_code)
         if error is ErrorCode.NONE:
-            partition.isr_decided(decided.leader_epoch, decided.partition_epoch, decided.isr, self.now_ms())
+            partition.isr_decided(result.leader_epoch, result.partition_epoch, result.isr, self.now_ms())
         elif error is ErrorCode.INELIGIBLE_REPLICA:  # a member is fenced, is stopping, or was restarted
             logger.info("%r: %s refused: %s", partition, proposal.isr, error.name)
             partition.isr_refused(proposal, self.now_ms())

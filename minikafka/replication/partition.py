@@ -6,6 +6,8 @@
     a follower lags       shrink_isr               the leader asks to go on without it
     a replica returns     diverged                 it removes the records that the new leader does not have
 
+The high watermark is the offset below which all records are committed.  Consumers read only up to it.
+
 The leader never changes the in-sync set (ISR) by itself.  It *proposes* a set (AlterPartition), and the controller decides.
 Until the response comes, the high watermark waits for the members of both the old and the proposed set.  So every member
 has all committed records, whichever set is in effect in the end.
@@ -48,6 +50,7 @@ class Partition:
     full             the replicas whose disks are full, as the metadata says
     proposal         the in-sync set being asked for
     followers        the other replicas, while leading
+    isr_wanted       the callback that sends a new `proposal` to the controller
     settings         the topic's settings; min.insync.replicas is capped at the number of replicas
     flush_counts     a replica counts only its durable records (log.flush.interval.messages=1)
     under_min_isr    too few replicas are in sync: acks=all is refused, and the high watermark does not move
@@ -82,14 +85,17 @@ class Partition:
 
         # What the controller has decided.
         self.leader = NO_LEADER
-        self.leader_epoch = self.partition_epoch = NOT_KNOWN
+        self.leader_epoch = NOT_KNOWN  # counts the changes of the leader
+        self.partition_epoch = NOT_KNOWN  # counts all changes, also those of the in-sync set
         self.replicas: tuple[int, ...] = ()
         self.adding: tuple[int, ...] = ()  # the replicas that a reassignment is adding
         self.isr: tuple[int, ...] = ()
         self.full: tuple[int, ...] = ()
 
         # What a leader knows besides.
-        self.leading = self.under_min_isr = self.is_stopping = False
+        self.leading = False
+        self.under_min_isr = False
+        self.is_stopping = False
         self.followers: dict[int, Follower] = {}
         self.proposal: Proposal | None = None
         self.leader_epoch_start = 0  # the start offset of this leader epoch
@@ -105,7 +111,8 @@ class Partition:
 
         # For `flush.ms`, and for the metrics.
         self.flushed_ms = 0  # when an fsync was last begun
-        self.isr_shrinks = self.isr_expands = 0
+        self.isr_shrinks = 0
+        self.isr_expands = 0
 
     # -- the leader: a record is appended, fetched, and committed -----------------------------------------------------
 
@@ -121,7 +128,9 @@ class Partition:
 
         Raises NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (only for acks=all), or the error with which the log refuses.
         """
-        if not self.leading or (self.is_stopping and acks == 1 and self.followers):
+        if not self.leading:
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        if self.is_stopping and acks == 1 and self.followers:  # the next leader might not get this batch in time
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if acks == rules.ACKS_ALL and self.under_min_isr:
             raise KafkaError(
@@ -129,10 +138,12 @@ class Partition:
                 f"The size of the current ISR {sorted(self.isr)} is insufficient to satisfy the min.isr requirement of "
                 f"{self.min_isr_in_effect} for partition {self.topic}-{self.index}",
             )
+
         log = self.log
         appended = log.append_as_leader(records, self.leader_epoch, wall_ms, origin)
         if acks != rules.ACKS_ALL:
             self.acknowledged_end = log.log_end_offset
+
         if len(self.isr) == 1:  # no follower is in sync, so no fetch may come that would raise the high watermark
             if self.followers or self.watchers or self.flush_counts or self.on_commit is not None:
                 self.advance_high_watermark(now_ms)
@@ -159,11 +170,14 @@ class Partition:
         Raises NOT_LEADER_OR_FOLLOWER if the broker holds no replica, or has been restarted since it sent the fetch.
         """
         follower = self.followers.get(broker)
-        registered = self.brokers.epoch_of(broker)
+        if follower is None:
+            raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
         # A restart raises a broker's epoch, so a fetch with a lower one was sent before the restart.
-        if follower is None or NOT_KNOWN < broker_epoch < max(follower.broker_epoch, registered):
+        newest_epoch = max(follower.broker_epoch, self.brokers.epoch_of(broker))
+        if NOT_KNOWN < broker_epoch < newest_epoch:
             raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
         follower.fetched(offset, log_start, self.log.log_end_offset, broker_epoch, now_ms)
         if broker not in self.isr:
             self._expand(broker, follower)
@@ -184,9 +198,12 @@ class Partition:
 
         # Answer the produces that waited for this offset, and wake the waiting fetches.
         waiting = self.waiting_produces
-        while waiting and waiting[0][0] <= end:
-            _, tell = waiting.popleft()
-            tell(ErrorCode.NONE)
+        while waiting:
+            needed_end, answer = waiting[0]
+            if needed_end > end:
+                break
+            waiting.popleft()
+            answer(ErrorCode.NONE)
         self._notify_committed()
         return True
 
@@ -235,7 +252,10 @@ class Partition:
         return bool(lagging)
 
     def _expand(self, broker: int, follower: Follower) -> None:
-        """Propose to add a follower if it has reached the high watermark and the start of this leader epoch."""
+        """Propose to add a follower if it has all committed records.
+
+        A new leader's high watermark may be too low, so the follower must also have reached the start of this epoch.
+        """
         if (
             self.proposal is None
             and follower.log_end_offset >= self.log.high_watermark
@@ -246,15 +266,19 @@ class Partition:
 
     def _may_join(self, broker: int, follower: Follower) -> bool:
         """Return whether the broker of a follower may be in sync.  With a full disk, it must be needed and lack nothing."""
-        if broker in self.full and (self.can_spare(broker) or follower.log_end_offset < self.log.log_end_offset):
-            return False
+        if broker in self.full:
+            lacks_records = follower.log_end_offset < self.log.log_end_offset
+            if self.can_spare(broker) or lacks_records:
+                return False
         return self.brokers.may_join_isr(broker, follower.broker_epoch)
 
     def can_spare(self, broker: int) -> bool:
         """Return whether enough other in-sync replicas have room, so that records can be committed without `broker`."""
-        return sum(each != broker and each not in self.full for each in self.isr) >= self.min_isr_in_effect
+        others_with_room = [replica for replica in self.isr if replica != broker and replica not in self.full]
+        return len(others_with_room) >= self.min_isr_in_effect
 
     def _propose(self, isr: Iterable[int]) -> None:
+        """Ask the controller for a new in-sync set.  isr_changes.py sends the request."""
         self.proposal = Proposal(tuple(sorted(isr)), self.leader_epoch, self.partition_epoch)
         self.isr_wanted(self)
 
@@ -286,6 +310,7 @@ class Partition:
 
     @property
     def min_isr_in_effect(self) -> int:
+        """The topic's min.insync.replicas, but at most its number of replicas."""
         return min(self.settings.min_isr, len(self.replicas))
 
     @property
@@ -307,9 +332,9 @@ class Partition:
     def hear_of_watermark(self, high_watermark: int, log_start_offset: int) -> None:
         """Adopt the high watermark and the log start from the leader's response, but never beyond our own log end."""
         log = self.log
-        known = min(high_watermark, log.log_end_offset)
-        if known > log.high_watermark:
-            log.high_watermark = known
+        committed_end = min(high_watermark, log.log_end_offset)
+        if committed_end > log.high_watermark:
+            log.high_watermark = committed_end
             self._notify_committed()
         if log_start_offset > log.log_start_offset:
             log.advance_log_start(min(log_start_offset, log.log_end_offset))
@@ -348,10 +373,11 @@ class Partition:
         self.replicas = tuple(registration.replicas)
         self.adding = registration.adding
         self._set_isr(registration.isr)
-        moved_on = registration.partition_epoch > self.partition_epoch
-        self.partition_epoch = registration.partition_epoch
-        if moved_on:
+        if registration.partition_epoch > self.partition_epoch:
+            self.partition_epoch = registration.partition_epoch
             self.proposal = None  # it was accepted, or is outdated
+
+        # Take our role: follow, begin to lead, or go on leading.
         if self.leader != self.me:
             self.leading = False
             self.acknowledged_end = 0
@@ -360,6 +386,8 @@ class Partition:
             self._begin_leader_epoch(now_ms)
         else:
             self._keep_followers(now_ms)
+
+        # Requests of the old epoch fail.  The new state may also commit records, or let a follower join.
         if new_epoch:
             self._fail_waiting(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if self.leading:
@@ -407,8 +435,8 @@ class Partition:
         """Answer the produces that wait for followers with `error`, and wake the waiting fetches."""
         waiting = self.waiting_produces
         self.waiting_produces = deque()
-        for _, tell in waiting:
-            tell(error)
+        for _, answer in waiting:
+            answer(error)
         for watcher in list(self.watchers):
             watcher.moved(self)
 
@@ -420,10 +448,13 @@ class Partition:
         At that time another proposal was pending, or the metadata did not show its broker as active yet.  An idle
         follower does not repeat its offset (KIP-227), so no later fetch would lead to the proposal.
         """
-        if self.leading and self.proposal is None and len(self.isr) <= len(self.followers):
-            for broker, follower in self.followers.items():
-                if broker not in self.isr and follower.log_end_offset != NOT_KNOWN:
-                    self._expand(broker, follower)
+        if not self.leading or self.proposal is not None:
+            return
+        if len(self.isr) > len(self.followers):  # the leader and all its followers are in sync already
+            return
+        for broker, follower in self.followers.items():
+            if broker not in self.isr and follower.log_end_offset != NOT_KNOWN:
+                self._expand(broker, follower)
 
     def excuse_followers(self, paused_ms: int, now_ms: int) -> None:
         """Do not count as lag the time in which this leader stood still, or in which it had nothing to send.
@@ -447,8 +478,10 @@ class Partition:
         members = []
         for broker in self.proposal.isr:
             follower = self.followers.get(broker)
-            known = follower.broker_epoch if follower is not None else NOT_KNOWN
-            members.append((broker, known if known != NOT_KNOWN else self.brokers.epoch_of(broker)))
+            if follower is not None and follower.broker_epoch != NOT_KNOWN:
+                members.append((broker, follower.broker_epoch))
+            else:  # the leader itself, or a follower that has not named its epoch in a fetch
+                members.append((broker, self.brokers.epoch_of(broker)))
         return members
 
     # -- settings, and topics that ask for fsyncs ---------------------------------------------------------------------

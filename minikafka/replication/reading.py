@@ -67,7 +67,8 @@ def aborted_in(log: PartitionLog, fetch_offset: int, up_to: int, records: Buffer
 
 def last_base_offset(records: Buffer) -> int:
     """Return the base offset of the last batch in `records`.  That batch may be cut."""
-    position = base_offset = 0
+    position = 0
+    base_offset = 0
     while position + PREFIX_SIZE <= len(records):
         base_offset, length = PREFIX.unpack_from(records, position)
         position += PREFIX_SIZE + length
@@ -77,7 +78,11 @@ def last_base_offset(records: Buffer) -> int:
 def begins_with_empty_batch(log: PartitionLog, records: Buffer) -> bool:
     """Return whether compaction has removed all records of the first batch.  Other logs' bytes are not touched."""
     is_compacted = log.settings.compact or log.first_dirty_offset > 0
-    return is_compacted and bool(records) and PREFIX.unpack_from(records)[1] == LENGTH_MIN
+    if not is_compacted or not records:
+        return False
+    length: int
+    _, length = PREFIX.unpack_from(records)
+    return length == LENGTH_MIN
 
 
 def read(

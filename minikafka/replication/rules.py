@@ -34,7 +34,11 @@ def must_wait(acks: int, last_offset: int, high_watermark: int) -> bool:
 
 
 def readable_end(log_end: int, high_watermark: int, last_stable: int, *, follower: bool, committed_only: bool) -> int:
-    """Return the offset below which a reader may read.  `committed_only` is the isolation level read_committed."""
+    """Return the offset below which a reader may read.
+
+    last_stable      where the first unfinished transaction begins, or else the high watermark
+    committed_only   the isolation level is read_committed
+    """
     if follower:
         return log_end
     return last_stable if committed_only else high_watermark
@@ -62,6 +66,7 @@ def has_diverged(
     epoch_end = leader_end
     for epoch, first_offset in reversed(leader_epochs):
         if epoch <= follower_epoch:
+            # Either the leader lacks the follower's epoch, or it has fewer records of it.
             return epoch < follower_epoch or epoch_end < follower_end
         epoch_end = first_offset
     return epoch_end < follower_end  # the follower's epoch is older than the leader's whole log

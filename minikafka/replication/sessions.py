@@ -51,7 +51,8 @@ class Followed:
     def __init__(self, partition: Partition | None) -> None:
         self.partition = partition
         self.told_watermark = self.told_log_start = -1  # as sent in the last response
-        self.offset = self.log_start = 0
+        self.offset = 0
+        self.log_start = 0
         self.epoch = self.last_epoch = -1
         self.max_bytes = 0
 

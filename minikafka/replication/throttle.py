@@ -71,4 +71,5 @@ class Throttle:
             self.total += size
             if size:
                 self._turns_ms.pop(peer, None)
-            self._drained_ms = max(self._drained_ms, now_ms - SAVED_MS) + size * 1000 / max(1, self.rate)
+            duration_ms = size * 1000 / max(1, self.rate)
+            self._drained_ms = max(self._drained_ms, now_ms - SAVED_MS) + duration_ms

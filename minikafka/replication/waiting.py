@@ -72,15 +72,17 @@ class Deadlines:
 
     def expire(self, now_ms: int) -> None:
         """Run the callbacks that are due.  Call this at the time last given to `wake_at`."""
-        while self._heap and (self._heap[0][2].done or self._heap[0][0] <= now_ms):
-            deadline = heapq.heappop(self._heap)[2]
+        while self._heap:
+            at_ms, _, deadline = self._heap[0]
+            if at_ms > now_ms and not deadline.done:
+                self._wake_at(at_ms)
+                return
+            heapq.heappop(self._heap)
             if deadline.done:
                 self._cancelled -= 1
                 continue
             deadline.done = True
             deadline.due()
-        if self._heap:
-            self._wake_at(self._heap[0][0])
 
 
 class WaitingProduce:

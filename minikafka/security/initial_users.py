@@ -45,8 +45,10 @@ def parse_initial_users(text: str, random: Random) -> list[Credential]:
         if mechanism not in SCRAMS or not fields.get("name") or not has_secret:
             raise ValueError(EXPECTED)
         count = fields.get("iterations", str(ITERATIONS.start))
-        if not count.isdecimal() or (iterations := int(count)) not in ITERATIONS:
+        if not count.isdecimal() or int(count) not in ITERATIONS:
             raise ValueError(f"iterations must be from {ITERATIONS[0]} to {ITERATIONS[-1]}")
+        iterations = int(count)
+
         scram = SCRAMS[mechanism]
         salt = b64decode(fields.get("salt", ""), validate=True) or random.randbytes(16)
         salted = b64decode(fields.get("saltedpassword", ""), validate=True)

@@ -57,15 +57,24 @@ class Tokens:
 
     def skip(self, sign: str) -> bool:
         """Return whether `sign` comes next, and take it if so."""
-        if found := bool(self.left) and self.left[0][0] == sign:
-            self.left.popleft()
-        return found
+        if self._next_sign() != sign:
+            return False
+        self.left.popleft()
+        return True
 
     def take(self, sign: str, expected: str) -> str:
         """Take `sign`.  If `sign` is empty, take a word and return it."""
-        if not self.left or self.left[0][0] != sign:
+        if self._next_sign() != sign:
             raise ValueError(f"invalid JAAS text: expected {expected}")
-        return self.left.popleft()[1]
+        _, word = self.left.popleft()
+        return word
+
+    def _next_sign(self) -> str | None:
+        """Return the sign that comes next, "" if a word comes next, or None at the end."""
+        if not self.left:
+            return None
+        sign, _ = self.left[0]
+        return sign
 
     def module(self) -> Module:
         module = Module(self.take("", "the class of a login module"), {})

@@ -70,7 +70,8 @@ class ServerLogin:
         self.mechanisms = mechanisms
         self.versions = versions
         self._side: Side | None = None  # None until the handshake
-        self._has_bare_tokens = self._knows_versions = False
+        self._has_bare_tokens = False
+        self._knows_versions = False
         self._frames = 0
 
     @property
@@ -111,7 +112,8 @@ class ServerLogin:
         if request.mechanism not in self.mechanisms:
             response.error_code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
             raise Refused(f"the mechanism {request.mechanism[:40]!r} is not enabled", answer(header, response))
-        self._side, self._has_bare_tokens = self.mechanisms[request.mechanism](), header.api_version == 0
+        self._side = self.mechanisms[request.mechanism]()
+        self._has_bare_tokens = header.api_version == 0
         return answer(header, response)
 
     def _token(self, header: RequestHeader, request: Any, side: Side) -> bytes:

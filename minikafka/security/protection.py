@@ -125,13 +125,15 @@ class Security:
         protocol = protocols_of(self.settings).get(listener, PLAINTEXT)
         dialler = dialler_of(own, protocol, setting)
         dialler.warns = True
-        if dialler.login is not None and (protection := self.protections.get(listener)):
+        protection = self.protections.get(listener)
+        if dialler.login is not None and protection:
             mechanism = own.get(setting)
             if mechanism not in protection.mechanisms:
                 raise own.refusal(setting, f"sasl.enabled.mechanisms of the listener {listener} lacks this mechanism")
-            if is_controllers and (scram := SCRAMS.get(mechanism)):
+            if is_controllers and mechanism in SCRAMS:
                 # The users are in the metadata log, which controllers can read only after they have logged in to each
                 # other.  So a controller also accepts the login that it uses itself.
+                scram = SCRAMS[mechanism]
                 user, password = login_of(own, mechanism)
                 protection.credentials[user, scram.number] = scram.credential_for(user, password, nonce())
         return dialler
@@ -140,14 +142,16 @@ class Security:
         """Warn if some listener asks who its peers are, but a listener for nodes does not."""
         settings = self.settings
         protocols = protocols_of(self.settings)
-        asks = {
+        authenticates = {
             name: bool(each.mechanisms or (each.tls and each.tls.verify_mode == ssl.CERT_REQUIRED))
             for name, each in self.protections.items()
         }
+        if not any(authenticates.values()):
+            return
         of_brokers = [settings.inter_broker_listener_name] if "broker" in settings.process_roles else []
-        for name in [*settings.controller_listener_names, *of_brokers] if any(asks.values()) else ():
+        for name in [*settings.controller_listener_names, *of_brokers]:
             # Of a listener that only other nodes have, we know only the protocol.
-            if not asks.get(name, protocols.get(name, PLAINTEXT) != PLAINTEXT):
+            if not authenticates.get(name, protocols.get(name, PLAINTEXT) != PLAINTEXT):
                 text = "Whoever reaches the listener %s can pose as a node: let it ask for a login or a certificate too"
                 logger.warning(text, name)
 

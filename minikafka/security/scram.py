@@ -84,7 +84,8 @@ def xor(one: bytes, other: bytes) -> bytes:
 
 def parts(pattern: re.Pattern[bytes], token: bytes) -> tuple[bytes, ...]:
     """Return the groups of `pattern` in `token`.  Raises LoginFailed if the token has another form."""
-    if len(token) > TOKEN_BYTES_MAX or (match := pattern.fullmatch(token)) is None:
+    match = pattern.fullmatch(token) if len(token) <= TOKEN_BYTES_MAX else None
+    if match is None:
         raise LoginFailed("Invalid SCRAM message")
     return match.groups(b"")
 
@@ -135,7 +136,8 @@ class ScramClient:
         self.password = password
         self.nonce = nonce
         self.done = False
-        self._first = self._signature = b""
+        self._first = b""
+        self._signature = b""
 
     def step(self, token: bytes) -> bytes:
         if not self._first:
@@ -149,12 +151,18 @@ class ScramClient:
         return b""
 
     def _prove(self, challenge: bytes) -> bytes:
+        """Return the client's final message, with its proof.  Note the signature that the server must answer with."""
         nonce, salt, iterations = parts(SERVER_FIRST, challenge)
         if not nonce.startswith(self.nonce) or int(iterations) not in ITERATIONS:
             raise LoginFailed("The server sent a wrong nonce, or too few or too many iterations")
-        scram, message = self.scram, b"c=biws,r=" + nonce  # biws is "n,," in base64
+
+        scram = self.scram
+        message = b"c=biws,r=" + nonce  # biws is "n,," in base64
         messages = b",".join([self._first, challenge, message])
         salted = scram.salted(self.password, b64decode(salt), int(iterations))
         client_key = scram.sign(salted, b"Client Key")
-        self._signature = b"v=" + b64encode(scram.sign(scram.sign(salted, b"Server Key"), messages))
-        return message + b",p=" + b64encode(xor(client_key, scram.sign(scram.digest(client_key), messages)))
+        server_key = scram.sign(salted, b"Server Key")
+        self._signature = b"v=" + b64encode(scram.sign(server_key, messages))
+        stored_key = scram.digest(client_key)
+        proof = xor(client_key, scram.sign(stored_key, messages))
+        return message + b",p=" + b64encode(proof)

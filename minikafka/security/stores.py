@@ -55,10 +55,13 @@ def read_store(data: bytes, password: str, path: str, only_trusted: bool = False
 
 def read_pem(text: str) -> Store:
     """Return the keys and certificates in `text`.  It may be on one line, as a properties file joins its lines."""
-    key = certificates = ""
+    key = ""
+    certificates = ""
     for label, body in BLOCK.findall(text.replace("\\n", "\n")):
         if ":" not in body:  # an old form of encrypted keys has header lines, which must stay as they are
-            body = "\n" + "".join(f"{line}\n" for line in re.findall(".{1,64}", "".join(body.split())))
+            unbroken = "".join(body.split())
+            lines = re.findall(".{1,64}", unbroken)
+            body = "\n" + "".join(f"{line}\n" for line in lines)
         block = f"-----BEGIN {label}-----{body}-----END {label}-----\n"
         if label.endswith("PRIVATE KEY"):
             key += block
@@ -102,7 +105,10 @@ def _entries_beside(own: PKCS12Certificate, others: list[PKCS12Certificate]) -> 
 
     rest = sorted(others, key=has_alias)
     last = own.certificate
-    while last.issuer != last.subject and (links := [each for each in rest if each.certificate.subject == last.issuer]):
+    while last.issuer != last.subject:  # follow the chain up to its root, which has signed itself
+        links = [each for each in rest if each.certificate.subject == last.issuer]
+        if not links:
+            break
         rest.remove(links[0])
         last = links[0].certificate
     entries = list(filter(has_alias, rest))

@@ -86,12 +86,14 @@ def limit_handshake(context: ssl.SSLContext, own: ListenerSettings, newest: str)
             raise own.refusal("ssl.cipher.suites", f"Python cannot choose among {all_three}: list all, or none")
         names = [openssl_name(suite) for suite in own.get("ssl.cipher.suites") if suite in of_version["TLSv1.2"]]
         context.set_ciphers("ALL")
-        if not {each["name"] for each in context.get_ciphers()} >= set(names):
+        available = {cipher["name"] for cipher in context.get_ciphers()}
+        if not available.issuperset(names):
             raise own.refusal("ssl.cipher.suites", "OpenSSL does not have all of these suites")
         context.set_ciphers(":".join(names) or "DEFAULT")
     if not versions:
         raise own.refusal("ssl.enabled.protocols", "neither TLSv1.2 nor TLSv1.3 is enabled and has a cipher suite")
-    context.minimum_version, context.maximum_version = VERSIONS[versions[0]], VERSIONS[versions[-1]]
+    context.minimum_version = VERSIONS[versions[0]]
+    context.maximum_version = VERSIONS[versions[-1]]
 
 
 def openssl_name(suite: str) -> str:

@@ -45,7 +45,8 @@ def altered(image: MetadataImage, request: AlterRequest) -> tuple[list[MetadataR
                 )
             records.append(record_for(image, change))
         except KafkaError as error:
-            result.error_code, result.error_message = error.code, str(error)
+            result.error_code = error.code
+            result.error_message = str(error)
     return records, AlterResponse(results=list(results.values()))
 
 

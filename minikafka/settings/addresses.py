@@ -65,7 +65,8 @@ def parse_listener(settings: KafkaSettings, text: str, setting: str) -> tuple[st
     match = LISTENER.fullmatch(text.strip())
     if match is None or int(match[4]) > PORT_MAX:
         raise refused(settings, setting, text, "expected NAME://host:port")
-    return match[1].upper(), match[2] or match[3] or "", int(match[4])
+    name, bracketed_host, host, port = match.groups()
+    return name.upper(), bracketed_host or host or "", int(port)
 
 
 # -- how listeners are protected ------------------------------------------------------------------------------------------
@@ -87,7 +88,8 @@ def protocols_of(settings: KafkaSettings) -> dict[str, str]:
 
     # Without a map, the listeners of controllers are in plain text, unless the name of another one asks for protection.
     names = [*settings.controller_listener_names, *(each.partition(":")[0].upper() for each in settings.listeners)]
-    if not set(names) & set(PROTOCOLS[1:]):
+    protecting = set(PROTOCOLS) - {PLAINTEXT}
+    if protecting.isdisjoint(names):
         found |= dict.fromkeys(settings.controller_listener_names, PLAINTEXT)
     return found
 
@@ -148,12 +150,16 @@ def advertised_of(settings: KafkaSettings) -> dict[str, tuple[str, int]]:
 def name_this_machine(settings: KafkaSettings, host_name: Callable[[], str]) -> None:
     """Advertise `host_name()` for each broker listener that has no host to advertise, so that others can find it."""
     advertised = advertised_of(settings)
-    nameless = [
-        (listener.name, listener.advertised_port)
-        for listener in listeners_of(settings)
-        if listener.role == "broker" and listener.advertised
-        if not advertised.get(listener.name, ("" if listener.host == "*" else listener.host, 0))[0]
-    ]
+    nameless = []
+    for listener in listeners_of(settings):
+        if listener.role != "broker" or not listener.advertised:
+            continue
+        if listener.name in advertised:
+            host, _ = advertised[listener.name]
+        else:
+            host = "" if listener.host == "*" else listener.host
+        if not host:
+            nameless.append((listener.name, listener.advertised_port))
     if nameless:
         host = host_name()
         advertised |= {name: (host, port) for name, port in nameless}
@@ -268,13 +274,15 @@ def voters_of(settings: KafkaSettings) -> dict[int, tuple[str, int]]:
         match = VOTER.fullmatch(each)
         if match is None or int(match[4]) > PORT_MAX:
             raise refused(settings, setting, each, "expected id@host:port")
-        voters[int(match[1])] = (match[2] or match[3], int(match[4]))
+        node_id, bracketed_host, host, port = match.groups()
+        voters[int(node_id)] = (bracketed_host or host, int(port))
+
     me = settings.node_id
     is_controller = "controller" in settings.process_roles
     if not voters:
-        if not is_controller and (servers := bootstrap_of(settings)):
-            return {-2 - i: server for i, server in enumerate(servers)}
         if not is_controller:
+            if servers := bootstrap_of(settings):
+                return {-2 - i: server for i, server in enumerate(servers)}
             raise refused(settings, setting, "", "a broker must know its controllers: name each as id@host:port")
         own = next(each for each in listeners_of(settings) if each.role == "controller")
         check_alone(settings, own)

@@ -63,13 +63,17 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
 def login_settings(block: Block, variables: list[Given], exists: Callable[[str], bool]) -> list[Given]:
     """Return the settings that say who may log in, and how.  Raises SettingError."""
     settings = [Given(MECHANISMS, [ALL_MECHANISMS], DEFAULT)] if block.having("SASL") else []
+    mechanism = block.get("sasl.mechanism.controller.protocol")
     for name in block.having("SASL"):
-        if name in block.controllers and (mechanism := block.get("sasl.mechanism.controller.protocol")):
+        if name in block.controllers and mechanism:
             settings.append(Given(f"listener.name.{name}.{MECHANISMS}", [mechanism], DEFAULT))
+
     paths = mounted(block, "kafka_jaas.conf"), "/opt/bitnami/kafka/config/kafka_jaas.conf"
     if file := next(filter(exists, paths), ""):
         settings.append(Given(JAAS_FILE, [file], DEFAULT))
-    if where := next((each.where for each in variables if BITNAMI_LOGINS.fullmatch(each.name)), ""):
+
+    where = next((each.where for each in variables if BITNAMI_LOGINS.fullmatch(each.name)), "")
+    if where:
         logins = bitnami_logins({each.name: each.words[0] for each in settings} | block.values, where)
         settings += [each for each in logins if not (file and each.name.endswith("sasl.jaas.config"))]
         if file:
@@ -121,14 +125,18 @@ def _users(block: Block, where: str) -> tuple[dict[str, str], dict[str, str], di
 
     def login(name: str, default_user: str) -> dict[str, str]:
         password = block.get(f"{name}.password")
-        return {block.get(f"{name}.user", default_user): password} if password else dict(clients[:1])
+        if not password:
+            return dict(clients[:1])
+        return {block.get(f"{name}.user", default_user): password}
 
     passwords = block.listed("client.passwords")
-    if len(names := block.listed("client.users", "user" if passwords else "")) != len(passwords):
+    names = block.listed("client.users", "user" if passwords else "")
+    if len(names) != len(passwords):
         raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
     clients = list(zip(names, passwords, strict=True))
     of_brokers = login("inter.broker", "user")
     of_controllers = login("controller", "controller_user")
+
     users = [*clients, *of_brokers.items()]
     if len(dict(users)) != len(set(users)):
         raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")

@@ -130,7 +130,8 @@ def check_change(effective: Effective, broker: str, after: Mapping[str, str]) ->
             "These security configs can be dynamically updated only per-listener using the listener prefix: "
             f"Set({', '.join(secured)})"
         )
-    if not broker and (own := list(settings_of_each(table, after))):
+    own = [] if broker else list(settings_of_each(table, after))
+    if own:
         raise invalid(
             f"Cannot update these configs at default cluster level, broker id must be specified: Set({', '.join(own)})"
         )

@@ -57,7 +57,12 @@ def broker_layers(image: MetadataImage, broker: int, file: Mapping[str, str]) ->
 
 def said(layers: Layers, *names: str) -> list[Said]:
     """Return all values that are set under `names`, in order of precedence."""
-    return [Said(name, values[name], source) for source, values in layers for name in names if name in values]
+    found = []
+    for source, values in layers:
+        for name in names:
+            if name in values:
+                found.append(Said(name, values[name], source))
+    return found
 
 
 def holding(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Said:

@@ -32,6 +32,7 @@ logger = logging.getLogger("minikafka")
 FLAG = "--image-variables"
 VARIABLE = re.compile(r"KAFKA_[\w-]+|CLUSTER_ID")
 SECRETS = PurePosixPath("/etc/kafka/secrets")
+SEPARATORS = {"_": ".", "__": "_", "___": "-"}  # in a variable, and in its property
 
 RENAMED = {
     "kraft.cluster.id": "cluster.id",
@@ -81,9 +82,11 @@ def image_variables(
         elif name in RENAMED and name.endswith(".credentials") and value:
             with refusals:
                 value = text_of(str(SECRETS / value), variable, read).rstrip("\n")
-        elif name.endswith("opts") and (option := JAAS_OPTION.search(value)):
-            name = JAAS_FILE
-            value = option[1]
+        elif name.endswith("opts"):  # among the options for Java, only the JAAS file counts
+            option = JAAS_OPTION.search(value)
+            if option:
+                name = JAAS_FILE
+                (value,) = option.groups()
         # An empty variable counts as unset, but an empty ssl.endpoint.identification.algorithm turns a check off.
         if value or name.endswith("identification.algorithm"):
             yield Given(RENAMED.get(name, name), [value], variable)
@@ -97,7 +100,7 @@ def variables_of(environment: Mapping[str, str]) -> list[str]:
 def property_of(variable: str) -> str:
     """Return the property that a variable names.  One underscore is a dot, two are an underscore, and three a dash."""
     name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
-    return re.sub("_{1,3}", lambda found: "._-"[len(found[0]) - 1], name)
+    return re.sub("_{1,3}", lambda underscores: SEPARATORS[underscores.group()], name)
 
 
 def text_of(path: str, variable: str, read: Callable[[str], str]) -> str:
@@ -121,19 +124,27 @@ def completed(
     Raises SettingError if one asks for a protection and would have no effect.  `exists` tells whether a file is there.
     """
     given = {dotted(each.name): each for each in from_files + variables}
-    settings = []
+
+    # By default, a broker listens on all addresses, at the ports that it advertises.
     derived = []
     if advertised := given.get("advertised.listeners"):
-        derived.append(Given("listeners", [re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])], advertised.where))
+        listeners = re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])
+        derived.append(Given("listeners", [listeners], advertised.where))
     block = Block({each.name: " ".join(each.words) for each in [*derived, *given.values()]})
-    for each in (each for each in variables if not bitnami.READ_HERE.fullmatch(each.name)):
+
+    # Take the variables, except Bitnami's own, from which other settings are derived.
+    settings = []
+    for variable in variables:
+        if bitnami.READ_HERE.fullmatch(variable.name):
+            continue
         with refusals:
-            if not table.find(each.name) and not overridden(each.name):
-                _refuse_if_it_protects(each, block)
-            settings.append(each)
+            if not table.find(variable.name) and not overridden(variable.name):
+                _refuse_if_it_protects(variable, block)
+            settings.append(variable)
     if bitnami.is_for_bitnami(variables):
         with refusals:
-            if not from_files and exists(file := bitnami.mounted(block, "server.properties")):
+            file = bitnami.mounted(block, "server.properties")
+            if not from_files and exists(file):
                 raise SettingError(
                     "", "", file, "Bitnami's image would read this file: name it after `mini kafka start`"
                 )
@@ -141,6 +152,8 @@ def completed(
             derived += bitnami.tls_settings(block, variables)
         with refusals:
             derived += bitnami.login_settings(block, variables, exists)
+
+    # A derived setting counts only if the user has not given it.
     settings = [each for each in derived if dotted(each.name) not in given] + settings
     if "zookeeper.connect" in given and "process.roles" not in given:
         settings += own_controller({each.name.lower(): each for each in from_files + settings}, refusals)
@@ -154,14 +167,17 @@ def _refuse_if_it_protects(unknown: Given, block: Block) -> None:
     if not PROTECTS.search(name) or value.lower() in TURNED_OFF:
         return
     for pattern, protection in IGNORED_BY_KAFKA.items():
+        if not re.fullmatch(pattern, name):
+            continue
+        expected = protection.format(value=value.upper().removesuffix("_PLAINTEXT"))
+        if lacking := block.open_to_clients(expected):
+            reason = f"Kafka ignores this name, so it does not protect the listener {lacking[0]}: use {PROTOCOL_MAP}"
+            raise SettingError("", "", unknown.where, f"{reason}, or leave it out")
+        return
+
+    for pattern, reason in MISSING.items():
         if re.fullmatch(pattern, name):
-            if lacking := block.open_to_clients(protection.format(value=value.upper().removesuffix("_PLAINTEXT"))):
-                reason = (
-                    f"Kafka ignores this name, so it does not protect the listener {lacking[0]}: use {PROTOCOL_MAP}"
-                )
-                raise SettingError("", "", unknown.where, f"{reason}, or leave it out")
-            return
-    raise SettingError("", "", unknown.where, next(MISSING[each] for each in MISSING if re.fullmatch(each, name)))
+            raise SettingError("", "", unknown.where, reason)
 
 
 def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) -> Iterator[Given]:
@@ -170,10 +186,11 @@ def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) ->
     Such a broker is a cluster of its own.  An id above 1 shows that a larger cluster was meant, so it is refused.
     """
     where = given["zookeeper.connect"].where
-    if "broker.id" in given and given["broker.id"].words[0].strip() not in ("0", "1"):
+    broker_id = given.get("broker.id")
+    if broker_id is not None and broker_id.words[0].strip() not in ("0", "1"):
         reason = (
             "minikafka has no ZooKeeper, and only a single broker with the id 0 or 1 runs without it: "
-            f"set {given['broker.id'].where} to 1, or for several brokers set process.roles and controller.quorum.voters"
+            f"set {broker_id.where} to 1, or for several brokers set process.roles and controller.quorum.voters"
         )
         with refusals:
             raise SettingError("", "", where, reason)
@@ -183,11 +200,16 @@ def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) ->
             "Other brokers do not join it: for that, set process.roles and controller.quorum.voters on all",
             where,
         )
+
+    # Add the controller's listener to the listeners, and to the map of their protocols.
     if "listeners" in given:
-        given = {PROTOCOL_MAP: Given(PROTOCOL_MAP, [",".join(f"{each}:{each}" for each in PROTOCOLS)], where), **given}
-    for name, more in (("listeners", "CONTROLLER://127.0.0.1:0"), (PROTOCOL_MAP, "CONTROLLER:PLAINTEXT")):
+        default_map = ",".join(f"{protocol}:{protocol}" for protocol in PROTOCOLS)
+        given = {PROTOCOL_MAP: Given(PROTOCOL_MAP, [default_map], where), **given}
+    additions = {"listeners": "CONTROLLER://127.0.0.1:0", PROTOCOL_MAP: "CONTROLLER:PLAINTEXT"}
+    for name, addition in additions.items():
         if name in given:
-            yield given[name]._replace(words=[f"{given[name].words[0]},{more}"])
+            setting = given[name]
+            yield setting._replace(words=[f"{setting.words[0]},{addition}"])
 
 
 def without_value(error: SettingError) -> SettingError:

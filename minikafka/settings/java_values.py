@@ -64,4 +64,6 @@ def real_text(value: float) -> str:
         return repr(float(value))
     sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()
     first, *rest = map(str, digits)
-    return f"{'-' * sign}{first}.{''.join(rest) or '0'}E{int(exponent) + len(rest)}"
+    minus = "-" if sign else ""
+    fraction = "".join(rest) or "0"
+    return f"{minus}{first}.{fraction}E{int(exponent) + len(rest)}"

@@ -29,7 +29,8 @@ def dotted(name: str) -> str:
 
 def overridden(name: str) -> Option | None:
     """Return the security setting that `name` sets for a single listener, or None if it is no such name."""
-    if not (words := dotted(name)).startswith(PREFIX):
+    words = dotted(name)
+    if not words.startswith(PREFIX):
         return None
     return next((option for option in OF_LISTENERS if words.endswith(f".{option.name}")), None)
 

@@ -55,7 +55,8 @@ def one_of(*choices: str) -> Check:
     """Return a check that the value is one of `choices`.  For a list, each element is checked."""
 
     def check(name: str, value: Any) -> None:
-        for word in value if isinstance(value, list) else [value]:
+        words = value if isinstance(value, list) else [value]
+        for word in words:
             if word not in choices:
                 raise invalid(name, word, "String must be one of: " + ", ".join(choices))
 

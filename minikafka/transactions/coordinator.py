@@ -105,7 +105,9 @@ class TransactionCoordinator:
             self._write(transactional_id, changed, lambda error: respond(answer_for(error) if error else changed))
 
     def _serve_waiting(self, transactional_id: str) -> None:
-        while (waiting := self._waiting.get(transactional_id)) and not self._is_busy(transactional_id):
+        """Decide the requests that wait for a transactional id, until one of them makes it busy again."""
+        while self._waiting.get(transactional_id) and not self._is_busy(transactional_id):
+            waiting = self._waiting[transactional_id]
             rule, response = waiting.popleft()
             if not waiting:
                 del self._waiting[transactional_id]

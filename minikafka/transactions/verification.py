@@ -117,7 +117,9 @@ class Verification:
 def errors_in(response: AddPartitionsToTxnResponse | None, places: list[TopicPartition]) -> Errors:
     """Return the coordinator's response for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
     errors = dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    for transaction in response.results_by_transaction if response is not None else ():
+    if response is None:
+        return errors
+    for transaction in response.results_by_transaction:
         for topic in transaction.topic_results:
             for each in topic.results_by_partition:
                 errors[topic.name, each.partition_index] = error_named(each.partition_error_code)

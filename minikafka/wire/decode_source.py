@@ -72,7 +72,12 @@ class DecodeSource(Source):
 
     def _length(self, of: str, target: str, may_be_null: bool, name: str) -> str:
         """Emit the read of a length or count into `n`, and open the not-null branch.  Return the length's expression."""
-        self._read("n", "B" if self.flexible else "h" if of == "string" else "i")
+        if self.flexible:
+            self._read("n", "B")  # the first byte of a varint
+        elif of == "string":
+            self._read("n", "h")
+        else:
+            self._read("n", "i")
         self._flush()
         if self.flexible:
             self.line("if n > 127:")
@@ -115,13 +120,15 @@ class DecodeSource(Source):
             self._tags(cls, name)
 
     def _absent(self, field: Field, target: str) -> None:
+        """Emit the default of a field that is not on the wire."""
         default = field.default
         if default == []:
             self.line(f"{target} = []")
         elif isinstance(default, (int, float, str, type(None))):
             self.line(f"{target} = {default!r}")
         elif isinstance(default, bytes):
-            self.line(f"{target} = {self.constant('ZERO_UUID', default) if len(default) == 16 else repr(default)}")
+            value = self.constant("ZERO_UUID", default) if len(default) == 16 else repr(default)
+            self.line(f"{target} = {value}")
         else:
             self.line(f"{target} = {self.constant(f'Fresh_{field.name}', field.item)}()")
 

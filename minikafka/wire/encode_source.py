@@ -143,14 +143,18 @@ class EncodeSource(Source):
             self.line("push(raw)")
 
     def _array(self, field: Field, source: str, may_be_null: bool) -> None:
+        """Emit the writing of an array: its length, and then its items."""
         items = self.variable(field.name)
         item = field.item
         self.line(f"{items} = {source}")
-        length = f"len({items}){' + 1' if self.flexible else ''}"
-        self.line(
-            f"n = {0 if self.flexible else -1} if {items} is None else {length}" if may_be_null else f"n = {length}"
-        )
+        length = f"len({items}) + 1" if self.flexible else f"len({items})"
+        if may_be_null:
+            null_length = 0 if self.flexible else -1
+            self.line(f"n = {null_length} if {items} is None else {length}")
+        else:
+            self.line(f"n = {length}")
         self._length("i")
+
         if may_be_null:
             self.line(f"if {items}:")
             self.depth += 1
@@ -200,9 +204,13 @@ class EncodeSource(Source):
         value = snake(cls.__name__)
 
         # Put the main function's lines aside until this one is complete.
-        here, self.lines, depth, self.depth = self.lines, [], self.depth, 0
-        run = self._run
+        main_lines = self.lines
+        main_depth = self.depth
+        main_run = self._run
+        self.lines = []
+        self.depth = 0
         self._run = []
+
         self.line(f"def {function}({value}, push_outside):")
         self.depth = 1
         self.line("count = 0")
@@ -221,9 +229,10 @@ class EncodeSource(Source):
         self.line("push_outside(varint(count))")
         self.line("push_outside(join(section))")
         self._tag_functions += [*self.lines, ""]
-        self.lines = here
-        self.depth = depth
-        self._run = run
+
+        self.lines = main_lines
+        self.depth = main_depth
+        self._run = main_run
         return function
 
 

@@ -96,7 +96,7 @@ def request_frame(value: Struct, version: int, correlation_id: int, client_id: s
     name = b"" if client_id is None else client_id.encode()
     length = -1 if client_id is None else len(name)
     tags = b"\0" if version >= _FIRST_FLEXIBLE[value.__api_key__] else b""
-    size = 10 + len(name) + len(tags) + len(body)
+    size = 10 + len(name) + len(tags) + len(body)  # the API key, version, correlation id and `length` take 10 bytes
     return _REQUEST_FRAME.pack(size, value.__api_key__, version, correlation_id, length) + name + tags + body
 
 

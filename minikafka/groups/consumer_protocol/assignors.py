@@ -36,9 +36,12 @@ def by_range(pools: list[Pool], old: Mapping[str, Partitions]) -> Generator[int,
     targets: Targets = {}
     for members, sizes in pools:
         for topic_id, size in sizes.items():
-            (share, extra), start = divmod(size, len(members)), 0
+            share, extra = divmod(size, len(members))
+            start = 0
             for position, member in enumerate(members[:size]):
-                end = start + share + (position < extra)
+                end = start + share
+                if position < extra:
+                    end += 1
                 targets.setdefault(member, []).extend((topic_id, index) for index in range(start, end))
                 yield end - start
                 start = end
@@ -91,19 +94,23 @@ def balance(held: Targets, free: list[Partition], loads: dict[str, int]) -> Iter
     held    member -> its partitions in this pool
     loads   member -> how many partitions it has in all pools
     """
+    # A heap has its smallest entry first, so the loads of the givers are negated.
     takers = [(loads[member], member) for member in held]
     givers = [(-loads[member], member) for member, partitions in held.items() if partitions]
     heapify(takers)
     heapify(givers)
     while True:
-        taker = takers[0][1]
+        _, taker = takers[0]
         if not free:
-            giver = givers[0][1] if givers else taker
-            if not held[giver] or loads[giver] < loads[taker] + 2:
+            if not givers:
+                return
+            _, giver = givers[0]
+            if not held[giver] or loads[giver] < loads[taker] + 2:  # no move can narrow a gap of one
                 return
             free.append(held[giver].pop())
             loads[giver] -= 1
-            heapreplace(givers, (-loads[giver] if held[giver] else 0, giver))
+            rank = -loads[giver] if held[giver] else 0  # with nothing left in this pool, it comes last
+            heapreplace(givers, (rank, giver))
         held[taker].append(free.pop())
         loads[taker] += 1
         heapreplace(takers, (loads[taker], taker))

@@ -68,7 +68,9 @@ class Change:
                 return
             for kind, name, old, _ in reversed(self._steps):
                 group.put(kind, name, old)
-            group.planning = group.planned_offset = group.matched_names = None
+            group.planning = None
+            group.planned_offset = None
+            group.matched_names = None
             if before is None:
                 membership.groups.pop(group.group_id, None)
             else:

@@ -30,8 +30,13 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 Member = ConsumerGroupMemberMetadataValue
 Matches = ConsumerGroupRegularExpressionValue
 
-EPOCH, MEMBER, TARGET_EPOCH, TARGET, CURRENT, PATTERN = 3, 5, 6, 7, 8, 16
-"""The kinds of entries.  The numbers are the types of their keys in __consumer_offsets."""
+# The kinds of entries.  The numbers are the types of their keys in __consumer_offsets.
+EPOCH = 3
+MEMBER = 5
+TARGET_EPOCH = 6
+TARGET = 7
+CURRENT = 8
+PATTERN = 16
 
 MEMBER_EPOCH_SINCE = 9  # a version of OffsetCommit
 
@@ -61,7 +66,9 @@ class ConsumerGroup:
         }
 
         # What `put` derives from the entries.
-        self.epoch = self.topics_hash = self.assignment_epoch = 0
+        self.epoch = 0
+        self.topics_hash = 0
+        self.assignment_epoch = 0
         self.owners: dict[Partition, str] = {}
         self.static_members: dict[str, str] = {}
         self._subscribed: Counter[str] = Counter()
@@ -76,14 +83,19 @@ class ConsumerGroup:
         old = self.entries[kind].pop(name, None)
         if value is not None:
             self.entries[kind][name] = value
+
+        # Update what is derived from the entries.
         if kind == EPOCH:
-            self.epoch, self.topics_hash = (value.epoch, value.metadata_hash) if value else (0, 0)
+            self.epoch = value.epoch if value else 0
+            self.topics_hash = value.metadata_hash if value else 0
         elif kind == TARGET_EPOCH:
             self.assignment_epoch = value or 0
         elif kind == CURRENT:
-            for partition in old.assigned | old.revoking if old else ():
-                self.owners.pop(partition, None)
-            self.owners.update(dict.fromkeys(value.assigned | value.revoking if value else (), name))
+            if old:
+                for partition in old.assigned | old.revoking:
+                    self.owners.pop(partition, None)
+            if value:
+                self.owners.update(dict.fromkeys(value.assigned | value.revoking, name))
         elif kind == PATTERN:
             self._count_topics(old.topics if old else [], value.topics if value else [])
         elif kind == MEMBER:
@@ -127,7 +139,9 @@ class ConsumerGroup:
 
     def check_fetch(self, member_id: str | None, epoch: int) -> None:
         """Check a member that asks for offsets.  Tools name none.  Raises UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH."""
-        if (member_id is not None or epoch >= 0) and self.check_member(member_id or "").epoch != epoch:
+        if member_id is None and epoch < 0:
+            return
+        if self.check_member(member_id or "").epoch != epoch:
             raise KafkaError(ErrorCode.STALE_MEMBER_EPOCH)
 
     def check_commit(self, member_id: str, epoch: int, version: int, transactional: bool) -> None:

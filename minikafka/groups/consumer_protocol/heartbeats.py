@@ -60,10 +60,18 @@ class Heartbeats:
             request.member_id = self.membership.fresh_member_id(caller.client_id[:100])
         check_heartbeat(request, self.membership.settings.assignors)
         change = Change(self.membership, self._group_of(request))
-        response = (
-            self._leave(change, request) if request.member_epoch < 0 else self._update_member(change, request, caller)
-        )
-        change.write(lambda error: reply(refusal(KafkaError(answer_for(error))) if error else response))
+        if request.member_epoch < 0:
+            response = self._leave(change, request)
+        else:
+            response = self._update_member(change, request, caller)
+
+        def on_outcome(error: ErrorCode) -> None:
+            if error:
+                reply(refusal(KafkaError(answer_for(error))))
+            else:
+                reply(response)
+
+        change.write(on_outcome)
 
     def _group_of(self, request: Request) -> ConsumerGroup:
         """Return the request's group, which is new if the first member joins.
@@ -128,21 +136,26 @@ class Heartbeats:
         """
         group = change.group
         member_id = request.member_id
-        most = self.membership.settings.consumer_group_size_max
+        size_max = self.membership.settings.consumer_group_size_max
         holder = group.static_members.get(request.instance_id or "")
-        if holder is None and member_id not in group.members and len(group.members) >= most:
+        is_new = holder is None and member_id not in group.members
+        if is_new and len(group.members) >= size_max:
             raise KafkaError(
-                ErrorCode.GROUP_MAX_SIZE_REACHED, f"The group has {most} members: group.consumer.max.size."
+                ErrorCode.GROUP_MAX_SIZE_REACHED, f"The group has {size_max} members: group.consumer.max.size."
             )
         if holder is None or holder == member_id:
             return
+
+        # Another member id holds this instance id.  If that member has left, its entries pass to the new id.
         if group.current[holder].epoch != LEAVE_FOR_A_WHILE or member_id in group.members:
             raise KafkaError(ErrorCode.UNRELEASED_INSTANCE_ID, "A member with this instance id is still in the group.")
         entries = {kind: group.entries[kind].get(holder) for kind in (MEMBER, TARGET, CURRENT)}
         change.remove(holder)
         for kind, value in entries.items():
             change.put(kind, member_id, value)
-        group.planning = group.planned_offset = None  # a plan that is under way knows only the old member id
+        # A plan that is under way knows only the old member id.
+        group.planning = None
+        group.planned_offset = None
 
     def _setting(self, group: ConsumerGroup, name: str, default: int) -> int:
         """Return a setting that a group may have for itself."""

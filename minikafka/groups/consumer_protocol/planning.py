@@ -123,7 +123,8 @@ def pools_of(
     # Most members have the same subscription, so each distinct one is looked at only once.
     alike: dict[tuple[str | None, ...], list[str]] = {}
     for member_id, member in members.items():
-        alike.setdefault((member.subscribed_topic_regex, *member.subscribed_topic_names), []).append(member_id)
+        subscription = (member.subscribed_topic_regex, *member.subscribed_topic_names)
+        alike.setdefault(subscription, []).append(member_id)
         yield MEMBER_WORK + len(member.subscribed_topic_names) // 10
     subscribers = list(alike.values())
     subscriptions: dict[str, list[int]] = {}  # topic -> positions in `subscribers`
@@ -135,6 +136,7 @@ def pools_of(
         yield len(member.subscribed_topic_names) + len(matched)
 
     def order(member_id: str) -> tuple[bool, str]:
+        """Return a sort key that puts the static members first, by their instance ids."""
         instance_id = members[member_id].instance_id
         return instance_id is None, instance_id or member_id
 
@@ -145,7 +147,10 @@ def pools_of(
         if topic is None:
             continue
         if positions not in pools:
-            pools[positions] = Pool(sorted((each for at in positions for each in subscribers[at]), key=order), {})
+            pool_members = []
+            for position in positions:
+                pool_members += subscribers[position]
+            pools[positions] = Pool(sorted(pool_members, key=order), sizes={})
             yield len(pools[positions].members)
         pools[positions].sizes[topic.id] = len(topic.partitions)
         yield 5

@@ -57,30 +57,44 @@ def translated(pattern: str) -> str:
     pieces = []
     at = 0
     ignores_case = [False]  # for the whole pattern, and for each group that is open
+
     while at < len(pattern):
         if (found := PIECE.match(pattern, at)) is None:
             raise NotUnderstood(pattern[at:])
         piece = found[0]
         at = found.end()
+
+        # A piece for which no case applies means the same in Python.
         match found.lastgroup:
             case "lookaround":
                 raise ValueError("RE2, the dialect of Kafka's brokers, cannot look ahead or behind")
             case "flags" | "group":
-                if piece := "" if piece.endswith(")") else "(":
+                if piece.endswith(")"):  # such as (?i), which changes the flags of the group around it
+                    piece = ""
+                else:
+                    piece = "("
                     ignores_case.append(ignores_case[-1])
-                on, _, off = (found["flags"] or "").partition("-")
-                ignores_case[-1] = (ignores_case[-1] or "i" in on) and "i" not in off
+                turned_on, _, turned_off = (found["flags"] or "").partition("-")
+                if "i" in turned_off:
+                    ignores_case[-1] = False
+                elif "i" in turned_on:
+                    ignores_case[-1] = True
             case "same" if piece == ")" and len(ignores_case) > 1:
                 ignores_case.pop()
             case "anchor":
                 piece = "($)" if piece == r"\z" else f"({piece})"  # Python repeats an anchor only in a group
-            case "repeat" if max(map(int, re.findall(r"\d+", piece))) > REPEATS_MAX:
-                raise ValueError(f"RE2 repeats at most {REPEATS_MAX} times")
+            case "repeat":
+                counts = [int(number) for number in re.findall(r"\d+", piece)]
+                if max(counts) > REPEATS_MAX:
+                    raise ValueError(f"RE2 repeats at most {REPEATS_MAX} times")
             case "opening":
                 members, at = _class(pattern, at, ignores_case[-1])
-                piece = _one_of(set(ALPHABET) - members if "^" in piece else members)
+                if piece == "[^":
+                    members = set(ALPHABET) - members
+                piece = _one_of(members)
             case "quoted":
-                piece = "".join(_one_of(_case_variants(each, ignores_case[-1])) for each in found["quoted"])
+                variants = [_case_variants(character, ignores_case[-1]) for character in found["quoted"]]
+                piece = "".join(map(_one_of, variants))
             case "unicode" | "low":
                 piece = _one_of(_members(found, ignores_case[-1]))
         pieces.append(piece)
@@ -105,16 +119,23 @@ def _class(pattern: str, at: int, ignores_case: bool) -> tuple[set[str], int]:
 def _members(found: re.Match[str], ignores_case: bool) -> set[str]:
     """Return what a character, a range or a named class matches."""
     kind = str(found.lastgroup)
+    text = found[0]
     if kind not in CLASSES:
         low = _code(found["low"])
-        high = _code(found[kind])
+        high = _code(found[kind])  # the last group is "high" in a range, and "low" again for a single character
         if not low <= high <= sys.maxunicode:
-            raise ValueError(f"{found[0]:.20} is no character or range")
-        return _case_variants("".join(map(chr, range(low, min(high + 1, 0x7F)))), ignores_case)
-    if (named := CLASSES[kind].get(found[kind].strip("{^}"))) is None:
-        raise NotUnderstood(found[0])
-    members = _case_variants("".join(named), ignores_case)
-    is_negated = found[0][1].isupper() != ("^" in found[kind])  # \P{^L} is negated twice
+            raise ValueError(f"{text:.20} is no character or range")
+        ascii_codes = range(low, min(high + 1, 0x7F))
+        return _case_variants("".join(map(chr, ascii_codes)), ignores_case)
+
+    name = found[kind]
+    characters = CLASSES[kind].get(name.strip("{^}"))
+    if characters is None:
+        raise NotUnderstood(text)
+    members = _case_variants("".join(characters), ignores_case)
+    has_capital = text.startswith((r"\D", r"\S", r"\W", r"\P"))
+    has_caret = "^" in name
+    is_negated = has_capital != has_caret  # \P{^L} is negated twice
     return set(ALPHABET) - members if is_negated else members
 
 
@@ -123,18 +144,25 @@ def _code(character: str) -> int:
     escaped = character[1:]
     if escaped.startswith("x"):
         return int(escaped.strip("x{}"), 16)
-    return int(escaped, 8) if escaped.isdigit() else ord(CONTROLS.get(escaped, character[-1]))
+    if escaped.isdigit():
+        return int(escaped, 8)
+    return ord(CONTROLS.get(escaped, character[-1]))
 
 
 def _case_variants(characters: str, ignores_case: bool) -> set[str]:
-    return set(characters + characters.swapcase() if ignores_case and characters.isascii() else characters)
+    if ignores_case and characters.isascii():
+        return set(characters + characters.swapcase())
+    return set(characters)
 
 
 def _one_of(members: set[str]) -> str:
     """Return Python's class for `members`.  It has ranges, since `re` compiles long classes slowly."""
-    codes = set(map(ord, filter(str.isascii, members))) or {0}  # a class cannot be empty, and no name has a NUL
+    codes = {ord(member) for member in members if member.isascii()}
+    if not codes:
+        codes = {0}  # a class cannot be empty, and no name has a NUL
     if len(codes) == 1:
         return rf"\x{codes.pop():02x}"
     lows = sorted(code for code in codes if code - 1 not in codes)
     highs = sorted(code for code in codes if code + 1 not in codes)
-    return "[" + "".join(rf"\x{low:02x}-\x{high:02x}" for low, high in zip(lows, highs, strict=True)) + "]"
+    ranges = "".join(rf"\x{low:02x}-\x{high:02x}" for low, high in zip(lows, highs, strict=True))
+    return f"[{ranges}]"

@@ -24,8 +24,10 @@ Partition = tuple[bytes, int]
 """The id of a topic, and the index of one of its partitions."""
 Partitions = frozenset[Partition]
 
-STABLE, UNREVOKED, UNRELEASED = 0, 1, 2
-"""The states of a member: it has its target, it must give partitions up, or it waits for those of another member."""
+# The states of a member: it has its target, it must give partitions up, or it waits for those of another member.
+STABLE = 0
+UNREVOKED = 1
+UNRELEASED = 2
 
 
 class Current(NamedTuple):
@@ -71,7 +73,8 @@ def reconciled(
     kept = current.assigned & target
     revoking = current.assigned - target
     if may_still_read(revoking):
-        return Current(current.epoch + bool(current.revoking), current.epoch, UNREVOKED, kept, revoking)
+        epoch = current.epoch + 1 if current.revoking else current.epoch
+        return Current(epoch, current.epoch, UNREVOKED, kept, revoking)
 
     # 3. Move the member to the new epoch, and give it those partitions of its target that have no other owner.
     assigned = kept.union(filter(is_free, target - kept))

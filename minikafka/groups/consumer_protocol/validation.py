@@ -9,8 +9,11 @@ from minikafka.groups.consumer_protocol.topic_patterns import topic_pattern
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest
 
-JOIN, LEAVE, LEAVE_FOR_A_WHILE = 0, -1, -2
-"""The member epochs that have a meaning of their own.  Only a static member leaves for a while."""
+# The member epochs that have a meaning of their own.  Only a static member leaves for a while.
+JOIN = 0
+LEAVE = -1
+LEAVE_FOR_A_WHILE = -2
+
 TEXT_MAX = 8000
 """The characters of an id or a name.  A record can hold this many in any alphabet."""
 
