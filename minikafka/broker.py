@@ -59,7 +59,7 @@ LONG_MAX = 2**63 - 1
 PAUSE_MS = 1000
 """If this broker stands still for longer, the rest does not count as the silence of a follower or of a group's member."""
 
-Key = tuple[bytes, int]
+Key = tuple[bytes, int]  # a topic id and a partition index
 
 
 class NodeAddress(NamedTuple):
@@ -220,6 +220,7 @@ class Broker:
         return None if topic_id is None else self.image.partition(topic_id, index)
 
     def find(self, topic_id: bytes, index: int) -> Partition | None:
+        """Return our replica of a partition, or None if this broker does not hold it."""
         return self.partitions.get((topic_id, index))
 
     def address_of(self, broker: int) -> Address | None:
@@ -234,14 +235,16 @@ class Broker:
         """Return the addresses of `brokers` for clients of `listener`.  Skip brokers that are fenced or lack it."""
         found = []
         for broker in brokers:
-            known = self.image.brokers.get(broker)
-            endpoint = known.endpoint(listener) if known is not None and not known.fenced else None
-            if known is not None and endpoint is not None:
-                found.append(NodeAddress(broker, endpoint.host, endpoint.port, known.rack))
+            registered = self.image.brokers.get(broker)
+            if registered is None or registered.fenced:
+                continue
+            endpoint = registered.endpoint(listener)
+            if endpoint is not None:
+                found.append(NodeAddress(broker, endpoint.host, endpoint.port, registered.rack))
         return found
 
     def may_join_isr(self, broker: int, broker_epoch: int) -> bool:
-        """See `replication.partition.Brokers`."""
+        """Return whether a broker is unfenced, is not stopping, and is registered with this epoch."""
         registered = self.image.brokers.get(broker)
         return registered is not None and registered.active and registered.epoch == broker_epoch
 
@@ -257,6 +260,7 @@ class Broker:
 
     async def caught_up(self, timeout_s: float) -> bool:
         """Wait until this broker has applied all metadata that is committed now.  Return False after `timeout_s`."""
+        # No record follows this offset, so the response only says where the log ends.
         request = MetadataFetchRequest(broker_id=self.me, offset=LONG_MAX, max_wait_ms=0)
         with contextlib.suppress(ControllerUnavailable, TimeoutError):
             async with asyncio.timeout(timeout_s):
@@ -275,18 +279,18 @@ class Broker:
 
         # Drop the connections to brokers that have restarted or left.
         for broker, before in delta.brokers.items():
-            now = image.brokers.get(broker)
-            if before is not None and now is not None and before.epoch != now.epoch:
+            after = image.brokers.get(broker)
+            if before is not None and after is not None and before.epoch != after.epoch:
                 self.fetchers.redial(broker)
-            if now is None or now.fenced:
+            if after is None or after.fenced:
                 self.transactions.broker_left(broker)
         turns = Turns()
         settings = TopicSettings(self.effective())
 
         # Deletions come first, because a topic of the same name may have been created afterwards.
-        for gone in delta.deleted.values():
-            for index in range(len(gone.partitions)):
-                self._drop((gone.id, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        for deleted in delta.deleted.values():
+            for index in range(len(deleted.partitions)):
+                self._drop((deleted.id, index), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
                 await turns.give()
 
         # Take the new role in each partition that has changed.
@@ -299,6 +303,8 @@ class Broker:
             if partition is not None:
                 moved.append(partition)
             await turns.give()
+
+        # A change of a broker may decide whether its replicas can be in sync.
         if delta.brokers:
             for key, partition in list(self.partitions.items()):
                 registration = image.partition(*key)
@@ -312,8 +318,8 @@ class Broker:
         self.transactions.partitions_moved(moved)
         if self.coordination is not None:
             self.coordination.partitions_moved(moved)
-            for gone in delta.deleted.values():
-                self.coordination.topic_deleted(gone.name)
+            for deleted in delta.deleted.values():
+                self.coordination.topic_deleted(deleted.name)
         if delta.configs:
             await self._settings_changed(delta, settings, turns)
         self._moved.set()
@@ -374,6 +380,7 @@ class Broker:
         return partition
 
     def _drop(self, key: Key, error: ErrorCode) -> None:
+        """Stop our replica of a partition, and delete its log.  Its waiting requests fail with `error`."""
         self.fetchers.leave(key)
         self.offline.pop(key, None)
         partition = self.partitions.pop(key, None)

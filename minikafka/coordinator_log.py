@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.groups")
 
 LOAD_BYTES = 1024 * 1024
-ALL_REPLICAS = -1
+ALL_REPLICAS = -1  # acks=all
 
 
 class Coordinator(Protocol):
@@ -104,8 +104,9 @@ class CoordinatorLog(Generic[CoordinatorType]):
                         await turns.give()
                     offset = batch.last_offset + 1
                     await turns.give()  # after each batch, because most have too few records for a slice
-                if offset == first:
+                if offset == first:  # no batch is left to read
                     break
+
             while self.current and log.high_watermark < end:
                 self._moved.clear()
                 await self._moved.wait()
@@ -168,6 +169,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
         self.append_records()
 
     def _committed(self, partition: Partition) -> None:
+        """Pass a new high watermark to the coordinator, which then answers the requests that waited for it."""
         self._moved.set()
         if self.current and not self._is_appending:
             self.coordinator.committed(partition.log.high_watermark, self.moment())
@@ -202,35 +204,36 @@ class CoordinatorLogs(Generic[LogType]):
         for partition in partitions:
             if partition.topic != self.topic:
                 continue
-            held = self.led.get(partition.index)
-            if held is not None and not held.current:
-                self._end(held)
-                held = None
-            if held is None and partition.leading:
-                began = self._begin(partition)
-                self.led[partition.index] = began
-                self.broker.background.start(began.load(), f"reading {self.topic}-{partition.index}")
+            log = self.led.get(partition.index)
+            if log is not None and not log.current:
+                self._end(log)
+                log = None
+            if log is None and partition.leading:
+                log = self._begin(partition)
+                self.led[partition.index] = log
+                self.broker.background.start(log.load(), f"reading {self.topic}-{partition.index}")
 
-    def _end(self, held: LogType) -> None:
-        del self.led[held.partition.index]
-        held.resign()
+    def _end(self, log: LogType) -> None:
+        del self.led[log.partition.index]
+        log.resign()
 
     def partition_dropped(self, partition: Partition) -> None:
         """Stop the coordinator of a partition that this broker no longer holds."""
-        held = self.led.get(partition.index)
-        if held is not None and held.partition is partition:
-            self._end(held)
+        log = self.led.get(partition.index)
+        if log is not None and log.partition is partition:
+            self._end(log)
 
     def responsible_for(self, key: str) -> LogType:
         """Return the coordinator of a group id or a transactional id.  Raises NOT_COORDINATOR if it is elsewhere."""
         topic = self.broker.image.topic(self.topic)
-        partitions = len(topic.partitions) if topic is not None else 0
-        held = self.led.get(partition_for(key, partitions)) if partitions else None
-        if held is None or not held.current:
+        if topic is None or not topic.partitions:
             raise KafkaError(ErrorCode.NOT_COORDINATOR)
-        return held
+        log = self.led.get(partition_for(key, len(topic.partitions)))
+        if log is None or not log.current:
+            raise KafkaError(ErrorCode.NOT_COORDINATOR)
+        return log
 
     def stop(self) -> None:
         """Let all coordinators resign because this broker stops.  Their clients then look for new ones."""
-        for held in list(self.led.values()):
-            self._end(held)
+        for log in list(self.led.values()):
+            self._end(log)

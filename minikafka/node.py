@@ -92,24 +92,31 @@ class Node:
         self.dial = dial or {}
         self.background = background or Background()
         self.loop = asyncio.get_running_loop()
+
+        # The roles and the network.
         self.listeners: list[Listener] = listeners_of(settings)
         self.voters = voters_of(settings)
         self.is_broker = "broker" in settings.process_roles
         self.is_controller = "controller" in settings.process_roles
         self.security = Security(settings, self.listeners)
         self.server = Server(self)
+
+        # The disk.
         paths = (*(settings.log_dirs or [settings.log_dir]), settings.metadata_log_dir)
         self._reserved = {path.rstrip("/") for path in paths if path}
         if reserve_bytes:
             disk = ReservingDisk(disk, self._reserved, reserve_bytes, share_of_reserve)
         self.folders = DataFolders(settings, disk, clock, random, self._log_dir_failed)
+
+        # The parts that `start` creates for this node's roles.
         self.quorum: Quorum | None = None
         self.broker: Broker | None = None
         self.coordination: Coordination | None = None
         self.follower: MetadataFollower | None = None
         self.lifecycle: Lifecycle | None = None
         self.directory_reports: DirectoryReports | None = None
-        self.incarnation = random.randbytes(16)
+
+        self.incarnation = random.randbytes(16)  # tells this process from earlier ones with the same node id
         self._ports: dict[str, int] = {}
         self.request_stop: Any = lambda exit_code=0: None  # set by main.py: stops the process cleanly
         self.on_ready: Callable[[], None] = lambda: None
@@ -117,9 +124,8 @@ class Node:
         self.clean_apart: CleanApart | None = None  # set by main.py: compacts large logs in another process
         self.admin: Any = None
         self.ready = False
-        self._listed = (
-            asyncio.Event()
-        )  # the broker has applied its own unfencing, and the leaderships that came with it
+        self._listed = asyncio.Event()
+        """Set when the broker has applied its own unfencing, and the leaderships that came with it."""
         self.loop_lag_s = 0.0
         self._paused_ms = 0  # the broker's pauses up to the last check of the in-sync sets
         self._channels: list[ControllerChannel] = []
@@ -159,6 +165,7 @@ class Node:
         return "(not known yet)"
 
     async def _start_controller(self) -> None:
+        """Open the metadata log, listen for the other nodes, and join the quorum."""
         log_dir = self.folders.metadata_folder
         try:
             check_end(self.disk, log_dir, was_founded(self.disk, log_dir))
@@ -175,6 +182,7 @@ class Node:
         except OSError as error:
             raise StartError(f"the metadata log in {log_dir} cannot be used: {error.strerror}") from None
         make_private(self.disk, log_dir)  # a dynamic setting may be a password
+
         quorum = self.quorum
         quorum.host.transport.cluster_id = lambda: quorum.image.cluster_id
         quorum.host.transport.connect = self.security.to_controllers.connect
@@ -207,11 +215,13 @@ class Node:
             self.request_stop(1)
 
     def _channel(self) -> ControllerChannel:
+        """Return a new channel to the controllers, which is closed when this node stops."""
         channel = ControllerChannel(self.voters, self.me, self.quorum, self.security.to_controllers)
         self._channels.append(channel)
         return channel
 
     async def _start_broker(self) -> None:
+        """Start the broker, and return when it serves clients."""
         settings = self.settings
         inter_broker = settings.inter_broker_listener_name or next(
             listener.name for listener in self.listeners if listener.role == "broker"
@@ -240,7 +250,8 @@ class Node:
             dialler=self.security.to_brokers,
             background=self.background,
         )
-        self.broker.coordination = self.coordination = Coordination(self.broker)
+        self.coordination = Coordination(self.broker)
+        self.broker.coordination = self.coordination
         self.directory_reports = DirectoryReports(self.broker, self._channel())
 
         # Listen first, because the registration names the ports.  Requests are held until the broker is ready.
@@ -293,12 +304,14 @@ class Node:
         """Register, catch up with the metadata, and wait to be unfenced."""
         assert self.lifecycle is not None and self.follower is not None and self.broker is not None
         timeout_s = self.settings.initial_broker_registration_timeout_ms / 1000
+
+        # Register, if our data belongs to this cluster.
         try:
             async with asyncio.timeout(timeout_s):
                 while not (cluster_id := await self._ask_for_cluster_id()):  # noqa: ASYNC110 — asked over the network
                     await asyncio.sleep(CLUSTER_ID_LOOK_S)
-            if wrong := self.folders.belongs_to(cluster_id):
-                raise StartError(wrong)
+            if mismatch := self.folders.belongs_to(cluster_id):
+                raise StartError(mismatch)
             await self.lifecycle.register(timeout_s)
         except RegistrationRefused as error:
             raise StartError(str(error)) from None
@@ -307,6 +320,8 @@ class Node:
             await self.folders.close()  # otherwise the next start would count as one after a crash
             raise StartError(f"no controller took this broker within {timeout_s:g} s") from None
         self.folders.begin(self.lifecycle.epoch)
+
+        # Read the metadata up to our own registration, and take our roles.
         self.background.start(self.broker.isr_changes.run(), "ISR changes", vital=True)
         if self.directory_reports is not None:
             self.background.start(self.directory_reports.run(), "directories", vital=True)
@@ -314,6 +329,8 @@ class Node:
         await self.follower.catch_up(self.lifecycle.epoch)
         self.folders.set_strays_aside(self.follower.image)  # before anything is read that came after this image
         self.background.start(self._follow_metadata(self.follower), "metadata", vital=True)
+
+        # Send heartbeats, so that the controller unfences us.
         if self.directory_reports is not None:
             await self.directory_reports.report_damaged()  # before the first heartbeat, which may get us elected
         self.background.start(self.lifecycle.keep_alive(), "heartbeats", vital=True)
@@ -380,6 +397,7 @@ class Node:
         return list(self.broker.partitions.values()) if self.broker is not None else []
 
     def _check_isrs(self) -> None:
+        """For each partition that we lead, propose to remove the followers that lag, or to add one that has caught up."""
         assert self.broker is not None
         now_ms = self.broker.now_ms()
         before_ms = self._paused_ms
@@ -400,6 +418,7 @@ class Node:
         self.background.start(self.folders.remover.retention(self._partitions()), "retention")
 
     def _free_space(self) -> None:
+        """Remove deleted logs.  While a disk is full, also apply retention at once."""
         self._check_disks()
         remover = self.folders.remover
         if any_full(self.folders.logs):
@@ -463,6 +482,8 @@ class Node:
         if self.broker is not None and self._tries_controlled_shutdown():
             await hand_over(self.broker)
             self.server.disconnect_followers()
+
+        # End the work for clients, and then the controller's.
         self.server.stop_accepting()
         if self.coordination is not None:
             self.coordination.stop()
@@ -475,6 +496,7 @@ class Node:
             note_end(self.folders.disk, self.folders.metadata_folder, self.quorum.host.store.journal)
         for channel in self._channels:
             channel.close()
+
         self.ready = False
         await self.background.stop()
         await self.folders.close()

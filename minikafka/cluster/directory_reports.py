@@ -82,13 +82,12 @@ class DirectoryReports:
     async def report_damaged(self) -> None:
         """Report the replicas whose logs are corrupt, and return when the controller has answered."""
         topic_ids = self.broker.image.topic_ids
-        damaged = iter(
-            [
-                (LOST_DIRECTORY, topic_ids[topic], index)
-                for topic, index in self.broker.folders.damaged
-                if topic in topic_ids
-            ]
-        )
+        replicas = [
+            (LOST_DIRECTORY, topic_ids[topic], index)
+            for topic, index in self.broker.folders.damaged
+            if topic in topic_ids
+        ]
+        damaged = iter(replicas)  # each request goes on where the previous one has stopped
         while (request := self._request(damaged)) is not None:
             while not await self._send(request):  # noqa: ASYNC110 — asked over the network
                 await asyncio.sleep(RETRY_S)

@@ -99,11 +99,11 @@ class Lifecycle:
                     self.standing.epoch = response.broker_epoch
                     logger.info("Registered as broker %d, epoch %d", self.me, self.standing.epoch)
                     return
-                if error in FATAL and error is not ErrorCode.DUPLICATE_BROKER_REGISTRATION:
-                    raise RegistrationRefused(FATAL[error])
                 if error is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
                     # The session of this broker's previous run may not have expired yet.
                     logger.warning("%s; trying again", FATAL[error])
+                elif error in FATAL:
+                    raise RegistrationRefused(FATAL[error])
                 await asyncio.sleep(self.interval_ms / 1000)
 
     async def keep_alive(self) -> None:
@@ -111,8 +111,8 @@ class Lifecycle:
         loop = asyncio.get_running_loop()
         while True:
             await self._heartbeat()
-            waiting = self.wants_shut_down or (self.standing.fenced and not self.wants_fence)
-            pause_s = EAGER_MS / 1000 if waiting else aligned(self.interval_ms / 1000, loop.time())
+            awaits_decision = self.wants_shut_down or (self.standing.fenced and not self.wants_fence)
+            pause_s = EAGER_MS / 1000 if awaits_decision else aligned(self.interval_ms / 1000, loop.time())
             try:
                 async with asyncio.timeout(pause_s):
                     await self._beat.wait()
@@ -134,6 +134,7 @@ class Lifecycle:
         self.hurry()
 
     async def _heartbeat(self) -> None:
+        """Send one heartbeat, and take the controller's response into `standing`."""
         request = BrokerHeartbeatRequest(
             broker_id=self.me,
             broker_epoch=self.standing.epoch,
@@ -151,6 +152,7 @@ class Lifecycle:
             self._reaches_controller = False
             return
         self._reaches_controller = True
+
         error = error_named(response.error_code)
         if error in (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED):
             logger.warning("The controller does not know our epoch %d: registering again", self.standing.epoch)
@@ -158,6 +160,7 @@ class Lifecycle:
             return
         if error is not ErrorCode.NONE:
             return
+
         state = self.standing
         if state.fenced != response.is_fenced:
             logger.info("%s by the controller", "Fenced" if response.is_fenced else "Unfenced")

@@ -95,6 +95,7 @@ class MetadataFollower:
             await turns.give()
 
     async def _ask(self, offset: int, wait_ms: int) -> MetadataFetchResponse:
+        """Fetch the entries after `offset`.  If there are none, the controller holds the request for up to `wait_ms`."""
         request = MetadataFetchRequest(
             broker_id=self.me,
             broker_epoch=self.epoch,
@@ -124,8 +125,8 @@ async def read_snapshot(snapshot: bytes, offset: int, epoch: int, turns: Turns) 
     """Return the image that a snapshot holds."""
     image = MetadataImage()
     records = known_records(snapshot)
-    while some := list(islice(records, RECORDS_IN_A_TURN)):
-        image.apply(some, offset, epoch)
+    while chunk := list(islice(records, RECORDS_IN_A_TURN)):
+        image.apply(chunk, offset, epoch)
         await turns.give()
     return image
 

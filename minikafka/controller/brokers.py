@@ -50,10 +50,11 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
         check_registration(state, request, existing, now_ms)
     except KafkaError as error:
         return decided([], BrokerRegistrationResponse(error_code=error.code, broker_epoch=-1))
-    again = existing is not None and existing.incarnation_id == request.incarnation_id
+
+    is_retry = existing is not None and existing.incarnation_id == request.incarnation_id
     broker = Broker(
         id=request.broker_id,
-        epoch=existing.epoch if existing is not None and again else EPOCH_OF_THIS_RECORD,
+        epoch=existing.epoch if existing is not None and is_retry else EPOCH_OF_THIS_RECORD,
         incarnation_id=request.incarnation_id,
         endpoints=tuple(
             Endpoint(listener.name, listener.host, listener.port, listener.security_protocol)
@@ -66,12 +67,14 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
         rack=request.rack,
         directories=tuple(request.log_dirs),
     )
-    if existing is not None and again:
+    if existing is not None and is_retry:
         # Keep the changes that heartbeats have caused since the first request.
         broker = replace(broker, fenced=existing.fenced, in_controlled_shutdown=existing.in_controlled_shutdown)
         state.sessions.heard(broker.id, broker.epoch, now_ms)
         changed = [] if broker == existing else [registration_record(broker)]
         return decided(changed, BrokerRegistrationResponse(broker_epoch=existing.epoch))
+
+    # A new process takes over no leadership and no place in an ISR.  Its epoch is the offset of its registration.
     records: list[MetadataRecord] = []
     if existing is not None:
         clean = existing.epoch == request.previous_broker_epoch
@@ -167,6 +170,8 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
         return decided([], BrokerHeartbeatResponse(error_code=error.code))
     session = state.sessions.heard(broker.id, broker.epoch, now_ms, request.current_metadata_offset)
     session.failed = request.offline_log_dirs
+
+    # Decide the broker's next state.  It stays fenced if none of its log directories works.
     lost = set(request.offline_log_dirs).intersection(broker.directories)
     working = [directory for directory in broker.directories if directory not in lost]
     before = Standing.of(broker)
@@ -177,6 +182,8 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
         after = Standing.FENCED
     if after is Standing.SHUTDOWN_NOW:
         state.sessions.forget(broker.id)  # this was its last heartbeat, so the next process may register at once
+
+    # Record the new state, and take the replicas in the lost directories out of their ISRs.
     records = change_standing(state, broker, before, after)
     if lost and working:
         if after is before:
@@ -191,6 +198,7 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
 
 
 def next_standing(state: ControllerState, broker: Broker, request: BrokerHeartbeatRequest) -> Standing:
+    """Return a broker's state after its heartbeat.  The cases are the arrows in the diagram above."""
     broker_state = Standing.of(broker)
     match broker_state:
         case Standing.FENCED if request.want_shut_down:
@@ -211,12 +219,13 @@ def may_stop(state: ControllerState, broker: Broker) -> bool:
     """Return whether a broker in controlled shutdown may stop: it leads nothing, and all active brokers know that."""
     if leads_anything(state, broker.id):
         return False
-    known = state.sessions.applied_by_all(state.image.brokers.values())
+    applied_offset = state.sessions.applied_by_all(state.image.brokers.values())
     session = state.sessions.by_broker[broker.id]
-    return known is None or session.leaving_at is None or session.leaving_at <= known
+    return applied_offset is None or session.leaving_at is None or session.leaving_at <= applied_offset
 
 
 def change_standing(state: ControllerState, broker: Broker, before: Standing, after: Standing) -> list[MetadataRecord]:
+    """Return the records that take a broker from the state `before` to `after`."""
     if after is before or (before is Standing.FENCED and after is Standing.SHUTDOWN_NOW):
         return []
     match after:

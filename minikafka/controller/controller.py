@@ -150,6 +150,6 @@ class Controller:
 
     def next_deadline_ms(self) -> int:
         """Return the time when `tick` may next have something to do."""
-        silent = self.state.sessions.next_deadline_ms(self.image.brokers.values())
-        periodic = min(self.next_rebalance_ms, self.next_unclean_ms)
-        return periodic if silent is None else min(silent, periodic)
+        expiry_ms = self.state.sessions.next_deadline_ms(self.image.brokers.values())
+        periodic_ms = min(self.next_rebalance_ms, self.next_unclean_ms)
+        return periodic_ms if expiry_ms is None else min(expiry_ms, periodic_ms)

@@ -141,11 +141,15 @@ def change(
     min_isr          the topic's `min.insync.replicas`, at least 1
     reassigned       the partition with other lists of replicas, if this change begins or cancels a reassignment
     """
+    # Apply the new ISR, which may complete a reassignment, and derive the ELR from it.
     before = reassigned or partition
-    after = completed(before if isr is None else before._replace(isr=tuple(isr)))
+    with_new_isr = before if isr is None else before._replace(isr=tuple(isr))
+    after = completed(with_new_isr)
     elr = eligible_after(before, after.isr, min(min_isr, len(after.replicas)), unclean_stopped)
     recovery = partition.leader_recovery_state if leader_recovery_state is None else leader_recovery_state
     after = after._replace(elr=elr, leader_recovery_state=recovery)
+
+    # Elect the leader.  One from outside the ISR becomes its only member.
     elected = elect(after, may_lead, election)
     alone = (elected.leader,)
     if elected.unclean:
@@ -154,6 +158,7 @@ def change(
     elif elected.from_elr:
         after = after._replace(isr=alone, elr=eligible_after(after, alone, min_isr))
     after = after._replace(leader=elected.leader, last_known_elr=last_known_after(before, after.isr, elected.leader))
+
     record = difference(partition, completed(after), topic_id, index)  # the elected replica may be the whole target
     return None if changes_nothing(record) else record
 
@@ -198,6 +203,7 @@ def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], lea
 
 
 def changes_nothing(record: PartitionChangeRecord) -> bool:
+    """Return whether all fields of `record` have their defaults, which mean no change."""
     return record == PartitionChangeRecord(partition_id=record.partition_id, topic_id=record.topic_id)
 
 

@@ -271,14 +271,18 @@ class MetadataImage:
         return topic.partitions[index]
 
     def partitions(self) -> Iterator[tuple[Topic, int, PartitionRegistration]]:
+        """Yield (topic, index, registration) for every partition of the cluster."""
         for topic in self.topics.values():
             for index, partition in enumerate(topic.partitions):
                 yield topic, index, partition
 
     def full_replicas(self, partition: PartitionRegistration) -> tuple[int, ...]:
         """Return the replicas of `partition` whose disks are full."""
-        placed = zip(partition.replicas, partition.directories, strict=True)
-        return tuple(id for id, directory in placed if id in self.brokers and self.brokers[id].is_full(directory))
+        full = []
+        for broker_id, directory in zip(partition.replicas, partition.directories, strict=True):
+            if broker_id in self.brokers and self.brokers[broker_id].is_full(directory):
+                full.append(broker_id)
+        return tuple(full)
 
     def copy(self) -> "MetadataImage":
         """Return a copy that can change without affecting this image."""
@@ -437,7 +441,8 @@ def unfence_broker(image: MetadataImage, record: UnfenceBrokerRecord, offset: in
 
 
 def unregister_broker(image: MetadataImage, record: UnregisterBrokerRecord, offset: int, delta: Delta) -> None:
-    delta.brokers.setdefault(record.broker_id, image.brokers.pop(record.broker_id))
+    before = image.brokers.pop(record.broker_id)
+    delta.brokers.setdefault(record.broker_id, before)
 
 
 def _set_broker(image: MetadataImage, broker: Broker, delta: Delta) -> None:
@@ -503,9 +508,10 @@ def remove_topic(image: MetadataImage, record: RemoveTopicRecord, offset: int, d
     if others:
         image.similar_names[folded(topic.name)] = others
     image.configs.pop((ResourceType.TOPIC, topic.name), None)
+
     for index in range(len(topic.partitions)):
         delta.partitions.pop((topic.id, index), None)
-    if topic.id in delta.created:
+    if topic.id in delta.created:  # it was created in this same batch, so no broker has acted on it
         delta.created.remove(topic.id)
     else:
         delta.deleted[topic.id] = topic

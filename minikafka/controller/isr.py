@@ -38,8 +38,9 @@ def alter_partition(state: ControllerState, request: AlterPartitionRequest, now_
         check_broker_epoch(state, request.broker_id, request.broker_epoch)
     except KafkaError as error:
         return decided([], AlterPartitionResponse(error_code=error.code))
+
     records: list[MetadataRecord] = []
-    answered = []
+    topics = []
     seen: set[tuple[bytes, int]] = set()
     for topic in request.topics:
         outcomes = []
@@ -52,8 +53,8 @@ def alter_partition(state: ControllerState, request: AlterPartitionRequest, now_
                 outcomes.append(alter_one(state, request.broker_id, topic.topic_id, proposal, records))
             except KafkaError as error:
                 outcomes.append(Outcome(partition_index=proposal.partition_index, error_code=error.code))
-        answered.append(AlterPartitionResponse.Topic(topic_id=topic.topic_id, partitions=outcomes))
-    return decided(records, AlterPartitionResponse(topics=answered))
+        topics.append(AlterPartitionResponse.Topic(topic_id=topic.topic_id, partitions=outcomes))
+    return decided(records, AlterPartitionResponse(topics=topics))
 
 
 def alter_one(
@@ -73,6 +74,7 @@ def alter_one(
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     members = proposed_members(proposal)
     check_proposal(state, broker_id, partition, proposal, members)
+
     record = change_partition(
         state,
         topic,
@@ -138,5 +140,6 @@ def check_proposal(
 
 
 def may_be_in_sync(state: ControllerState, broker_id: int, broker_epoch: int) -> bool:
+    """Return whether a broker is active, and has not restarted since it had `broker_epoch`."""
     broker = state.image.brokers.get(broker_id)
     return broker is not None and broker.active and broker_epoch in (ANY_EPOCH, broker.epoch)

@@ -73,7 +73,8 @@ REPLAY_BYTES_MIN = 32 * 1024
 METADATA_GROUP = 0
 HAND_OVER_S = 1.0
 REFILL_LOG_S = 3.0
-EPOCH_BYTES = 4
+EPOCH_BYTES = 4  # an entry of the Raft log is the term, and then the records
+OFFSET_BYTES = 8  # a snapshot is its offset, its term, and then the records
 Respond = Callable[[Any], None]
 
 
@@ -232,13 +233,15 @@ class Quorum:
         epoch = int.from_bytes(data[:EPOCH_BYTES], "big")
         records = data[EPOCH_BYTES:]
         waiting = self._responses.pop(index, [])
-        own: Sequence[MetadataRecord] = ()
+        own_records: Sequence[MetadataRecord] = ()
         if waiting:  # this node has made the decision, so its records need not be decoded again
             decision, _ = waiting[0]
-            own = decision.records
-        delta = self.image.apply(own or list(known_records(records)), index, epoch)
-        if own:
+            own_records = decision.records
+        delta = self.image.apply(own_records or list(known_records(records)), index, epoch)
+        if own_records:
             tell(delta, self.image)
+
+        # Keep the newest entries for the brokers' fetches.
         self.recent.append(Written(index, epoch, records))
         self.recent_bytes += len(records)
         self._bytes_since_snapshot += len(records)
@@ -246,6 +249,7 @@ class Quorum:
             oldest = self.recent.popleft()
             self.recent_bytes -= len(oldest.records)
             self.begins_after = oldest.offset
+
         for decision, respond in waiting:
             respond(decision.answer(index))
         for fetch in list(self._fetching):
@@ -270,17 +274,18 @@ class Quorum:
         return self._encoded_snapshot(self.image.copy())
 
     async def _encoded_snapshot(self, image: MetadataImage) -> bytes:
-        head = image.offset.to_bytes(8, "big", signed=True) + image.epoch.to_bytes(EPOCH_BYTES, "big")
+        head = image.offset.to_bytes(OFFSET_BYTES, "big", signed=True) + image.epoch.to_bytes(EPOCH_BYTES, "big")
         snapshot = head + await encoded(image)
         self._snapshot_bytes = len(snapshot)
         return snapshot
 
     def restore(self, snapshot: bytes) -> None:
         """Replace the image with a snapshot: our own at the start, or the leader's if we fell behind its log."""
-        offset = int.from_bytes(snapshot[:8], "big", signed=True)
-        epoch = int.from_bytes(snapshot[8 : 8 + EPOCH_BYTES], "big")
+        records_start = OFFSET_BYTES + EPOCH_BYTES
+        offset = int.from_bytes(snapshot[:OFFSET_BYTES], "big", signed=True)
+        epoch = int.from_bytes(snapshot[OFFSET_BYTES:records_start], "big")
         self.image = MetadataImage()
-        self.image.apply(known_records(snapshot[8 + EPOCH_BYTES :]), offset, epoch)
+        self.image.apply(known_records(snapshot[records_start:]), offset, epoch)
         self.recent.clear()
         self.recent_bytes = 0
         self.begins_after = offset
@@ -294,6 +299,7 @@ class Quorum:
         self._resign()
         if leader != self.me:
             return
+
         self.elections += 1
         self._last_proposed = self.image.offset
         self.active = Controller(self.image, self.controller_settings, self.random)
@@ -306,6 +312,7 @@ class Quorum:
             warn_of_missing_users(self.settings.mini_add_scram, self.active.image.credentials)
 
     def _resign(self) -> None:
+        """Stop being the active controller, and tell all waiting brokers to ask another."""
         if self.active is not None:
             logger.info("Node %d is no longer the active controller", self.me, extra={"event": "controller resigned"})
         self.active = None
@@ -337,6 +344,7 @@ class Quorum:
             self._propose(self.active.decide(request, self.now_ms()), respond)
 
     def _record_heartbeat(self, heartbeat: BrokerHeartbeatRequest) -> None:
+        """Note when a broker was last heard, so that its session can go on if this node becomes the active controller."""
         broker = self.image.brokers.get(heartbeat.broker_id)
         if broker is not None and broker.epoch == heartbeat.broker_epoch:
             self._overheard[broker.id] = Overheard(broker.epoch, self.now_ms())
@@ -355,7 +363,7 @@ class Quorum:
             self.active.appended(decision.records, index, self.term, self.now_ms())
             self._last_proposed = index
             self._responses.setdefault(index, []).append((decision, respond))
-        elif self._last_proposed > self.image.offset:
+        elif self._last_proposed > self.image.offset:  # the response may depend on an entry that is not committed yet
             self._responses.setdefault(self._last_proposed, []).append((decision, respond))
         else:
             respond(decision.answer(self.image.offset))
@@ -438,15 +446,18 @@ class MetadataFetch:
         request = self.request
         if self._preparing:
             return
+
+        # Send a snapshot if the entries that the broker lacks are gone, or are too many for its start.
         is_starting = request.offset < 0
         if request.offset < quorum.begins_after or (is_starting and quorum.recent_bytes > quorum.replay_bytes_max):
             self._preparing = True
             quorum._fetching[self] = None
             quorum.background.start(self._send_snapshot(quorum.image.copy()), "snapshot for a broker")
             return
+
         response = MetadataFetchResponse(cluster_id=quorum.image.cluster_id, end_offset=quorum.image.offset)
         if request.offset < quorum.image.offset:
-            self._respond(response)
+            self._add_entries(response)
         elif not last:
             if self._timer is None:
                 quorum._fetching[self] = None
@@ -466,7 +477,7 @@ class MetadataFetch:
         if self in self.quorum._fetching:  # otherwise the fetch was refused during the encoding
             self._end(response)
 
-    def _respond(self, response: MetadataFetchResponse) -> None:
+    def _add_entries(self, response: MetadataFetchResponse) -> None:
         """Fill `response` with the entries that the broker lacks, up to its limit of bytes."""
         quorum = self.quorum
         request = self.request
@@ -486,6 +497,7 @@ class MetadataFetch:
         self._end(None)
 
     def _end(self, response: MetadataFetchResponse | None) -> None:
+        """Stop waiting, and answer the broker."""
         if self._timer is not None:
             self._timer.cancel()
         self.quorum._fetching.pop(self, None)

@@ -48,6 +48,8 @@ class Overheard(NamedTuple):
 
 
 class Sessions:
+    """The sessions of all brokers, by broker id."""
+
     def __init__(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
         self.by_broker: dict[int, Session] = {}
@@ -59,14 +61,17 @@ class Sessions:
         minimum time that remains.
         """
         self.by_broker = {}
-        latest_ms = now_ms - self.timeout_ms + int(self.timeout_ms * LEFT_AT_LEAST)
+        oldest_heard_ms = now_ms - self.timeout_ms + int(self.timeout_ms * LEFT_AT_LEAST)
         for broker in brokers:
-            if not broker.fenced:
-                before = overheard.get(broker.id)
-                known = before is not None and before.broker_epoch == broker.epoch
-                heard_ms = max(before.heard_ms, latest_ms) if before is not None and known else now_ms
-                leaving_at = offset if broker.in_controlled_shutdown else None
-                self.by_broker[broker.id] = Session(broker.epoch, heard_ms, leaving_at=leaving_at)
+            if broker.fenced:
+                continue
+            heartbeat = overheard.get(broker.id)
+            if heartbeat is not None and heartbeat.broker_epoch == broker.epoch:
+                heard_ms = max(heartbeat.heard_ms, oldest_heard_ms)
+            else:
+                heard_ms = now_ms
+            leaving_at = offset if broker.in_controlled_shutdown else None
+            self.by_broker[broker.id] = Session(broker.epoch, heard_ms, leaving_at=leaving_at)
 
     def excuse(self, stood_still_ms: int, now_ms: int) -> None:
         """Extend all sessions by the time for which this controller was paused and could not hear heartbeats."""
@@ -74,9 +79,11 @@ class Sessions:
             session.heard_ms = min(session.heard_ms + stood_still_ms, now_ms)
 
     def heard(self, broker_id: int, broker_epoch: int, now_ms: int, metadata_offset: int = -1) -> Session:
+        """Extend a broker's session, and return it.  A new broker epoch begins a new session."""
         session = self.by_broker.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
-            session = self.by_broker[broker_id] = Session(broker_epoch, now_ms)
+            session = Session(broker_epoch, now_ms)
+            self.by_broker[broker_id] = session
         session.heard_ms = max(session.heard_ms, now_ms)
         session.metadata_offset = max(session.metadata_offset, metadata_offset)
         return session

@@ -337,6 +337,8 @@ class GroupCoordinator:
             self.membership.timers.tick(now.now_ms)
 
     def _schedule_retention(self) -> None:
+        """Look for expired offsets after each offsets.retention.check.interval.ms."""
+
         def check() -> None:
             self._queue_housekeeping(self.offsets.expire())
             self._schedule_retention()
@@ -351,7 +353,9 @@ class GroupCoordinator:
 
     def _run_housekeeping(self) -> None:
         """Run one slice of housekeeping, and schedule the next."""
-        if next(self._housekeeping[0], self) is self:
+        try:
+            next(self._housekeeping[0])
+        except StopIteration:
             self._housekeeping.popleft()
         if self._housekeeping:
             at_ms = self.membership.now.now_ms + HOUSEKEEPING_PAUSE_MS
@@ -410,7 +414,7 @@ class GroupCoordinator:
         self.membership.timers.clear()
         self._housekeeping.clear()
         self.membership.writes.fail(ErrorCode.NOT_COORDINATOR)
-        self.membership.timers.clear()
+        self.membership.timers.clear()  # a failed write may have begun a rebalance, which sets timers
 
 
 MEMBER_NOT_NAMED = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.UNKNOWN_SERVER_ERROR)

@@ -158,7 +158,8 @@ class Group:
 
     def __init__(self, group_id: str, state_since_ms: int) -> None:
         self.group_id = group_id
-        self.state = self.previous_state = EMPTY
+        self.state = EMPTY
+        self.previous_state = EMPTY
         self.state_since_ms = state_since_ms
         self.generation = 0
         self.protocol_type: str | None = None
@@ -167,7 +168,7 @@ class Group:
         self.members: dict[str, Member] = {}
         self.supporters: Counter[str] = Counter()
         self.awaiting_join = 0
-        self.static_members: dict[str, str] = {}
+        self.static_members: dict[str, str] = {}  # instance id -> member id
         self.pending_members: dict[str, None] = {}
         self.pending_sync: dict[str, None] = {}
         self.storing = False
@@ -264,6 +265,7 @@ class Group:
 
     @property
     def all_joined(self) -> bool:
+        """Whether every member has a waiting JoinGroup, and no new member is expected."""
         return self.awaiting_join == len(self.members) and not self.pending_members
 
     @property
@@ -290,11 +292,13 @@ class Group:
         return {name for name, count in self.supporters.items() if count == len(self.members)}
 
     def change_protocols(self, member: Member, protocols: Protocols) -> None:
+        """Replace the assignment strategies that a member supports."""
         self._forget_protocols(member)
         member.protocols = protocols
         self.supporters.update(member.protocol_names)
 
     def _forget_protocols(self, member: Member) -> None:
+        """Stop counting a member among the supporters of its protocols."""
         for name in member.protocol_names:
             self.supporters[name] -= 1
             if not self.supporters[name]:
@@ -315,7 +319,7 @@ class Group:
         """Return the protocol with the most votes.  Each member votes for one that all members support."""
         candidates = self.candidates()
         votes = Counter(member.vote(candidates) for member in self.members.values())
-        return max(votes, key=votes.__getitem__)
+        return max(votes, key=lambda name: votes[name])
 
     def begin_generation(self, wall_ms: int) -> None:
         """Begin the next generation with the current members."""
@@ -333,7 +337,8 @@ class Group:
         topics: set[str] = set()
         try:
             for member in self.members.values():
-                subscription, _ = decode(ConsumerProtocolSubscription, 0, member.metadata(self.protocol_name), 2)
+                metadata = member.metadata(self.protocol_name)
+                subscription, _ = decode(ConsumerProtocolSubscription, 0, metadata, 2)  # skip the version's two bytes
                 topics.update(subscription.topics)
         except WireError:
             return

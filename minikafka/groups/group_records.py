@@ -77,8 +77,8 @@ def group_from(group_id: str, value: GroupMetadataValue) -> Group:
             stored.client_host,
             rebalance_timeout,
             stored.session_timeout,
-            ((value.protocol or "", bytes(stored.subscription)),),
-            bytes(stored.assignment),
+            protocols=((value.protocol or "", bytes(stored.subscription)),),  # only the selected one is stored
+            assignment=bytes(stored.assignment),
         )
         group.add(member, value.protocol_type)
     group.protocol_type = value.protocol_type or None
@@ -90,6 +90,7 @@ def group_from(group_id: str, value: GroupMetadataValue) -> Group:
 
 
 def offset_record(group_id: str, topic: str, partition: int, value: OffsetCommitValue) -> Record:
+    """Return the record of a committed offset.  Its key is the group and the partition, so the newest commit wins."""
     version = OFFSET_VERSION if value.expire_timestamp < 0 else OFFSET_WITH_EXPIRY_VERSION
     key = OffsetCommitKey(group=group_id, topic=topic, partition=partition)
     return Record(encode_key(key), encode_versioned(value, version))

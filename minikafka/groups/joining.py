@@ -25,6 +25,7 @@ from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, 
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
 
+# Versions of JoinGroup.
 MEMBER_ID_FIRST_SINCE = 4
 SKIP_ASSIGNMENT_SINCE = 9
 
@@ -66,6 +67,8 @@ def join(membership: Membership, joining: Joining) -> None:
         raise KafkaError(ErrorCode.INVALID_GROUP_ID)
     if not settings.session_timeout_ms_min <= request.session_timeout_ms <= settings.session_timeout_ms_max:
         raise KafkaError(ErrorCode.INVALID_SESSION_TIMEOUT)
+
+    # Find the group.  The first JoinGroup creates it.
     member_id = request.member_id
     group = membership.groups.get(request.group_id)
     if isinstance(group, ConsumerGroup):
@@ -75,7 +78,9 @@ def join(membership: Membership, joining: Joining) -> None:
     if group is None:
         if member_id:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-        group = membership.groups[request.group_id] = Group(request.group_id, membership.now.wall_ms)
+        group = Group(request.group_id, membership.now.wall_ms)
+        membership.groups[request.group_id] = group
+
     try:
         if not has_room(group, member_id, settings.group_size_max):
             group.remove(member_id)
@@ -137,7 +142,8 @@ def has_room(group: Group, member_id: str, size_max: int) -> bool:
         return True
     member = group.members.get(member_id)
     if group.state is PREPARING:
-        return (member is not None and member.join_reply is not None) or group.awaiting_join < size_max
+        has_rejoined = member is not None and member.join_reply is not None
+        return has_rejoined or group.awaiting_join < size_max
     return member is not None or len(group.members) < size_max
 
 
@@ -148,11 +154,11 @@ def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
     instance_id = request.group_instance_id
     member_id = membership.fresh_member_id(caller.client_id if instance_id is None else instance_id)
     if instance_id is not None:
-        before = group.static_members.get(instance_id)
-        if before is None:
+        old_id = group.static_members.get(instance_id)
+        if old_id is None:
             add_member(membership, group, joining, member_id)
         else:
-            take_over(membership, group, joining, before, member_id)
+            take_over(membership, group, joining, old_id, member_id)
     elif caller.version >= MEMBER_ID_FIRST_SINCE:
         membership.expect_join(group, member_id, request.session_timeout_ms)
         joining.reply(JoinGroupResponse(error_code=ErrorCode.MEMBER_ID_REQUIRED, member_id=member_id))
@@ -161,6 +167,7 @@ def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
 
 
 def add_member(membership: Membership, group: Group, joining: Joining, member_id: str) -> None:
+    """Add a new member to the group, and let its JoinGroup wait for the rebalance that this causes."""
     request = joining.request
     caller = joining.caller
     member = Member(
@@ -174,7 +181,7 @@ def add_member(membership: Membership, group: Group, joining: Joining, member_id
     )
     member.is_new = True
     if group.state is PREPARING and group.previous_state is EMPTY:
-        group.new_member_added = True
+        group.new_member_added = True  # this extends the initial delay
     group.add(member, request.protocol_type)
     group.hold_join(member, joining.reply)
     membership.keep_alive(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)

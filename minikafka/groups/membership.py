@@ -58,6 +58,7 @@ ANSWER_FOR_FAILED_WRITE = {
 
 
 def answer_for(error: ErrorCode) -> ErrorCode:
+    """Return the error that a client gets if the write of its change has failed with `error`."""
     return ANSWER_FOR_FAILED_WRITE.get(error, error)
 
 
@@ -83,6 +84,7 @@ class Membership:
         return group
 
     def classic(self, group_id: str) -> Group | None:
+        """Return the group with this id if it uses the classic protocol, and otherwise None."""
         group = self.groups.get(group_id)
         return group if isinstance(group, Group) else None
 
@@ -103,6 +105,7 @@ class Membership:
             self.timers.cancel((what, group.group_id))
 
     def write_group(self, group: Group, assignments: Mapping[str, bytes], settled: Callable[[ErrorCode], None]) -> None:
+        """Write the group's generation and assignments to the log, and call `settled` with the outcome."""
         self.writes.add([group_record(group, assignments)], self.now.now_ms, settled)
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
@@ -131,6 +134,7 @@ class Membership:
             self._wait_for_joins(group)
 
     def _wait_for_joins(self, group: Group) -> None:
+        """Complete the rebalance at its timeout, even if some members have not joined by then."""
         self.timers.set(
             ("join", group.group_id), self.now.now_ms + group.rebalance_timeout_ms, lambda: self.complete(group)
         )
@@ -149,6 +153,7 @@ class Membership:
         self.timers.set(("join", group.group_id), self.now.now_ms + delay_ms, delay_ended)
 
     def complete_if_all_joined(self, group: Group) -> None:
+        """Complete the rebalance if nobody is missing.  A group that was empty waits for its initial delay anyway."""
         if group.state is PREPARING and group.previous_state is not EMPTY and group.all_joined:
             self.complete(group)
 
@@ -227,12 +232,15 @@ class Membership:
                 raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
+
         group.pending_sync.pop(member.member_id, None)
         if not group.pending_sync:
             self.timers.cancel(("sync", group.group_id))
         if group.state is STABLE:
             reply(self.share(group, member))
             return
+
+        # Let the request wait, in place of an earlier one.  The leader's request brings the assignments.
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
         member.sync_reply = reply
         if group.leader == member.member_id and not group.storing:
@@ -243,6 +251,7 @@ class Membership:
         generation = group.generation
 
         def stored(error: ErrorCode) -> None:
+            """Give each waiting member its assignment, or rebalance again if the write has failed."""
             if group.state is not COMPLETING or group.generation != generation:
                 return  # the next rebalance has already begun
             if error is not ErrorCode.NONE:
@@ -320,7 +329,7 @@ class Membership:
         if group.state is DEAD:
             return
         member = group.members.get(member_id)
-        if member is None:
+        if member is None:  # the id was given out, but its client has not joined with it
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
         elif member.is_new or not member.waits:  # a waiting member may be silent; the response restarts its session
@@ -365,6 +374,7 @@ class Membership:
         reply(left(responses, ErrorCode.NONE))
 
     def _leave(self, group: Group | None, leaving: LeaveGroupRequest.Member) -> ErrorCode:
+        """Remove one member, and return the error for its part of the response."""
         if group is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         member_id = leaving.member_id

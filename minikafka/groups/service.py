@@ -62,9 +62,9 @@ class Coordination(CoordinatorLogs[Coordinating]):
 
     def topic_deleted(self, topic: str) -> None:
         """Forget the committed offsets of a deleted topic."""
-        for held in self.led.values():
-            held.coordinator.topic_deleted(topic)
-            held.append_records()
+        for log in self.led.values():
+            log.coordinator.topic_deleted(topic)
+            log.append_records()
 
 
 def group_settings(settings: KafkaSettings) -> GroupSettings:

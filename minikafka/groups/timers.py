@@ -13,7 +13,7 @@ import heapq
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
-COMPACT_FROM = 1000
+COMPACT_FROM = 1000  # a smaller heap may keep its cancelled entries
 
 
 class Moment(NamedTuple):
@@ -59,13 +59,14 @@ class Timers:
     def set(self, name: Hashable, at_ms: int, due: Callable[[], None]) -> None:
         """Call `due()` at `at_ms`.  This replaces any timer with the same name."""
         timer = self._timers.get(name)
-        if timer is not None and timer.queued_ms <= at_ms:
+        if timer is not None and timer.queued_ms <= at_ms:  # it is postponed, so its heap entry can stay
             timer.at_ms = at_ms
             timer.due = due
             return
         if timer is not None:
             timer.at_ms = None
-        timer = self._timers[name] = Timer(at_ms, due)
+        timer = Timer(at_ms, due)
+        self._timers[name] = timer
         self._push(name, timer)
 
     def cancel(self, name: Hashable) -> None:
@@ -86,20 +87,27 @@ class Timers:
     @property
     def next_ms(self) -> int | None:
         """The time when `tick` must be called, which may be before any timer is due."""
-        while self._heap and self._heap[0][3].at_ms is None:
+        while self._heap:
+            queued_ms, _, _, timer = self._heap[0]
+            if timer.at_ms is not None:
+                return queued_ms
             heapq.heappop(self._heap)
-        return self._heap[0][0] if self._heap else None
+        return None
 
     def tick(self, now_ms: int) -> None:
         """Fire all due timers in order of time.  A timer that they set for now or earlier fires in the next tick."""
-        up: list[tuple[Hashable, Timer]] = []
-        while self._heap and self._heap[0][0] <= now_ms:
-            _, _, name, timer = heapq.heappop(self._heap)
-            up.append((name, timer))
-        for name, timer in up:  # each may cancel or extend one of the others
+        popped: list[tuple[Hashable, Timer]] = []
+        while self._heap:
+            queued_ms, _, name, timer = self._heap[0]
+            if queued_ms > now_ms:
+                break
+            heapq.heappop(self._heap)
+            popped.append((name, timer))
+
+        for name, timer in popped:  # each may cancel or extend one of the others
             if timer.at_ms is None:
                 continue
-            if timer.at_ms > now_ms:
+            if timer.at_ms > now_ms:  # it was postponed
                 timer.queued_ms = timer.at_ms
                 self._push(name, timer)
                 continue

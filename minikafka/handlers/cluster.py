@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 OFFERED_BY_CONTROLLERS = ("ApiVersions", "SaslHandshake", "SaslAuthenticate")
-NAMED_SINCE = 3
-MINIMUM_ZERO_SINCE = 4
+NAMED_SINCE = 3  # the version of ApiVersions from which a client names its software
+MINIMUM_ZERO_SINCE = 4  # the version from which a feature may have the minimum level 0
 
 # The values of `endpoint_type`.
 BROKERS = 1

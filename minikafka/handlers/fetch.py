@@ -34,9 +34,12 @@ if TYPE_CHECKING:
 Reply = Callable[[FetchResponse], None]
 READ_COMMITTED = 1
 ISOLATION_LEVELS = (0, READ_COMMITTED)
+
+# The first versions of Fetch that have these abilities.
 FROM_ANY_REPLICA = 11
 WITH_TOPIC_IDS = 13
 TOLD_WHO_LEADS = 16
+
 UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 """Kafka refuses these before the log is asked, with an empty list of aborted transactions; all later errors have null."""
 ANOTHER_LEADS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
@@ -48,6 +51,8 @@ def fetch(broker: Broker, request: FetchRequest, context: RequestContext, reply:
     if state is not None and state.replica_id >= 0 and request.session_epoch != FINAL_EPOCH:
         fetch_as_follower(broker, request, reply)
         return
+
+    # The session epoch 0 opens a new session, FINAL_EPOCH fetches without one, and any other continues one.
     by_id = context.api_version >= WITH_TOPIC_IDS
     session: ConsumerSession | None = None
     if request.session_epoch in (0, FINAL_EPOCH):
@@ -104,7 +109,8 @@ class Consume:
             return
         if self.replica.replica_id < 0 and broker.settings.mini_fast_paths:
             self.context.use_zero_copy()
-        if self.attempt(request.max_wait_ms <= 0 or self.replica.replica_id >= 0):
+        must_not_wait = request.max_wait_ms <= 0 or self.replica.replica_id >= 0
+        if self.attempt(must_not_wait):
             return
         watched = [found for found in map(self._find, self.wanted) if found is not None]
         WaitingFetch(broker.deadlines, watched, self.attempt, broker.now_ms(), request.max_wait_ms)
@@ -125,7 +131,8 @@ class Consume:
         # Copy the items: a replica's offset may raise the high watermark, which wakes another fetch of this session.
         for key, asked in list(self.wanted.items()):
             room = max(0, self.max_bytes - total) if total else self.max_bytes
-            response = self._read(key, asked, room, not total)
+            at_least_one = not total  # the first batch is sent even if it is too large, or the consumer would be stuck
+            response = self._read(key, asked, room, at_least_one)
             responses.append((key, response))
             if response.records:
                 total += len(response.records)
@@ -142,6 +149,7 @@ class Consume:
         return True
 
     def _response(self, responses: list[tuple[SessionKey, Answer]], urgent: bool) -> FetchResponse:
+        """Group the partitions' responses by topic.  A session leaves out those that have not changed."""
         session = self.session
         session_id = NO_SESSION
         if session is not None:
@@ -210,9 +218,9 @@ class Consume:
         leaders = dict[int, None]()
         for topic in response.responses:
             for partition_response in topic.partitions:
-                named = add_current_leader(self.broker, topic.topic_id, partition_response)
-                if named is not None:
-                    leaders[named] = None
+                leader = add_current_leader(self.broker, topic.topic_id, partition_response)
+                if leader is not None:
+                    leaders[leader] = None
         if self.replica.replica_id < 0:  # replicas know where brokers are
             response.node_endpoints = [
                 FetchResponse.NodeEndpoint(node_id=each.node_id, host=each.host, port=each.port, rack=each.rack)
@@ -220,13 +228,14 @@ class Consume:
             ]
 
     def _read(self, key: SessionKey, asked: Asked, room: int, at_least_one: bool) -> Answer:
+        """Return the response for one partition, with about `room` bytes of records at most."""
         partition = self._find(key)
         if partition is None:
             response = failed(asked.partition, self._error_for(key))
             if response.error_code in UNKNOWN:
                 response.aborted_transactions = []
             return response
-        copies = self.replica.replica_id >= 0
+        is_replica = self.replica.replica_id >= 0
         response = read(
             partition,
             asked.fetch_offset,
@@ -234,20 +243,23 @@ class Consume:
             current_leader_epoch=asked.current_leader_epoch,
             last_fetched_epoch=asked.last_fetched_epoch,
             at_least_one=at_least_one,
-            follower=copies,
+            follower=is_replica,
             leader_only=self.leader_only,
             committed_only=self.committed_only,
         )
-        if copies and not response.error_code and response.diverging_epoch is None:
+        if is_replica and not response.error_code and response.diverging_epoch is None:
             try:
-                id = self.replica.replica_id
+                replica_id = self.replica.replica_id
                 epoch = self.replica.replica_epoch
-                partition.follower_fetched(id, epoch, asked.fetch_offset, asked.log_start_offset, self.broker.now_ms())
+                partition.follower_fetched(
+                    replica_id, epoch, asked.fetch_offset, asked.log_start_offset, self.broker.now_ms()
+                )
             except KafkaError as error:
                 return failed(asked.partition, error.code)
         return response
 
     def _find(self, key: SessionKey) -> Partition | None:
+        """Return our replica of a partition whose topic is given by its name or its id, or None."""
         topic, index = key
         topic_id = self.broker.image.topic_ids.get(topic) if isinstance(topic, str) else topic
         return None if topic_id is None else self.broker.find(topic_id, index)
@@ -257,6 +269,7 @@ class Consume:
         return self._find(key) is not None or self._error_for(key) not in UNKNOWN
 
     def _error_for(self, key: SessionKey) -> ErrorCode:
+        """Return the error for a partition that this broker does not serve."""
         topic, index = key
         try:
             if isinstance(topic, str):
@@ -308,8 +321,10 @@ class FollowerFetch:
         """Answer now or wait.  `errors` are the responses of the partitions that were already refused."""
         self.errors = errors
         new_session = self.request.session_epoch == 0
-        if self.attempt(new_session or bool(errors) or self.request.max_wait_ms <= 0):
+        must_not_wait = new_session or bool(errors) or self.request.max_wait_ms <= 0
+        if self.attempt(must_not_wait):
             return
+
         self.session.attempt = self.attempt
         now_ms = self.broker.now_ms()
         wait_ms = self.request.max_wait_ms
@@ -324,13 +339,14 @@ class FollowerFetch:
     def attempt(self, last: bool) -> bool:
         """Answer if enough has changed, or if this is the `last` attempt.  Return whether the fetch was answered."""
         throttle = self.session.throttle
-        counted = throttle.total
+        throttled_before = throttle.total
         responses, total = self.session.read_news(self.request.max_bytes, self.broker.now_ms())
-        last = last or throttle.total > counted  # records that have used up the throttle must be sent
+        last = last or throttle.total > throttled_before  # records that have used up the throttle must be sent
         has_enough = total >= min(self.request.min_bytes, self.request.max_bytes)
         if not (last or has_enough or _is_urgent(responses)):
             self.session.keep(responses)
             return False
+
         if self.session.attempt is not None:
             self.session.attempt = None
             self.broker.deadlines.cancel(self.deadline)

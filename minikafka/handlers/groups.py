@@ -45,9 +45,11 @@ if TYPE_CHECKING:
     from minikafka.groups.service import Coordinating
     from minikafka.network.client_connection import RequestContext
 
+# The key types of FindCoordinator.
 GROUP = 0
 TRANSACTION = 1
 TOPIC_OF = {GROUP: GROUP_OFFSETS, TRANSACTION: TRANSACTIONS}
+
 SEVERAL_KEYS_SINCE = 4  # of FindCoordinator
 NULL_PROTOCOL_SINCE = 7  # of JoinGroup
 PROTOCOL_TOLD_SINCE = 5  # of SyncGroup
@@ -101,12 +103,15 @@ def locate(broker: Broker, key: str, key_type: int, context: RequestContext) -> 
         return nowhere(key, ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
     if key_type not in TOPIC_OF:
         return nowhere(key, ErrorCode.INVALID_REQUEST)
+
+    # The key's hash selects a partition of the internal topic, and that partition's leader is the coordinator.
     image = broker.image
     topic = image.topic(TOPIC_OF[key_type])
     if topic is None:
         broker.auto_creation.create_soon([TOPIC_OF[key_type]])
         return nowhere(key, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    leader = image.brokers.get(topic.partitions[partition_for(key, len(topic.partitions))].leader)
+    index = partition_for(key, len(topic.partitions))
+    leader = image.brokers.get(topic.partitions[index].leader)
     endpoint = leader.endpoint(context.listener) if leader is not None and not leader.fenced else None
     if leader is None or endpoint is None:
         return nowhere(key, ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -121,6 +126,7 @@ def locate(broker: Broker, key: str, key_type: int, context: RequestContext) -> 
 
 
 def nowhere(key: str, error: ErrorCode) -> FindCoordinatorResponse.Coordinator:
+    """Return the result for a key whose coordinator cannot be named."""
     return FindCoordinatorResponse.Coordinator(
         key=key, node_id=-1, host="", port=-1, error_code=error, error_message=""
     )
@@ -140,13 +146,13 @@ def join_group(
         reply(response)
 
     try:
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         respond(join_refused(error.code, request.member_id))
         return
     caller = Caller(context.client_id or "", context.client_host, context.api_version)
-    held.coordinator.join(request, caller, held.moment(), respond)
-    held.append_records()
+    log.coordinator.join(request, caller, log.moment(), respond)
+    log.append_records()
 
 
 def sync_group(
@@ -154,15 +160,15 @@ def sync_group(
 ) -> None:
     """Answer with the member's assignment, once the group's leader has sent the assignments and they are committed."""
     try:
-        untold = request.protocol_type is None or request.protocol_name is None
-        if context.api_version >= PROTOCOL_TOLD_SINCE and untold:
+        lacks_protocol = request.protocol_type is None or request.protocol_name is None
+        if context.api_version >= PROTOCOL_TOLD_SINCE and lacks_protocol:
             raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         reply(sync_failed(error.code))
         return
-    held.coordinator.sync(request, held.moment(), reply)
-    held.append_records()
+    log.coordinator.sync(request, log.moment(), reply)
+    log.append_records()
 
 
 def heartbeat(
@@ -170,34 +176,34 @@ def heartbeat(
 ) -> None:
     """Keep a member's session alive.  The response says whether the member must join again."""
     try:
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         reply(HeartbeatResponse(error_code=error.code))
         return
-    reply(held.coordinator.heartbeat(request, held.moment()))
-    held.append_records()
+    reply(log.coordinator.heartbeat(request, log.moment()))
+    log.append_records()
 
 
 def leave_group(
     broker: Broker, request: LeaveGroupRequest, context: RequestContext, reply: Callable[[LeaveGroupResponse], None]
 ) -> None:
     """Remove members from their group.  Before version 3 there is one member, and its error is the response's error."""
-    alone = context.api_version < SEVERAL_MEMBERS_SINCE
-    if alone:
+    is_single = context.api_version < SEVERAL_MEMBERS_SINCE
+    if is_single:
         request.members = [LeaveGroupRequest.Member(member_id=request.member_id, group_instance_id=None)]
 
     def respond(response: LeaveGroupResponse) -> None:
-        if alone and response.error_code == ErrorCode.NONE:
+        if is_single and response.error_code == ErrorCode.NONE:
             response = LeaveGroupResponse(error_code=response.members[0].error_code)
         reply(response)
 
     try:
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         respond(LeaveGroupResponse(error_code=error.code))
         return
-    held.coordinator.leave(request, held.moment(), respond)
-    held.append_records()
+    log.coordinator.leave(request, log.moment(), respond)
+    log.append_records()
 
 
 # -- tools ----------------------------------------------------------------------------------------------------------------
@@ -213,11 +219,11 @@ def describe_groups(
     groups = []
     for group_id in request.groups:
         try:
-            held = coordinator_of(broker, group_id, may_be_empty=True)
+            log = coordinator_of(broker, group_id, may_be_empty=True)
         except KafkaError as error:
             groups.append(DescribeGroupsResponse.Group(error_code=error.code, group_id=group_id))
             continue
-        group = held.coordinator.describe(group_id, context.api_version)
+        group = log.coordinator.describe(group_id, context.api_version)
         if request.include_authorized_operations and group.error_code == ErrorCode.NONE:
             group.authorized_operations = GROUP_OPERATIONS
         groups.append(group)
@@ -235,8 +241,8 @@ def list_groups(
     groups: list[ListGroupsResponse.Group] = []
     led = broker.coordination.led if broker.coordination is not None else {}
     try:
-        for held in filter(is_active, led.values()):
-            groups += held.coordinator.list_groups(request.states_filter, request.types_filter)
+        for log in filter(is_active, led.values()):
+            groups += log.coordinator.list_groups(request.states_filter, request.types_filter)
     except KafkaError as error:
         reply(ListGroupsResponse(error_code=error.code))
         return
@@ -264,9 +270,9 @@ def delete_groups(
         reply(DeleteGroupsResponse(results=[]))
     for name in names:
         try:
-            held = coordinator_of(broker, name, may_be_empty=True)
+            log = coordinator_of(broker, name, may_be_empty=True)
         except KafkaError as error:
             deleted(DeleteGroupsResponse.Group(group_id=name, error_code=error.code))
             continue
-        held.coordinator.delete_group(name, held.moment(), deleted)
-        held.append_records()
+        log.coordinator.delete_group(name, log.moment(), deleted)
+        log.append_records()

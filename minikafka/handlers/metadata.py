@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 Topic = MetadataResponse.Topic
 Partition = MetadataResponse.Topic.Partition
 
-NOT_ASKED = -(2**31)
+NOT_ASKED = -(2**31)  # the authorized operations of a client that has not asked for them
 LISTENER_NOT_FOUND_SINCE = 6
 BY_ID_SINCE = 12
 """Versions 10 and 11 have the field for a topic id, but Kafka does not support it in them."""
@@ -69,15 +69,15 @@ def metadata(
         return
 
     # The refusal of a whole request lists no brokers, as in Kafka.
-    refused = ill_asked(asked, context.api_version)
-    if refused is not None:
+    refusal = ill_asked(asked, context.api_version)
+    if refusal is not None:
         reply(
             MetadataResponse(
                 brokers=[],
                 cluster_id=None,
                 controller_id=-1,
-                error_code=refused,
-                topics=[absent(each.name or "", refused, each.topic_id) for each in asked],
+                error_code=refusal,
+                topics=[absent(each.name or "", refusal, each.topic_id) for each in asked],
                 cluster_authorized_operations=NOT_ASKED,
             )
         )
@@ -109,8 +109,8 @@ def metadata(
 def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | None:
     """Return the error for a request whose topic ids and names are not valid in `version`, or None."""
     if version < BY_ID_SINCE:
-        mixed = any(each.name is None or each.topic_id != ZERO_UUID for each in asked)
-        return ErrorCode.INVALID_REQUEST if mixed else None
+        uses_ids = any(each.name is None or each.topic_id != ZERO_UUID for each in asked)
+        return ErrorCode.INVALID_REQUEST if uses_ids else None
     lacks_a_name = any(each.name is None for each in asked)
     if lacks_a_name and all(each.topic_id == ZERO_UUID for each in asked):
         return ErrorCode.UNKNOWN_SERVER_ERROR
@@ -185,8 +185,8 @@ def leader_error(image: MetadataImage, leader: int, context: RequestContext) -> 
     if registered is None or registered.fenced:
         return ErrorCode.LEADER_NOT_AVAILABLE
     if registered.endpoint(context.listener) is None:
-        known = context.api_version >= LISTENER_NOT_FOUND_SINCE
-        return ErrorCode.LISTENER_NOT_FOUND if known else ErrorCode.LEADER_NOT_AVAILABLE
+        knows_the_error = context.api_version >= LISTENER_NOT_FOUND_SINCE
+        return ErrorCode.LISTENER_NOT_FOUND if knows_the_error else ErrorCode.LEADER_NOT_AVAILABLE
     return ErrorCode.NONE
 
 

@@ -44,12 +44,12 @@ def offset_commit(
 ) -> None:
     """Store the offsets of a group.  Answer when their records are committed."""
     try:
-        held = coordinator_of(broker, request.group_id, may_be_empty=True)
+        log = coordinator_of(broker, request.group_id, may_be_empty=True)
     except KafkaError as error:
         reply(commit_failed(request, error.code))
         return
-    held.coordinator.commit_offsets(request, context.api_version, exists_in(broker), held.moment(), reply)
-    held.append_records()
+    log.coordinator.commit_offsets(request, context.api_version, exists_in(broker), log.moment(), reply)
+    log.append_records()
 
 
 def offset_fetch(
@@ -58,28 +58,29 @@ def offset_fetch(
     """Answer with the committed offsets of groups.  With `require_stable`, wait for earlier commits first."""
     version = context.api_version
     several = version >= SEVERAL_GROUPS_SINCE
-    asked = request.groups if several else [as_group(request)]
+    requested = request.groups if several else [as_group(request)]
     fetched: dict[int, FetchedGroup] = {}
 
     def respond(number: int, group: FetchedGroup) -> None:
+        """Note the result for the group at the position `number`.  The last result sends the response."""
         fetched[number] = group
-        if len(fetched) < len(asked):
+        if len(fetched) < len(requested):
             return
         if several:
-            reply(OffsetFetchResponse(groups=[fetched[number] for number in range(len(asked))]))
+            reply(OffsetFetchResponse(groups=[fetched[number] for number in range(len(requested))]))
         else:
-            reply(as_single(group, asked[0], version))
+            reply(as_single(group, requested[0], version))
 
-    if not asked:
+    if not requested:
         reply(OffsetFetchResponse(groups=[]))
-    for number, group in enumerate(asked):
+    for number, group in enumerate(requested):
         try:
-            held = coordinator_of(broker, group.group_id, may_be_empty=True)
+            log = coordinator_of(broker, group.group_id, may_be_empty=True)
         except KafkaError as error:
             respond(number, FetchedGroup(group_id=group.group_id, error_code=error.code))
             continue
-        held.coordinator.fetch_offsets(group, request.require_stable, held.moment(), partial(respond, number))
-        held.append_records()
+        log.coordinator.fetch_offsets(group, request.require_stable, log.moment(), partial(respond, number))
+        log.append_records()
 
 
 def as_group(request: OffsetFetchRequest) -> AskedGroup:
@@ -135,9 +136,9 @@ def offset_delete(
 ) -> None:
     """Delete offsets of a group.  Answer when the deletion is committed."""
     try:
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         reply(OffsetDeleteResponse(error_code=error.code))
         return
-    held.coordinator.delete_offsets(request, exists_in(broker), held.moment(), reply)
-    held.append_records()
+    log.coordinator.delete_offsets(request, exists_in(broker), log.moment(), reply)
+    log.append_records()

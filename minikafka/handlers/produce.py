@@ -174,7 +174,8 @@ def after_flush(broker: Broker, unflushed: list[tuple[Partition, Answer]], then:
         nonlocal left
         if partition.log.offline is not None:
             outcome(answer, ErrorCode.KAFKA_STORAGE_ERROR)
-        if not (left := left - 1):
+        left -= 1
+        if not left:
             then()
 
     for partition, answer in unflushed:

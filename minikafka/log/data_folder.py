@@ -79,14 +79,15 @@ class DataFolder:
         self.writing = asyncio.Lock()  # one checkpoint at a time: two writers would share a temporary file
         self.logs: dict[tuple[str, int], PartitionLog] = {}
         self.damaged: dict[TopicPartition, ClosedLog] = {}
+
+        # The offsets in the checkpoints.
         self.watermarks: Offsets = {}
         self.recovery_points: Offsets = {}
         self.starts: Offsets = {}
         self.cleaned: Offsets = {}
         self.horizons_ms: Offsets = {}
-        self._outdated: set[TopicPartition] = (
-            set()
-        )  # the logs that have left, but may still have offsets in the checkpoints
+        self._outdated: set[TopicPartition] = set()
+        """The logs that have left, but may still have offsets in the checkpoints."""
 
     @property
     def id(self) -> bytes:
@@ -165,14 +166,19 @@ class DataFolder:
             return {}
 
     async def checkpoint_high_watermarks(self) -> None:
+        """Write down the high watermark of each log, for the next start."""
         self.watermarks = {key: log.high_watermark for key, log in self.logs.items()}
         await self._write(HIGH_WATERMARK, self.watermarks)
 
     async def checkpoint_recovery_points(self) -> None:
         """Write the checkpoints of the recovery points and of the log start offsets."""
         left = set(self._outdated)
-        points = self.recovery_points = {key: log.recovery_point for key, log in self.logs.items()}
-        starts = self.starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
+        points = {key: log.recovery_point for key, log in self.logs.items()}
+        starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
+        self.recovery_points = points
+        self.starts = starts
+
+        # A truncation or a new log may replace a checkpoint during these writes.  Our older offsets are then dropped.
         await self._write(RECOVERY_POINT, points, lambda: self.recovery_points is points)
         await self._write(LOG_START, starts, lambda: self.starts is starts)
         if self.recovery_points is points:

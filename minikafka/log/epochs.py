@@ -18,12 +18,16 @@ Source: KIP-101 "Leader Epoch"; KIP-279.  Next: producer_state.py.
 import errno
 import os
 from bisect import bisect_right
+from operator import itemgetter
 
 from durable.disk import Disk, DiskError, File
 from durable.replace_file import replace_file
 
 UNKNOWN = -1
 FILE_NAME = "leader-epoch-checkpoint"
+
+_epoch = itemgetter(0)  # of an entry
+_start_offset = itemgetter(1)
 
 
 class LeaderEpochs:
@@ -56,14 +60,13 @@ class LeaderEpochs:
 
     def forget_from(self, offset: int) -> None:
         """Forget the entries from `offset` on, so that recovery can rebuild them from the batches."""
-        self._set([entry for entry in self.entries if entry[1] < offset])
+        self._set(self._entries_below(offset))
         self.dirty = True
 
     def note(self, epoch: int, start_offset: int) -> None:
         """Record the epoch of a batch that recovery found.  Recovery writes the file when it has seen all batches."""
         if epoch > self.latest:
-            kept = [entry for entry in self.entries if entry[1] < start_offset]
-            self._set([*kept, (epoch, start_offset)])
+            self._set([*self._entries_below(start_offset), (epoch, start_offset)])
             self.dirty = True
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
@@ -77,35 +80,42 @@ class LeaderEpochs:
             return epoch, log_end_offset
         if epoch > self.latest:
             return UNKNOWN, UNKNOWN
-        index = bisect_right(self.entries, epoch, key=lambda entry: entry[0])
+
+        # An epoch ends where the next one begins.
+        index = bisect_right(self.entries, epoch, key=_epoch)
+        _, end_offset = self.entries[index]
         if index == 0:
-            return epoch, self.entries[0][1]
-        return self.entries[index - 1][0], self.entries[index][1]
+            return epoch, end_offset
+        known_epoch, _ = self.entries[index - 1]
+        return known_epoch, end_offset
 
     def epoch_of(self, offset: int) -> int:
         """Return the epoch of the batch at `offset`, or -1 if the offset is before the first entry."""
-        index = bisect_right(self.entries, offset, key=lambda entry: entry[1])
-        return self.entries[index - 1][0] if index else UNKNOWN
+        index = bisect_right(self.entries, offset, key=_start_offset)
+        if index == 0:
+            return UNKNOWN
+        epoch, _ = self.entries[index - 1]
+        return epoch
 
     def truncate_from_end(self, end_offset: int) -> None:
         """Drop the epochs that begin at or after `end_offset`, the new end of the log.
 
         The change is durable at once, because an entry that came back after a crash would describe deleted records.
         """
-        kept = [entry for entry in self.entries if entry[1] < end_offset]
+        kept = self._entries_below(end_offset)
         if len(kept) < len(self.entries):
             self._set(kept)
             self.make_durable()
 
     def drop_empty(self, log_end_offset: int) -> None:
         """Drop an epoch that has no record.  That needs no sync: it lies above the recovery point, so a crash rebuilds it."""
-        if self.entries and self.entries[-1][1] >= log_end_offset:
+        if self.entries and _start_offset(self.entries[-1]) >= log_end_offset:
             self.forget_from(log_end_offset)
             self.write()
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Drop the epochs that end before `start_offset`, the new start of the log."""
-        index = bisect_right(self.entries, start_offset, key=lambda entry: entry[1])
+        index = bisect_right(self.entries, start_offset, key=_start_offset)
         if index == 0:
             return
         epoch, epoch_start = self.entries[index - 1]  # the epoch that contains `start_offset`
@@ -117,10 +127,14 @@ class LeaderEpochs:
         self._set([])
         self.make_durable()
 
+    def _entries_below(self, offset: int) -> list[tuple[int, int]]:
+        """Return the entries of the epochs that begin below `offset`."""
+        return [(epoch, start) for epoch, start in self.entries if start < offset]
+
     def _set(self, entries: list[tuple[int, int]]) -> None:
         """Replace the list of epochs and their first offsets, in memory."""
         self.entries = entries
-        self.latest = entries[-1][0] if entries else UNKNOWN
+        self.latest = _epoch(entries[-1]) if entries else UNKNOWN
 
     def write(self) -> None:
         """Write the file without a sync, because a thousand partitions may change their leader at once."""
@@ -151,6 +165,7 @@ class LeaderEpochs:
             self._disk.unlink(aside)
 
     def make_durable(self) -> None:
+        """Replace the file atomically and durably.  This call blocks."""
         replace_file(self._disk, self.path, encode(self.entries))
         self.dirty = False
 

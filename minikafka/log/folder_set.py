@@ -100,10 +100,10 @@ class FolderSet:
 
     def belongs_to(self, cluster_id: str) -> str:
         """Record that the log directories belong to `cluster_id`.  Return "", or the reason why they cannot."""
-        wanted = self.cluster_id or self.settings.cluster_id
-        if wanted and wanted != cluster_id:
+        own_id = self.cluster_id or self.settings.cluster_id
+        if own_id and own_id != cluster_id:
             where = self.folders[0].path if self.cluster_id else "the setting cluster.id"
-            return f"{where} belongs to cluster {wanted}, but the controllers belong to {cluster_id}"
+            return f"{where} belongs to cluster {own_id}, but the controllers belong to {cluster_id}"
         for log_dir in self.online():
             try:
                 log_dir.join_cluster(cluster_id)
@@ -145,6 +145,7 @@ class FolderSet:
     # -- checkpoints --------------------------------------------------------------------------------------------------
 
     async def checkpoint_high_watermarks(self) -> None:
+        """Write down the high watermarks in each log directory.  One whose write fails goes offline."""
         for log_dir in self.online():
             try:
                 await log_dir.checkpoint_high_watermarks()

@@ -47,11 +47,13 @@ FENCED_FOR_S = 3.0
 
 def share_of_reserve(path: str) -> float:
     """Return the fraction of the reserve that a file may use.  Consumers must commit offsets in order to drain a topic."""
-    if path.endswith(".snapshot.new") and basename(dirname(path)) == "snapshots":
+    folder = basename(dirname(path))
+    if path.endswith(".snapshot.new") and folder == "snapshots":
         return 0.5  # a snapshot of the metadata can wait, and the other writes need room while it is written
-    if not basename(path).removesuffix(CLEANED).endswith(LOG):
+    is_segment = basename(path).removesuffix(CLEANED).endswith(LOG)
+    if not is_segment:
         return 1.0
-    return 0.5 if basename(dirname(path)).startswith(COORDINATORS_LOGS) else 0.0
+    return 0.5 if folder.startswith(COORDINATORS_LOGS) else 0.0
 
 
 def found_full(logs: OpenLogs, log: PartitionLog) -> None:

@@ -48,4 +48,5 @@ class OpenFiles:
 
     def close_all(self) -> None:
         while self._open:
-            self._open.popitem()[1].close()
+            _, file = self._open.popitem()
+            file.close()

@@ -176,6 +176,8 @@ class PartitionLog(SegmentedLog):
         Raises KafkaError: CORRUPT_MESSAGE; UNKNOWN_SERVER_ERROR for offsets that the log has already.
         """
         self._check_online()
+
+        # Check all batches before any is written.
         batches = []
         next_offset = self.log_end_offset
         try:
@@ -194,7 +196,11 @@ class PartitionLog(SegmentedLog):
                 batches.append((position, batch))
         except BadBatch as error:
             raise KafkaError(ErrorCode.CORRUPT_MESSAGE, f"{error} in topic partition {self.name}.") from None
-        base_offset = batches[0][1].base_offset if batches else self.log_end_offset
+
+        base_offset = self.log_end_offset
+        if batches:
+            _, first = batches[0]
+            base_offset = first.base_offset
         count = 0
         try:
             for run in self._runs(batches):
@@ -226,6 +232,8 @@ class PartitionLog(SegmentedLog):
         newest = max(batch.max_timestamp for _, batch in run)
         segment = self.segment_for(end - start, first.base_offset, last.last_offset, newest, now_ms)
         shift = segment.size - start  # from a position in `records` to its position in the file
+
+        # Record the new leader epochs first, and then write.
         latest = self.epochs.latest
         for _, batch in run:
             if batch.leader_epoch > latest:
@@ -236,12 +244,13 @@ class PartitionLog(SegmentedLog):
         except NoRoom:
             self.epochs.truncate_from_end(self.log_end_offset)  # the next fetch must name the epoch of a stored batch
             raise
+
         count = 0
         for position, batch in run:
             self._appended(segment, position + shift, batch.size, batch.base_offset, batch, records[position:])
             count += batch.record_count
             if batch.max_timestamp < batch.base_timestamp and segment.unchecked_from is None:
-                segment.unchecked_from = position + shift
+                segment.unchecked_from = position + shift  # this header is wrong: see timestamp_check.py
         return count
 
     def _appended(
@@ -282,11 +291,17 @@ class PartitionLog(SegmentedLog):
 
     def _duplicate(self, earlier: SeenBatch) -> Appended:
         """Return the result of the original append.  As in Kafka, it has the stored timestamp of either type."""
-        count = earlier.offset_delta + 1
-        start = self.log_start_offset
-        return Appended(earlier.first_offset, earlier.last_offset, earlier.timestamp, start, True, count)
+        return Appended(
+            base_offset=earlier.first_offset,
+            last_offset=earlier.last_offset,
+            log_append_time_ms=earlier.timestamp,
+            log_start_offset=self.log_start_offset,
+            duplicate=True,
+            record_count=earlier.offset_delta + 1,
+        )
 
     def _check_online(self) -> None:
+        """Raise KAFKA_STORAGE_ERROR if the log's disk has failed."""
         if self.offline is not None:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"The log of {self.name} is offline: {self.offline}")
 
@@ -302,8 +317,8 @@ class PartitionLog(SegmentedLog):
     def configure(self, settings: LogSettings) -> None:
         """Apply the topic's settings, when they change or first become known after a start."""
         self.settings = settings
-        for segment in self.segments[-1:]:
-            segment.limit_indexes(settings.index_interval_bytes, settings.segment_index_bytes)
+        if self.segments:
+            self.segments[-1].limit_indexes(settings.index_interval_bytes, settings.segment_index_bytes)
 
     def roll_if_due(self, now_ms: int) -> bool:
         """Roll an active segment that is older than `segment.ms`, and return whether it was.  Raises KafkaError."""
@@ -428,6 +443,7 @@ class PartitionLog(SegmentedLog):
             raise self._failed(error) from error
 
     def _reset(self, offset: int) -> None:
+        """Remove all records, epochs and producers, and let the log begin at `offset`.  Raises OSError."""
         self.cut_all(offset)
         recovery.drop_snapshots(self)
         self._clamp_offsets()
@@ -499,7 +515,7 @@ class PartitionLog(SegmentedLog):
             oldest = self.facts(count_max)
             later_bytes = sum(segment.size for segment in self.segments[count_max:])
             count = deletable(oldest, self.settings, self.log_start_offset, self.high_watermark, now_ms, later_bytes)
-            if count == len(self.segments):
+            if count == len(self.segments):  # a log always needs an active segment
                 self.roll(now_ms)
             self.delete_oldest(count, now_ms + self.settings.file_delete_delay_ms)
             if count:
@@ -518,16 +534,18 @@ class PartitionLog(SegmentedLog):
         A failed fsync is never retried: the kernel has dropped the pages, so a retry would falsely report success.
         """
         self._check_online()
-        here = self.mark()._replace(offset=self.active.base_offset) if full_only else self.mark()
+        target = self.mark()
+        if full_only:
+            target = target._replace(offset=self.active.base_offset)
         try:
             if self.epochs.dirty:
                 await self.epochs.flush()
                 self.name_changes += 1
             if self.unflushed and not self._topic_id_is_durable:
                 await self._flush_topic_id()
-                if here.truncations != self.mark().truncations:
+                if target.truncations != self.mark().truncations:
                     return  # the log was truncated or deleted meanwhile
-            await self.sync(here)
+            await self.sync(target)
         except OSError as error:
             raise self._failed(error) from error
 

@@ -56,7 +56,7 @@ DELETED = ".deleted"
 UNFLUSHED = ".unflushed"
 VIEW_BYTES = 32 * 1024  # from this size on, mapping a file costs less than copying from it
 SCAN = 64 * 1024  # bytes read at once when batches are walked
-COPY = 1 << 20
+COPY = 1 << 20  # bytes copied at once
 RELATIVE_MAX = (1 << 31) - 1  # offsets in an index are relative to the segment's base, in 32 bits
 WALKED_BELOW = 1 << 20  # bytes; rebuilding the indexes of a smaller segment takes only a few milliseconds
 OLD_HEADER = Struct(">8xiIB")  # formats 0 and 1: offset, size of the rest, CRC-32 from the magic on, magic
@@ -237,7 +237,9 @@ class Segment:
             self.time_index.append(self.max_timestamp, self.max_timestamp_offset)
         written = [index.path for index in (self.index, self.time_index) if index.write()]
         aborted = [self.transactions.path] if self.disk.exists(self.transactions.path) else []
-        return written + aborted if self.size >= WALKED_BELOW else aborted
+        if self.size < WALKED_BELOW:  # the next start rebuilds the other indexes anyway
+            return aborted
+        return written + aborted
 
     def age(self, timestamp_ms: int, now_ms: int) -> int:
         """Return the segment's age in ms when a batch with `timestamp_ms` arrives; in record time, if that is known."""
@@ -307,7 +309,7 @@ class Segment:
     def batches(self, position: int = 0) -> Iterator[tuple[int, Batch]]:
         """Yield (position, header) for each batch, starting with the batch at `position`.  Raises BadBatch."""
         data = b""
-        start = position
+        start = position  # where `data` begins in the file
         while position + HEADER_SIZE <= self.size:
             if position + HEADER_SIZE > start + len(data):
                 data = self._read(min(SCAN, self.size - position), position)
@@ -340,13 +342,16 @@ class Segment:
                 first = next(batches, None)
             except BadBatch:
                 first = None
-            if first is not None and self.base_offset <= first[1].base_offset <= offset:
-                return chain([first], batches)
+            if first is not None:
+                _, batch = first
+                if self.base_offset <= batch.base_offset <= offset:
+                    return chain([first], batches)
         return self.batches()
 
     def batch_size(self, position: int) -> int:
         """Return the size in bytes of the batch at `position`."""
-        return int(PREFIX.unpack(self._read(PREFIX_SIZE, position))[1]) + PREFIX_SIZE
+        _, length = PREFIX.unpack(self._read(PREFIX_SIZE, position))
+        return PREFIX_SIZE + int(length)
 
     def batch_bytes(self, position: int) -> bytes:
         """Return the whole batch at `position`."""
@@ -455,13 +460,14 @@ class Segment:
     def _check_format(self, position: int) -> None:
         """Raise OldFormat if the unreadable bytes at `position` are a valid message set of an earlier format."""
         head = self._read(OLD_HEADER.size, position)
-        if len(head) == OLD_HEADER.size:
-            size, checksum, magic = OLD_HEADER.unpack(head)
-            end = position + PREFIX_SIZE + size
-            if magic < MAGIC and size >= OLD_SIZE_MIN and end <= self.size:
-                start = position + OLD_HEADER.size - 1
-                if crc32(self._read(end - start, start)) == checksum:
-                    raise OldFormat(f"{self.path} holds messages of format {magic} at {position}, expected {MAGIC}")
+        if len(head) < OLD_HEADER.size:
+            return
+        size, checksum, magic = OLD_HEADER.unpack(head)
+        end = position + PREFIX_SIZE + size
+        if magic < MAGIC and size >= OLD_SIZE_MIN and end <= self.size:
+            magic_at = position + OLD_HEADER.size - 1
+            if crc32(self._read(end - magic_at, magic_at)) == checksum:
+                raise OldFormat(f"{self.path} holds messages of format {magic} at {position}, expected {MAGIC}")
 
     def good_batches(self) -> Iterator[tuple[Batch, memoryview]]:
         """Yield the header and the bytes of each batch, and stop at the first one that is incomplete or corrupt."""

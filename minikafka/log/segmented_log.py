@@ -183,7 +183,8 @@ class SegmentedLog:
         active = self.active
         segments = self.segments
         if offset < active.base_offset:
-            first = max(bisect_right(segments, offset, key=lambda segment: segment.base_offset) - 1, 0)
+            first_above = bisect_right(segments, offset, key=lambda segment: segment.base_offset)
+            first = max(first_above - 1, 0)
             for index in range(first, len(segments) - 1):
                 yield segments[index], segments[index + 1].base_offset
         yield active, self.log_end_offset
@@ -232,7 +233,8 @@ class SegmentedLog:
         if offset < end:
             for segment, segment_end in self.segments_from(offset):
                 stop = segment.size if end >= segment_end else self._position(segment, end)
-                total += stop - (self._position(segment, offset) if offset > segment.base_offset else 0)
+                start = self._position(segment, offset) if offset > segment.base_offset else 0
+                total += stop - start
                 if end <= segment_end:
                     break
         return total
@@ -275,11 +277,14 @@ class SegmentedLog:
 
     def facts(self, count_max: int = FOREVER) -> list[SegmentFacts]:
         """Return what retention needs to know of the oldest `count_max` segments."""
-        ends = [*(segment.base_offset for segment in self.segments[1:][:count_max]), self.log_end_offset]
-        return [
-            SegmentFacts(segment.size, segment.newest_ms, end, segment is self.active, segment.unchecked_from is None)
-            for segment, end in zip(self.segments[:count_max], ends, strict=False)
-        ]
+        successors = self.segments[1:][:count_max]  # a segment ends where the next one begins
+        ends = [segment.base_offset for segment in successors] + [self.log_end_offset]
+        facts = []
+        for segment, end in zip(self.segments[:count_max], ends, strict=False):
+            is_active = segment is self.active
+            is_checked = segment.unchecked_from is None
+            facts.append(SegmentFacts(segment.size, segment.newest_ms, end, is_active, is_checked))
+        return facts
 
     def delete_oldest(self, count: int, when_ms: int) -> None:
         """Rename the files of the `count` oldest segments; they are removed at `when_ms`.
@@ -303,6 +308,7 @@ class SegmentedLog:
         self.segments[first : first + count] = [cleaned]
 
     def _schedule_deletion(self, segment: Segment, when_ms: int) -> None:
+        """Rename a segment's files now, and note them for removal at `when_ms`."""
         renamed = []
         paths = segment.names()
         snapshot = self.snapshot_path(segment.base_offset)
@@ -361,6 +367,8 @@ class SegmentedLog:
         target, active, truncations = mark
         if self.names_changed:
             await self._fsync_folder_soon()
+
+        # Sync the full segments.
         for segment in list(self.unsynced):
             for path in segment.names():
                 if segment in self.segments and truncations == self._truncations:
@@ -370,6 +378,8 @@ class SegmentedLog:
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
                 segment.flushed()
+
+        # Sync the active segment.  After a truncation, the mark no longer says what has been synced.
         if truncations != self._truncations:
             return
         if target > max(self.recovery_point, active.base_offset) and active in self.segments:

@@ -42,6 +42,7 @@ from minikafka.records.batch import (
     HEADER,
     HEADER_SIZE,
     LENGTH_MIN,
+    LOW_ATTRIBUTES_AT,
     MAGIC,
     PREFIX,
     PREFIX_SIZE,
@@ -64,6 +65,8 @@ FEW = 3  # in a produced batch of up to this many records, the length of each re
 RECORD_MIN = 7  # bytes: length, attributes, two deltas, no key, no value, no headers
 VARLONG_BYTES = 10
 FIRST = Struct("<HBB")  # length (and attributes), attributes or timestamp delta, timestamp delta or offset delta
+_ONE_BYTE_MAX = 63  # the largest number that a zigzag varint holds in one byte
+_TWO_BYTES_MAX = 8191
 NO_TIMESTAMP = -1
 CODECS = 5
 NO_BATCH = Batch(0, LENGTH_MIN - 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)  # used if there are too few bytes for a header
@@ -137,8 +140,8 @@ def check_header(records: Buffer, partition: str, settings: LogSettings, origin:
         or batch.record_count != batch.last_offset_delta + 1
         or batch.record_count < 1
         or batch.attributes & CONTROL
-        or batch.attributes & CODEC_MASK >= CODECS
-        or batch.base_sequence < 0 <= batch.producer_id
+        or (batch.attributes & CODEC_MASK) >= CODECS
+        or (batch.base_sequence < 0 and batch.producer_id >= 0)
     ):
         batch = examine(records, partition, settings, origin)
         if size > batch.size:
@@ -164,6 +167,7 @@ def check_contents(
         raise ill_structured(partition)
     elif newest < batch.base_timestamp:  # stepping over the records is cheaper than decoding them
         newest = newest_by_steps(records, batch, partition)
+
     is_plausible = batch.base_timestamp <= newest <= now_ms + settings.timestamp_after_max_ms
     if looks_at_records(settings) or not is_plausible:
         newest = check_records(records, batch, partition, settings, now_ms)
@@ -251,7 +255,7 @@ def _length(records: Buffer, position: int = 0) -> int:
     """Return the total size that the batch at `position` declares.  No format allows a length field below 14."""
     if len(records) - position < PREFIX_SIZE:
         return HEADER_SIZE
-    length = PREFIX.unpack_from(records, position)[1]
+    _, length = PREFIX.unpack_from(records, position)
     if length < OLD_OVERHEAD:
         raise RecordsRefused(
             ErrorCode.CORRUPT_MESSAGE, f"Record size {length} is less than the minimum record overhead ({OLD_OVERHEAD})"
@@ -279,18 +283,16 @@ def check_time_is_not_set(records: Buffer, batch: Batch) -> None:
     """Refuse a batch whose producer says that the log has set its timestamps.  Raises RecordsRefused, KafkaError."""
     if not batch.is_log_append_time:
         return
+    record_errors = []
     try:
-        raise bad_timestamps(
-            [
-                (
-                    index,
-                    f"Invalid timestamp type in message {record}. Producer should not set timestamp type to LogAppendTime.",
-                )
-                for index, record in enumerate(read_records(records))
-            ]
-        )
+        for index, record in enumerate(read_records(records)):
+            text = (
+                f"Invalid timestamp type in message {record}. Producer should not set timestamp type to LogAppendTime."
+            )
+            record_errors.append((index, text))
     except BadBatch as error:
         raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
+    raise bad_timestamps(record_errors)
 
 
 def too_large_for_segment(size: int, partition: str, settings: LogSettings) -> KafkaError:
@@ -310,28 +312,32 @@ def bad_timestamps(record_errors: Sequence[tuple[int, str]]) -> RecordsRefused:
 def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
     """Return the largest timestamp of a few uncompressed records.  Raises KafkaError unless they fill their batch.
 
-    A single record has a shortcut, because its first bytes are predictable: a length that reaches to the end of the
-    batch, no attributes, and a timestamp delta of 0.  One comparison checks them all.
+    `newest_by_steps` is the rule.  The rest is a shortcut for a single record, whose first bytes are predictable: a length
+    that reaches to the end of the batch, no attributes, and a timestamp delta of 0.
     """
-    if batch.record_count == 1:
-        # Compute the expected length as a zigzag varint of one or two bytes.
-        body = batch.length + (PREFIX_SIZE - HEADER_SIZE - 1)
-        if body < 64:
-            length = body << 1
-        else:
-            body -= 1  # the length takes a second byte
-            low_byte = (body & 63) << 1 | 0x80  # the top bit says that another byte follows
-            high_byte = body >> 6
-            length = high_byte << 8 | low_byte
-        if body + 1 >= RECORD_MIN and length < 0x8000 and FIRST.unpack_from(records, HEADER_SIZE) == (length, 0, 0):
-            return batch.base_timestamp
+    record_size = batch.length - LENGTH_MIN
+    if batch.record_count != 1 or not RECORD_MIN <= record_size <= _TWO_BYTES_MAX + 2:
+        return newest_by_steps(records, batch, partition)
+
+    # Encode the length that the record must have, as records/varint.py does.  It does not count its own bytes.
+    if record_size - 1 <= _ONE_BYTE_MAX:
+        encoded_length = 2 * (record_size - 1)
+    else:
+        zigzag = 2 * (record_size - 2)
+        low_byte = (zigzag & 0x7F) | 0x80  # the top bit says that another byte follows
+        high_byte = zigzag >> 7
+        encoded_length = (high_byte << 8) | low_byte
+
+    # If only zeros follow that length, the record has the batch's base timestamp.
+    if FIRST.unpack_from(records, HEADER_SIZE) == (encoded_length, 0, 0):
+        return batch.base_timestamp
     return newest_by_steps(records, batch, partition)
 
 
 def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
     """Return the largest timestamp by stepping from record to record, without reading keys and values."""
     position = HEADER_SIZE
-    newest = NO_TIMESTAMP - batch.base_timestamp
+    largest_delta = NO_TIMESTAMP - batch.base_timestamp
     end = batch.size
     try:
         for _ in range(batch.record_count):
@@ -344,11 +350,13 @@ def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
                 length, position = read_varint(records, position)
             if length < RECORD_MIN - 1:
                 raise ill_structured(partition)
+
+            # The timestamp delta follows the attributes.  It is usually 0, which needs no decoding.
             delta = records[position + 1]
             if delta:
                 delta, _ = read_varint(records, position + 1, VARLONG_BYTES)
-            if delta > newest:
-                newest = delta
+            if delta > largest_delta:
+                largest_delta = delta
             position += length
     except IndexError:
         raise ill_structured(partition) from None
@@ -356,7 +364,7 @@ def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
         raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, f"{error} in topic partition {partition}") from None
     if position != end:
         raise ill_structured(partition)
-    return batch.base_timestamp + newest
+    return batch.base_timestamp + largest_delta
 
 
 def check_packed(records: Buffer, batch: Batch, partition: str) -> None:
@@ -429,7 +437,10 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
 
 def refuse_zstd(records: Buffer, version: int) -> None:
     """Raise UNSUPPORTED_COMPRESSION_TYPE for a zstd batch in a Produce request below version 7."""
-    if version < 7 and len(records) >= HEADER_SIZE and records[22] & 7 == Codec.ZSTD:
+    if version >= 7 or len(records) < HEADER_SIZE:
+        return
+    codec = records[LOW_ATTRIBUTES_AT] & CODEC_MASK
+    if codec == Codec.ZSTD:
         raise refuse(
             ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
             f"Produce requests with version {version} are not allowed to use ZStandard compression",

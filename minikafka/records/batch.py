@@ -196,12 +196,19 @@ def build_batch(
 
     # Compress them, put the header in front, and compute the checksum last.
     packed = payload if codec == 0 else pack(codec, payload)
-    attributes = codec | (TRANSACTIONAL if transactional else 0) | (CONTROL if control else 0)
+    attributes = codec
+    if transactional:
+        attributes |= TRANSACTIONAL
+    if control:
+        attributes |= CONTROL
+    leader_epoch = -1  # the leader sets it
+    crc = 0
+    last_offset_delta = max(count - 1, 0)
     batch = bytearray(HEADER_SIZE)
     HEADER.pack_into(
         batch, 0,
-        base_offset, LENGTH_MIN + len(packed), -1, MAGIC, 0, attributes, max(count - 1, 0), base_timestamp, max_timestamp,
-        producer_id, producer_epoch, base_sequence, count,
+        base_offset, LENGTH_MIN + len(packed), leader_epoch, MAGIC, crc, attributes, last_offset_delta,
+        base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,
     )  # fmt: skip
     batch += packed
     seal(batch)

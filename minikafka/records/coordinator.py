@@ -40,6 +40,8 @@ KEYS: dict[int, type[Struct]] = {}
 VALUES: dict[int, type[Struct]] = {}
 """The class of the value for each type of key."""
 
+BODY_AT = 2  # the body of a key or a value follows an int16
+
 
 def key(*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
     """Declare a key of __consumer_offsets."""
@@ -76,7 +78,8 @@ def decode_key(data: bytes | bytearray) -> Struct:
     cls = KEYS.get(_int16(data))
     if cls is None:
         raise WireError(f"a group record of the unknown type {_int16(data)}")
-    return decode(cls, 0, data, 2)[0]
+    decoded, _ = decode(cls, 0, data, BODY_AT)
+    return decoded
 
 
 def decode_value(key: Struct, data: bytes | bytearray) -> Struct:
@@ -93,7 +96,8 @@ def encode_versioned(value: Struct, version: int | None = None) -> bytes:
 
 def decode_versioned(cls: type[StructType], data: bytes | bytearray) -> StructType:
     """Decode the output of `encode_versioned`.  Raises WireError, also for an unknown version."""
-    return decode(cls, _int16(data), data, 2)[0]
+    decoded, _ = decode(cls, _int16(data), data, BODY_AT)
+    return decoded
 
 
 def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> StructType:
@@ -103,7 +107,8 @@ def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> Struct
     """
     version = _int16(data)
     newest = cls.__versions__.last or 0
-    return decode(cls, min(version, newest), data, 2)[0]
+    decoded, _ = decode(cls, min(version, newest), data, BODY_AT)
+    return decoded
 
 
 def encode_transaction_key(key: "TransactionLogKey") -> bytes:
@@ -115,10 +120,12 @@ def decode_transaction_key(data: bytes | bytearray) -> "TransactionLogKey":
     """Decode the key of a record in __transaction_state.  `decode_versioned` reads its value.  Raises WireError."""
     if _int16(data) != 0:
         raise WireError(f"a transaction record of the unknown type {_int16(data)}")
-    return decode(TransactionLogKey, 0, data, 2)[0]
+    decoded, _ = decode(TransactionLogKey, 0, data, BODY_AT)
+    return decoded
 
 
 def _int16(data: bytes | bytearray) -> int:
+    """Return the type or the version with which `data` begins.  Raises WireError."""
     try:
         (number,) = struct.unpack_from(">h", data)
     except struct.error as error:

@@ -35,7 +35,7 @@ class BadRecord(ValueError):
 
 def append_record(out: bytearray, record: Record, offset_delta: int, timestamp_delta: int) -> None:
     """Append the encoded `record` to `out`."""
-    body = bytearray(1)
+    body = bytearray(1)  # the attributes, which are always 0
     append_varint(body, timestamp_delta)
     append_varint(body, offset_delta)
     for part in (record.key, record.value):
@@ -49,6 +49,7 @@ def append_record(out: bytearray, record: Record, offset_delta: int, timestamp_d
 
 
 def _append_bytes(out: bytearray, part: bytes | None) -> None:
+    """Append a key or a value after its length.  None has the length -1."""
     if part is None:
         append_varint(out, -1)
     else:
@@ -68,11 +69,13 @@ def decode_records(data: Buffer, count: int, base_offset: int, base_timestamp: i
             end = position + length
             if length < 0 or end > len(data):
                 raise BadRecord(f"a record of {length} bytes where {len(data) - position} are left")
+
             # Skip the attributes byte.  The timestamp is a varlong of up to 10 bytes.
-            timestamp, position = read_varint(data, position + 1, 10)
-            offset, position = read_varint(data, position)
+            timestamp_delta, position = read_varint(data, position + 1, 10)
+            offset_delta, position = read_varint(data, position)
             key, position = _read_bytes(data, position, end)
             value, position = _read_bytes(data, position, end)
+
             headers_count, position = read_varint(data, position)
             if headers_count < 0 or headers_count > end - position:
                 raise BadRecord(f"{headers_count} headers")
@@ -91,10 +94,11 @@ def decode_records(data: Buffer, count: int, base_offset: int, base_timestamp: i
             raise BadRecord(str(error)) from None
         if position != end:
             raise BadRecord(f"a record should end at {end} but ends at {position}")
-        yield Record(key, value, tuple(headers), base_timestamp + timestamp, base_offset + offset)
+        yield Record(key, value, tuple(headers), base_timestamp + timestamp_delta, base_offset + offset_delta)
 
 
 def _read_bytes(data: Buffer, position: int, end: int) -> tuple[bytes | None, int]:
+    """Return a key or a value, and the position after it.  It may not reach beyond `end`."""
     length, position = read_varint(data, position)
     if length < 0:
         if length != -1:

@@ -18,9 +18,9 @@ def append_varint(out: bytearray, value: int) -> None:
     if 0 <= value < 64:
         out += SMALL[value]
         return
-    zigzag = (value << 1) ^ (value >> 63)
+    zigzag = (value << 1) ^ (value >> 63)  # double it, and invert all bits if it is negative
     while zigzag > 0x7F:
-        out.append(zigzag & 0x7F | 0x80)
+        out.append((zigzag & 0x7F) | 0x80)
         zigzag >>= 7
     out.append(zigzag)
 
@@ -33,7 +33,8 @@ def read_varint(data: bytes | bytearray | memoryview, position: int, bytes_max: 
     byte = data[position]
     position += 1
     if byte < 0x80:
-        return (byte >> 1) ^ -(byte & 1), position
+        return (byte >> 1) ^ -(byte & 1), position  # undo the zigzag: halve it, and invert all bits if it was odd
+
     zigzag = byte & 0x7F
     shift = 7
     end = position + bytes_max - 1

@@ -32,7 +32,7 @@ from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
 logger = logging.getLogger("minikafka.broker")
 
-Key = tuple[bytes, int]
+Key = tuple[bytes, int]  # a topic id and a partition index
 RESTARTS_SESSION = frozenset(
     {
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -112,7 +112,7 @@ class Fetcher:
         self._shortened: list[str] = []  # the logs that the current response has truncated, for one line in the log
         self.partitions: dict[Key, Copied] = {}
         self._changed: dict[Key, None] = {}  # the next request must name these
-        self._forgotten: dict[Key, None] = {}
+        self._forgotten: dict[Key, None] = {}  # the next request must remove these from the session
         self._backing_off: dict[Key, None] = {}
         self._session_id = 0
         self._session_epoch = 0
@@ -160,6 +160,8 @@ class Fetcher:
         """Return the next fetch, or None if there is nothing to copy."""
         if not self.partitions:
             return None
+
+        # End the backoffs that are over, and pause the throttled partitions.
         due_again = [key for key in self._backing_off if self.partitions[key].resting_until_ms <= now_ms]
         for key in due_again:
             del self._backing_off[key]
@@ -168,7 +170,9 @@ class Fetcher:
         settings = self.settings
         max_wait_ms = settings.max_wait_ms
         if self.throttle.rate is not None or self._throttled:
-            max_wait_ms = min(max_wait_ms, self._pause_throttled(now_ms) or max_wait_ms)
+            pause_ms = self._pause_throttled(now_ms)
+            if pause_ms:
+                max_wait_ms = min(max_wait_ms, pause_ms)
 
         # The leader remembers the session, so only changed and removed partitions are named.
         asked: dict[bytes, list[FetchRequest.Topic.Partition]] = {}
@@ -184,6 +188,7 @@ class Fetcher:
         self._forgotten.clear()
         if not self._session_id and not asked:
             return None  # all partitions are backing off
+
         return FetchRequest(
             max_wait_ms=max_wait_ms,
             min_bytes=settings.min_bytes,
@@ -225,7 +230,8 @@ class Fetcher:
         """Return one partition's part of a fetch.  Its offset also tells the leader how much this replica has."""
         max_bytes = self.settings.partition_max_bytes
         if key in self._throttled:
-            max_bytes = min(max_bytes, max(1, self.throttle.portion() // len(self._throttled)))
+            share = max(1, self.throttle.portion() // len(self._throttled))
+            max_bytes = min(max_bytes, share)
         partition = copied.partition
         log = partition.log
         copied.asked = partition.leader_epoch, log.log_end_offset
@@ -253,6 +259,7 @@ class Fetcher:
                 self._back_off(key, error_named(response.error_code), now_ms)
             self.restart_session()
             return
+
         self._session_id = response.session_id
         self._session_epoch = self._session_epoch + 1 if response.session_id else 0
         for topic in response.responses:
@@ -272,9 +279,11 @@ class Fetcher:
     ) -> None:
         """Apply the response for one partition: append, truncate or back off.  Ignore a stale response."""
         partition = copied.partition
-        if copied.asked != (partition.leader_epoch, partition.log.log_end_offset):
+        fetch_offset = partition.log.log_end_offset
+        if copied.asked != (partition.leader_epoch, fetch_offset):
             return
         try:
+            # After an error, start again where the leader's log begins, or try again later.
             if response.error_code == ErrorCode.OFFSET_OUT_OF_RANGE and must_restart(partition, response):
                 partition.log.truncate_fully_and_start_at(response.log_start_offset)
                 self.truncated(partition)
@@ -284,19 +293,24 @@ class Fetcher:
                 self._back_off(key, error_named(response.error_code), now_ms)
                 return
             copied.last_error = ErrorCode.NONE
+
+            # If the logs have diverged, remove the records that the leader lacks.
             if response.diverging_epoch is not None:
                 partition.diverged(response.diverging_epoch.epoch, response.diverging_epoch.end_offset)
                 self.truncated(partition)
                 end = partition.log.log_end_offset
-                if end < copied.asked[1]:
+                if end < fetch_offset:
                     self._shortened.append(f"{partition.topic}-{partition.index} (from offset {end})")
                 self._changed[key] = None
                 return
+
+            # Append the records.  The next fetch names the new offset, and so acknowledges them.
             records = response.records
             if records:
                 self.bytes_in += len(records)
-                if max(response.log_start_offset, partition.log.log_start_offset) >= partition.log.log_end_offset:
-                    self._begin_with_whole_batch(partition, PREFIX.unpack_from(records)[0])
+                if max(response.log_start_offset, partition.log.log_start_offset) >= fetch_offset:
+                    base_offset, _ = PREFIX.unpack_from(records)
+                    self._begin_with_whole_batch(partition, base_offset)
                 try:
                     partition.append_from_leader(records, wall_ms)
                 except KafkaError as error:
@@ -308,6 +322,8 @@ class Fetcher:
                 if key in self._throttled:
                     self.throttle.count(records, now_ms, self.leader)
                     self._throttled[key] = self._throttled.pop(key)  # to the end, so that the partitions take turns
+
+            # Learn what is committed, and what is deleted.
             copied.behind = partition.log.log_end_offset < response.high_watermark
             start = partition.log.log_start_offset
             partition.hear_of_watermark(response.high_watermark, response.log_start_offset)
@@ -324,10 +340,13 @@ class Fetcher:
             self.truncated(partition)
 
     def _back_off(self, key: Key, error: ErrorCode, now_ms: int) -> None:
+        """Leave a partition out of the fetches for a while, after an error."""
         copied = self.partitions[key]
         copied.last_error = error
         backoff_ms = self.settings.backoff_ms
-        copied.resting_until_ms = now_ms + (min(METADATA_LATE_MS, backoff_ms) if error in METADATA_LATE else backoff_ms)
+        if error in METADATA_LATE:
+            backoff_ms = min(METADATA_LATE_MS, backoff_ms)
+        copied.resting_until_ms = now_ms + backoff_ms
         self._backing_off[key] = None
         self._changed.pop(key, None)
 
@@ -343,7 +362,7 @@ def must_restart(partition: Partition, response: FetchResponse.Topic.Partition) 
     to find a divergence, and an unclean election has chosen a shorter log.
     """
     log = partition.log
+    if response.log_start_offset > log.log_end_offset:
+        return True
     is_empty = log.log_start_offset == log.log_end_offset
-    return response.log_start_offset > log.log_end_offset or (
-        is_empty and 0 <= response.log_start_offset < log.log_end_offset
-    )
+    return is_empty and 0 <= response.log_start_offset < log.log_end_offset

@@ -29,7 +29,7 @@ from serving.background import Background
 logger = logging.getLogger("minikafka.replication")
 
 Address = tuple[str, int]
-REDIAL_S = 0.02, 1.0
+REDIAL_S = 0.02, 1.0  # the shortest and the longest pause between two attempts to connect
 NOTHING_TO_ASK_S = 0.05
 ANSWER_MARGIN_S = 2.0
 PARTITIONS_IN_A_TURN = 32  # each may open its files, and begin a leader epoch
@@ -53,7 +53,7 @@ class LeaderLink:
         )
         self.link: PeerLink | None = None
         self._loop = asyncio.get_running_loop()
-        self._asked = False
+        self._awaits_response = False
         self._flushing = False
         self._timer: asyncio.TimerHandle | None = None
         self._overdue: asyncio.TimerHandle | None = None
@@ -75,7 +75,8 @@ class LeaderLink:
 
     async def run(self) -> None:
         """Connect to the leader, and reconnect after each loss, until `stop` is called."""
-        pause = REDIAL_S[0]
+        shortest_s, longest_s = REDIAL_S
+        pause = shortest_s
         while not self._stopped:
             address = self.owner.address_of(self.leader)
             if address is not None:
@@ -86,21 +87,22 @@ class LeaderLink:
                 except (OSError, TimeoutError):
                     pass
                 else:
-                    pause = REDIAL_S[0]
+                    pause = shortest_s
                     self.fetcher.restart_session()
                     self.fetch()
                     await self._lost.wait()
             await asyncio.sleep(pause * (0.5 + self.owner.random.random()))
-            pause = min(2 * pause, REDIAL_S[1])
+            pause = min(2 * pause, longest_s)
 
     def _on_lost(self, link: PeerLink) -> None:
+        """Forget the fetch in flight, and let `run` connect again."""
         self.link = None
-        self._asked = False
+        self._awaits_response = False
         self._received_bytes = 0
-        self._forget_timers()
+        self._cancel_timers()
         self._lost.set()
 
-    def _forget_timers(self) -> None:
+    def _cancel_timers(self) -> None:
         for timer in (self._timer, self._overdue, self._applying):
             if timer is not None:
                 timer.cancel()
@@ -110,26 +112,31 @@ class LeaderLink:
 
     def stop(self) -> None:
         self._stopped = True
-        self._forget_timers()
+        self._cancel_timers()
         if self.link is not None:
             self.link.abort("no longer followed")
 
     def fetch(self) -> None:
         """Send the next fetch, unless this link is waiting for a response or an fsync."""
         self._timer = None
-        if self._asked or self._applying or self._flushing or self.link is None or self._stopped:
+        if self._awaits_response or self._applying or self._flushing or self.link is None or self._stopped:
             return
+
+        # A fetch acknowledges our records, so with `flush_counts` they must be durable first.
         unflushed = self.fetcher.unflushed() if self.owner.flush_counts else None
         if unflushed:
             self._flushing = True
             self.owner.flush(unflushed, self._flushed)
             return
+
         request = self.fetcher.next_request(self.owner.now_ms())
         if request is None:
             if self.fetcher.partitions:  # otherwise `follow` calls this again
                 self._timer = self._loop.call_later(NOTHING_TO_ASK_S, self.fetch)
             return
-        self._asked = True
+
+        # One timer serves many fetches: when it fires, it looks at the newest deadline.
+        self._awaits_response = True
         timeout_s = request.max_wait_ms / 1000 + ANSWER_MARGIN_S
         if self._overdue is None:
             self._overdue = self._loop.call_later(timeout_s, self._check_overdue)
@@ -151,7 +158,7 @@ class LeaderLink:
         if left > 0:
             self._received_bytes = 0
             self._overdue = self._loop.call_later(left, self._check_overdue)
-        elif self._asked and self.link is not None:
+        elif self._awaits_response and self.link is not None:
             before = self._received_bytes
             self._received_bytes = self.link.partly_received
             if self._received_bytes > before:
@@ -161,7 +168,7 @@ class LeaderLink:
 
     def _answered(self, response: FetchResponse | None) -> None:
         """Take the leader's response to a fetch.  It is None if the connection was lost."""
-        self._asked = False
+        self._awaits_response = False
         if response is not None:
             steps = self.fetcher.receive_in_steps(response, self.owner.now_ms(), self.owner.wall_ms())
             self._apply(steps, self.fetcher.bytes_in)

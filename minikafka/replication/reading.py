@@ -107,6 +107,7 @@ def read(
     log = partition.log
     try:
         partition.check_leader(current_leader_epoch, or_follower=not leader_only)
+
         # If the reader's log diverges from ours, answer with the divergence instead of records.
         if last_fetched_epoch >= 0:
             divergence = find_divergence(partition, fetch_offset, last_fetched_epoch)
@@ -116,8 +117,10 @@ def read(
                 response = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
                 response.high_watermark = log.high_watermark
                 response.last_stable_offset = log.last_stable_offset
-                response.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
+                epoch, end_offset = divergence
+                response.diverging_epoch = Answer.DivergingEpoch(epoch=epoch, end_offset=end_offset)
                 return response
+
         # Read as far as this kind of reader may.
         stable = log.last_stable_offset
         up_to = rules.readable_end(
@@ -129,6 +132,7 @@ def read(
         if not follower and begins_with_empty_batch(log, records):
             fetch_offset = log.first_with_records(fetch_offset, up_to)
             records = log.read(fetch_offset, max_bytes, up_to, at_least_one).records
+
         # If records exist but none were read, the first batch did not fit into `max_bytes`.
         too_large = not records and max_bytes > 0 and fetch_offset < up_to
         aborted = aborted_in(log, fetch_offset, up_to, records) if committed_only and not too_large else None

@@ -27,11 +27,11 @@ from minikafka.replication.throttle import Throttle
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
-FINAL_EPOCH = -1
+FINAL_EPOCH = -1  # the session epoch of a fetch that closes its session, or uses none
 NO_SESSION = 0
 IDLE_MS = 120_000
 """The idle time after which one consumer may evict the session of another: min.incremental.fetch.session.eviction.ms."""
-Key = tuple[bytes, int]
+Key = tuple[bytes, int]  # a topic id and a partition index
 
 
 class Followed:
@@ -50,10 +50,12 @@ class Followed:
 
     def __init__(self, partition: Partition | None) -> None:
         self.partition = partition
-        self.told_watermark = self.told_log_start = -1  # as sent in the last response
+        self.told_watermark = -1  # as sent in the last response
+        self.told_log_start = -1
         self.offset = 0
         self.log_start = 0
-        self.epoch = self.last_epoch = -1
+        self.epoch = -1  # the leader epoch that the follower knows
+        self.last_epoch = -1  # the epoch of its last record
         self.max_bytes = 0
 
     def ask(self, asked: FetchRequest.Topic.Partition) -> None:
@@ -108,6 +110,7 @@ class Session:
                 partition = find(forgotten.topic_id, index)
                 if partition is not None:
                     partition.follower_paused(self.broker, now_ms)  # it may be waiting for its own throttle
+
         for topic in request.topics:
             for asked in topic.partitions:
                 key = topic.topic_id, asked.partition
@@ -140,7 +143,8 @@ class Session:
             partition.follower_fetched(self.broker, self.broker_epoch, followed.offset, followed.log_start, now_ms)
         except KafkaError as error:
             self.news.pop(key, None)
-            errors.append((key[0], failed(key[1], error.code)))
+            topic_id, index = key
+            errors.append((topic_id, failed(index, error.code)))
 
     def _follow(self, key: Key, partition: Partition | None) -> Followed:
         """Add a partition to this session, which is then told of its new records."""
@@ -179,12 +183,14 @@ class Session:
             followed = self.partitions.get(key)
             if followed is None:
                 continue
+
             room = max_bytes - total
             is_first = total == 0  # the first batch is sent even if it exceeds the limit
             if self.throttle.rate is not None and self._is_throttled(followed.partition, now_ms):
                 response = self._read_throttled(key, followed, room, is_first, now_ms)
             else:
                 response = self._read(key, followed, room, is_first)
+
             size = len(response.records or b"")
             if not size and self._has_unsent_records(followed, response):
                 self.news[key] = None
@@ -194,11 +200,13 @@ class Session:
                 or response.diverging_epoch is not None
                 or self._has_changed(followed, response)
             ):
-                responses.append((key[0], response))
+                topic_id, _ = key
+                responses.append((topic_id, response))
                 total += size
         return responses, total
 
     def _is_throttled(self, partition: Partition | None, now_ms: int) -> bool:
+        """Return whether the throttle applies.  It never slows down a follower for which the high watermark waits."""
         return (
             partition is not None
             and self.throttle.covers(partition.settings.throttled_leaders, partition.index, partition.me)
@@ -244,7 +252,8 @@ class Session:
     def _read(self, key: Key, followed: Followed, room: int, at_least_one: bool) -> Answer:
         """Read one partition from the follower's offset.  `room` is the bytes that are left in the response."""
         if followed.partition is None:
-            return failed(key[1], ErrorCode.UNKNOWN_TOPIC_ID)
+            _, index = key
+            return failed(index, ErrorCode.UNKNOWN_TOPIC_ID)
         return read(
             followed.partition,
             followed.offset,
@@ -335,6 +344,7 @@ class Sessions:
         self._open[session_id] = session
 
     def _continue(self, session: Session | ConsumerSession, epoch: int) -> None:
+        """Check a fetch's session epoch, expect the next one, and mark the session as the most recently used."""
         if epoch != session.epoch:
             raise KafkaError(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         session.epoch = epoch + 1 if epoch < 2**31 - 1 else 1

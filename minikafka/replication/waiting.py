@@ -22,7 +22,7 @@ from minikafka.wire.errors import ErrorCode
 if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
 
-COMPACT_FROM = 1000
+COMPACT_FROM = 1000  # so many cancelled entries may always stay in the heap
 
 
 class Deadline:
@@ -66,7 +66,7 @@ class Deadlines:
         deadline.done = True
         self._cancelled += 1
         if self._cancelled > COMPACT_FROM and self._cancelled * 2 > len(self._heap):
-            self._heap = [entry for entry in self._heap if not entry[2].done]
+            self._heap = [(at_ms, number, each) for at_ms, number, each in self._heap if not each.done]
             heapq.heapify(self._heap)
             self._cancelled = 0
 

@@ -30,6 +30,7 @@ LOGINS_MAX = 500
 """The logins under way on one listener.  A further one ends the oldest, so that silent peers keep nobody out."""
 PIECE_BYTES = 4096
 RESPONSE_BYTES_MAX = 64 * 1024
+SIZE_BYTES = 4  # a frame begins with its size
 
 AnyProtocol = TypeVar("AnyProtocol", bound=asyncio.BaseProtocol)
 
@@ -42,7 +43,7 @@ class LoginSocket(asyncio.BufferedProtocol):
         self.on_made = on_made
         self._piece = memoryview(bytearray(PIECE_BYTES))  # a peer gets no memory just by announcing a size
         self._frame = bytearray()
-        self._missing = 4
+        self._missing = SIZE_BYTES
         self._received: asyncio.Queue[bytes | Exception] = asyncio.Queue()
         self._successor: asyncio.BaseProtocol | None = None
 
@@ -56,7 +57,7 @@ class LoginSocket(asyncio.BufferedProtocol):
     def buffer_updated(self, size: int) -> None:
         self._frame += self._piece[:size]
         self._missing -= size
-        if len(self._frame) == 4:
+        if len(self._frame) == SIZE_BYTES:
             self._missing = int.from_bytes(self._frame, "big")
         if self._missing > self.size_max:
             self._deliver(Refused(f"a frame of {self._missing} bytes was announced; only one side may be using TLS"))
@@ -65,7 +66,7 @@ class LoginSocket(asyncio.BufferedProtocol):
 
     def _deliver(self, result: bytes | Exception) -> None:
         self._frame = bytearray()
-        self._missing = 4
+        self._missing = SIZE_BYTES
         self.transport.pause_reading()
         self._received.put_nowait(result)
 
@@ -91,7 +92,8 @@ class LoginSocket(asyncio.BufferedProtocol):
         """Give the connection to a new protocol, and return that.  Raises OSError if the connection has ended."""
         if self.transport.is_closing() or not self._received.empty():
             raise ConnectionResetError("the connection was closed after the login")
-        self._successor = protocol = make()
+        protocol = make()
+        self._successor = protocol
         self.transport.set_protocol(protocol)
         protocol.connection_made(self.transport)
         if not self.transport.is_closing():
@@ -130,7 +132,8 @@ class Authenticator:
 
     def _admit(self, socket: LoginSocket) -> None:
         if len(self._logins) >= LOGINS_MAX:
-            self._end(next(iter(self._logins)))
+            oldest = next(iter(self._logins))
+            self._end(oldest)
         self._logins[socket] = asyncio.create_task(self._serve(socket), name="login")
 
     def _end(self, socket: LoginSocket) -> None:
@@ -143,6 +146,7 @@ class Authenticator:
             self._end(socket)
 
     async def _serve(self, socket: LoginSocket) -> None:
+        """Run the login of one connection.  Then hand the connection over, or close it."""
         login = self.begin()
         peer = socket.transport.get_extra_info("peername")
         try:
@@ -190,7 +194,8 @@ class Dialler:
         try:
             protocol = await self._connect(make, host, port)
         except (ssl.SSLError, LoginFailed) as error:
-            reason = f"{'the login' if isinstance(error, LoginFailed) else 'TLS'} failed: {error}"
+            step = "the login" if isinstance(error, LoginFailed) else "TLS"
+            reason = f"{step} failed: {error}"
             if self.warns and self._reasons.get((host, port)) != reason:
                 self._reasons[host, port] = reason
                 logger.warning("Cannot connect to %s:%d: %s", host, port, reason)

@@ -36,8 +36,9 @@ class TransactionLog(CoordinatorLog[TransactionCoordinator]):
         """Append the coordinator's records, and start to deliver the markers of what it has decided."""
         super().append_records()
         while self.coordinator.decided and self.coordinator.phase is Phase.ACTIVE:
-            # In the next turn of the loop, so that the producer's response is sent first.
-            self.broker.loop.call_soon(Delivery(self, *self.coordinator.decided.popleft()).send)
+            delivery = Delivery(self, *self.coordinator.decided.popleft())
+            # Send in the next turn of the loop, so that the producer's response goes out first.
+            self.broker.loop.call_soon(delivery.send)
 
     def markers_written(self, transactional_id: str) -> None:
         """Complete a transaction whose markers are all committed."""
@@ -67,19 +68,22 @@ class Transactions(CoordinatorLogs[TransactionLog]):
     def registration_of(self, transactional_id: str) -> PartitionRegistration | None:
         """Return the metadata of the partition that keeps an id, or None if __transaction_state does not exist."""
         topic = self.broker.image.topic(TRANSACTIONS)
-        return None if topic is None else topic.partitions[partition_for(transactional_id, len(topic.partitions))]
+        if topic is None:
+            return None
+        index = partition_for(transactional_id, len(topic.partitions))
+        return topic.partitions[index]
 
     def request(self, transactional_id: str, rule: Rule, answer: Answer) -> None:
         """Have the coordinator of an id apply `rule`.  The response is NOT_COORDINATOR if it is on another broker."""
         try:
             if not transactional_id:
                 raise KafkaError(ErrorCode.INVALID_REQUEST)
-            held = self.responsible_for(transactional_id)
+            log = self.responsible_for(transactional_id)
         except KafkaError as error:
             answer(error.code)
             return
-        held.coordinator.request(transactional_id, rule, held.moment(), answer)
-        held.append_records()
+        log.coordinator.request(transactional_id, rule, log.moment(), answer)
+        log.append_records()
 
     def add_partitions(
         self,
