@@ -59,9 +59,9 @@ class AutoCreation:
         request = CreateTopicsRequest(timeout_ms=timeout_ms, topics=[self._topic_to_create(name) for name in names])
         try:
             response = await self.broker.admin.call(request, timeout_ms / 1000)
-            for made in response.topics:
-                if made.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                    logger.warning("Topic %s cannot be created: %s", made.name, made.error_message)
+            for result in response.topics:
+                if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
+                    logger.warning("Topic %s cannot be created: %s", result.name, result.error_message)
         except ControllerUnavailable as error:
             logger.warning("Topics %s cannot be created: %s", ", ".join(names), error)
         finally:
@@ -69,6 +69,7 @@ class AutoCreation:
                 self._under_way.pop(name, None)
 
     def _topic_to_create(self, name: str) -> Topic:
+        """Return a topic's part of the CreateTopics request.  The internal topics have settings of their own."""
         settings = self.broker.settings
         partitions = settings.num_partitions
         replicas = settings.default_replication_factor

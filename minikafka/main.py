@@ -58,7 +58,7 @@ such as KAFKA_NODE_ID and KAFKA_CFG_NODE_ID.  They win only over the file.
 """
 
 logger = logging.getLogger("minikafka")
-DIAL = re.compile(r"mini\.dial\.(\d+)", re.IGNORECASE)
+DIAL = re.compile(r"mini\.dial\.(?P<id>\d+)", re.IGNORECASE)
 dial: dict[int, tuple[str, int]] = {}
 
 
@@ -75,7 +75,7 @@ def known(given: Iterable[Given], refusals: Collector = AT_ONCE) -> Iterator[Giv
             value = trimmed(" ".join(each.words))
             if match := DIAL.fullmatch(each.name):
                 try:
-                    dial[int(match[1])] = parse_address(value, each.name)
+                    dial[int(match["id"])] = parse_address(value, each.name)
                 except SettingError as error:
                     raise SettingError(each.name, value, each.where, error.reason) from None
             elif each.name == PROVIDERS and value:
@@ -164,8 +164,9 @@ class _TableOfOneStart(Table[KafkaSettings]):
 
 def build_and_name_the_flag(process: Process) -> Node:
     """Create the node, and log one line if variables of the images name properties but are not read."""
-    unread = [name for name in images.variables_of(os.environ) if OPTIONS.find(images.property_of(name))]
-    if unread := [name for name in unread if name != "CLUSTER_ID"]:
+    variables = [name for name in images.variables_of(os.environ) if name != "CLUSTER_ID"]
+    unread = [name for name in variables if OPTIONS.find(images.property_of(name))]
+    if unread:
         logger.warning("Not read without the flag %s: %s", images.FLAG, ", ".join(unread))
     return build(process)
 
@@ -258,10 +259,13 @@ def main(argv: Sequence[str]) -> int:
     except SettingError as error:
         print(f"minikafka: {error}", file=sys.stderr)
         return 1
+
+    if images.FLAG in argv:
+        program = replace(program, complete=partial(with_image_variables, refusals=refusals))
+    else:
+        program = replace(program, build=build_and_name_the_flag)
     try:
-        if images.FLAG in argv:
-            return run(replace(program, complete=partial(with_image_variables, refusals=refusals)), words, environment)
-        return run(replace(program, build=build_and_name_the_flag), words, environment)
+        return run(program, words, environment)
     finally:
         gc.enable()
 

@@ -148,7 +148,7 @@ async def eligible_leaders(cluster: Cluster, names: Sequence[str]) -> dict[Topic
     """
     found: dict[TopicPartition, tuple[list[int], list[int]]] = {}
     request = DescribeTopicPartitionsRequest(topics=[DescribeTopicPartitionsRequest.Topic(name=name) for name in names])
-    while names:
+    while names:  # one page at a time; a request without names would ask for all topics
         try:
             response: DescribeTopicPartitionsResponse = await cluster.ask_any(request)
         except KafkaError as error:
@@ -209,6 +209,7 @@ async def alter_configs_of_many(
 
 
 async def _settings_of(cluster: Cluster, kind: int, name: str, request: Any) -> Any:
+    """Send a request about settings to the node that can answer for this resource, and return its response."""
     if kind == GROUP:
         return await cluster.ask_any(request)
     if kind in (BROKER, BROKER_LOGGER) and name.isdecimal():
@@ -267,7 +268,8 @@ async def describe_group(cluster: Cluster, group: str) -> Group:
 
         # It is no classic group, so it may be one of the consumer protocol.
         try:
-            [newer] = (await cluster.ask_coordinator(group, ConsumerGroupDescribeRequest(group_ids=[group]))).groups
+            described = await cluster.ask_coordinator(group, ConsumerGroupDescribeRequest(group_ids=[group]))
+            (newer,) = described.groups
             _raise_for_group(cluster, group, newer.error_code)
         except KafkaError as error:
             if error.code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.INVALID_GROUP_ID, ErrorCode.UNSUPPORTED_VERSION):
@@ -327,17 +329,17 @@ async def committed_offsets(
     cluster: Cluster, group: str, places: Iterable[TopicPartition] | None = None
 ) -> dict[TopicPartition, Committed]:
     """Return a group's committed offsets, by default all.  Partitions without one are left out.  Raises KafkaError."""
-    wanted = None if places is None else by_topic(places)
-
     # Versions before 8 ask about one group, and later ones about a list.  Fill in both forms.
     Old = OffsetFetchRequest.Topic
     New = OffsetFetchRequest.Group
-    topics = None if wanted is None else [Old(name=name, partition_indexes=parts) for name, parts in wanted.items()]
-    asked = (
-        None if wanted is None else [New.Topic(name=name, partition_indexes=parts) for name, parts in wanted.items()]
-    )
+    old_topics = None
+    new_topics = None
+    if places is not None:
+        requested = by_topic(places)
+        old_topics = [Old(name=name, partition_indexes=indexes) for name, indexes in requested.items()]
+        new_topics = [New.Topic(name=name, partition_indexes=indexes) for name, indexes in requested.items()]
     request = OffsetFetchRequest(
-        group_id=group, topics=topics, groups=[New(group_id=group, topics=asked)], require_stable=True
+        group_id=group, topics=old_topics, groups=[New(group_id=group, topics=new_topics)], require_stable=True
     )
 
     async def attempt() -> dict[TopicPartition, Committed]:

@@ -34,7 +34,7 @@ HELLO_VERSION = 3
 NEWEST = {"Produce": 12}
 """Limits on the versions that this client uses.  It produces to topics by name, but Produce 13 needs topic ids."""
 
-Versions = dict[int, tuple[int, int]]
+Versions = dict[int, tuple[int, int]]  # API key -> its first and last version
 
 
 class ClientConnection(PeerLink):
@@ -47,7 +47,7 @@ class ClientConnection(PeerLink):
     def version_for(self, api: Api) -> int:
         """Return the newest version that both sides know.  Raises KafkaError(UNSUPPORTED_VERSION)."""
         ours = api.request.__versions__ if api.offered == NEVER else api.offered
-        first, last = self.versions.get(api.key, (1, 0))
+        first, last = self.versions.get(api.key, (1, 0))  # an empty range if the broker lacks the API
         lowest = max(first, api.request.__versions__.first)
         highest = min(last, NEWEST.get(api.name, ours.last or 0))
         if lowest > highest:

@@ -36,8 +36,8 @@ from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from serving.background import Background
 
-CONSUMER = -1
-NO_SESSION = -1
+CONSUMER = -1  # the replica id of a fetch that comes from no follower
+NO_SESSION = -1  # the session epoch of a fetch without a session
 
 
 class Consumed(NamedTuple):
@@ -88,7 +88,7 @@ class Consumer:
         self._ready: deque[deque[Consumed]] = deque()  # one deque for each partition of each response
         self._served: dict[TopicPartition, None] = {}  # the partitions that have got records, the latest one last
         self._asking: set[int] = set()  # leaders with a fetch under way
-        self._not_before: dict[TopicPartition, float] = {}
+        self._not_before: dict[TopicPartition, float] = {}  # when the pause after an error ends
         self._pauses: dict[TopicPartition, Pauses] = {}
         self._arrived = asyncio.Event()
         self._failure: KafkaError | None = None
@@ -113,6 +113,7 @@ class Consumer:
         for topic, partition in starts:
             if not 0 <= partition < len(self.cluster.topics[topic].partitions):
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
+
         found = await find_offsets(
             self.cluster,
             {topic_partition: start for topic_partition, start in starts.items() if start in (EARLIEST, LATEST)},
@@ -162,6 +163,7 @@ class Consumer:
                     await self._arrived.wait()
 
     def _take_ready_records(self, max_records: int) -> list[Consumed]:
+        """Take up to `max_records` of the unpacked records, and move the positions past them."""
         out: list[Consumed] = []
         while self._ready and len(out) < max_records:
             records = self._ready[0]
@@ -169,7 +171,8 @@ class Consumer:
                 out += self._ready.popleft()
             else:
                 out += [records.popleft() for _ in range(max_records - len(out))]
-            self.positions[place_of(out[-1])] = out[-1].offset + 1
+            last = out[-1]
+            self.positions[place_of(last)] = last.offset + 1
         return out
 
     # -- fetching -----------------------------------------------------------------------------------------------------
@@ -178,29 +181,30 @@ class Consumer:
         """Start fetches for the partitions without buffered data.  Return when the next pause ends, or None."""
         now = self._loop.time()
         buffered = {each.place for each in self._fetched} | {place_of(records[0]) for records in self._ready}
-        wanted: dict[int, list[TopicPartition]] = {}
-        again: float | None = None
-        lost: list[TopicPartition] = []
+
+        by_leader: dict[int, list[TopicPartition]] = {}
+        next_try: float | None = None
+        leaderless: list[TopicPartition] = []
         for partition in self._in_fetch_order():
             if partition in buffered:
                 continue
             if (not_before := self._not_before.get(partition, 0.0)) > now:
-                again = not_before if again is None else min(again, not_before)
+                next_try = not_before if next_try is None else min(next_try, not_before)
                 continue
             try:
-                wanted.setdefault(self.cluster.leader(*partition), []).append(partition)
+                by_leader.setdefault(self.cluster.leader(*partition), []).append(partition)
             except KafkaError:
                 self._pause(partition)
-                lost.append(partition)
-        if lost:
-            self.background.start(self._refresh(lost), "metadata")
-        for leader, partitions in wanted.items():
+                leaderless.append(partition)
+
+        if leaderless:
+            self.background.start(self._refresh(leaderless), "metadata")
+        for leader, partitions in by_leader.items():
             if leader not in self._asking:
                 self._asking.add(leader)
-                self.background.start(
-                    self._fetch(leader, {partition: self.positions[partition] for partition in partitions}), "fetch"
-                )
-        return again
+                offsets = {partition: self.positions[partition] for partition in partitions}
+                self.background.start(self._fetch(leader, offsets), "fetch")
+        return next_try
 
     def _in_fetch_order(self) -> list[TopicPartition]:
         """Return the assigned partitions, beginning with those that have waited longest for records."""
@@ -208,6 +212,7 @@ class Consumer:
         return never_served + [partition for partition in self._served if partition in self.positions]
 
     async def _fetch(self, leader: int, offsets: dict[TopicPartition, int]) -> None:
+        """Fetch once from a leader, buffer what it sends, and wake `poll`."""
         failed: dict[TopicPartition, KafkaError] = {}
         try:
             request = self._request(offsets)
@@ -217,7 +222,8 @@ class Consumer:
             names = {topic.topic_id: topic.topic for topic in request.topics}  # newer versions answer by id
             for topic in response.responses:
                 for each in topic.partitions:
-                    partition = topic.topic or names[topic.topic_id], each.partition_index
+                    name = topic.topic or names[topic.topic_id]
+                    partition = (name, each.partition_index)
                     if each.error_code:
                         failed[partition] = KafkaError(error_named(each.error_code))
                     else:
@@ -250,6 +256,7 @@ class Consumer:
         )
 
     def _buffer_fetched(self, fetched: Fetched) -> None:
+        """Keep a partition's data for `poll`, unless its position has changed since the request."""
         partition = fetched.place
         data = fetched.data
         self._pauses.pop(partition, None)
@@ -264,24 +271,24 @@ class Consumer:
     async def _recover(
         self, failed: Mapping[TopicPartition, KafkaError], offsets: Mapping[TopicPartition, int]
     ) -> None:
+        """Pause each failed partition.  Then refresh its metadata, reset its position, or let `poll` raise its error."""
         stale = []
-        gone = []
+        out_of_range = []
         for partition, error in failed.items():
             if self.positions.get(partition) != offsets[partition]:
                 continue
             self._pause(partition)
             if error.code == ErrorCode.OFFSET_OUT_OF_RANGE and self.settings.reset is not None:
-                gone.append(partition)
+                out_of_range.append(partition)
             elif not error.code.retriable:
-                self._failure = KafkaError(
-                    error.code, f"{partition[0]}-{partition[1]}, offset {offsets[partition]}: {error}"
-                )
+                topic, index = partition
+                self._failure = KafkaError(error.code, f"{topic}-{index}, offset {offsets[partition]}: {error}")
             elif error.code.refreshes_metadata:
                 stale.append(partition)
         if stale:
             await self._refresh(stale)
-        if gone:
-            await self._reset(gone)
+        if out_of_range:
+            await self._reset(out_of_range)
 
     async def _refresh(self, partitions: Iterable[TopicPartition]) -> None:
         with suppress(KafkaError):  # if no broker answers, we try again after the pause
@@ -289,10 +296,11 @@ class Consumer:
         self._arrived.set()
 
     async def _reset(self, partitions: Iterable[TopicPartition]) -> None:
+        """Move the positions to the start or the end of their logs, as the setting `reset` says."""
         assert self.settings.reset is not None
-        wanted = dict.fromkeys(partitions, self.settings.reset)
+        targets = dict.fromkeys(partitions, self.settings.reset)
         try:
-            found = await find_offsets(self.cluster, wanted, self.settings.read_committed)
+            found = await find_offsets(self.cluster, targets, self.settings.read_committed)
         except KafkaError as error:
             self._failure = error
             return
@@ -331,13 +339,14 @@ def place_of(record: Consumed) -> TopicPartition:
 def records_of(fetched: Fetched, read_committed: bool) -> Iterator[Consumed]:
     """Yield the records at and after the requested offset.  Raises BadBatch."""
     data = fetched.data.records
-    (topic, partition) = fetched.place
+    topic, partition = fetched.place
     assert data is not None
-    begun = deque(sorted(fetched.data.aborted_transactions or [], key=lambda each: each.first_offset))
+    upcoming = deque(sorted(fetched.data.aborted_transactions or [], key=lambda each: each.first_offset))
     aborted: set[int] = set()  # the producers whose current transaction is aborted
     for position, batch in walk(data):
-        while begun and begun[0].first_offset <= batch.last_offset:
-            aborted.add(begun.popleft().producer_id)
+        # An aborted transaction reaches from its first offset to its marker.
+        while upcoming and upcoming[0].first_offset <= batch.last_offset:
+            aborted.add(upcoming.popleft().producer_id)
         if batch.is_control:
             marker = read_marker(data, position)
             if marker is not None and marker.kind == ABORT:
@@ -345,6 +354,7 @@ def records_of(fetched: Fetched, read_committed: bool) -> Iterator[Consumed]:
             continue
         if read_committed and batch.is_transactional and batch.producer_id in aborted:
             continue
+
         kind = "LogAppendTime" if batch.is_log_append_time else "CreateTime"
         for each in read_records(data, position):
             if each.offset >= fetched.offset:

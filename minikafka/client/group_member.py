@@ -119,6 +119,7 @@ class GroupMember:
         return decode_share(synced.assignment)
 
     async def _ask_to_join(self) -> JoinGroupResponse:
+        """Send JoinGroup, and return the response that begins the next generation."""
         settings = self.settings
         subscription = ConsumerProtocolSubscription(topics=self.topics, user_data=None)
         metadata = encode_versioned(subscription, SUBSCRIPTION_VERSION)
@@ -171,6 +172,7 @@ class GroupMember:
                     self.failure = error
 
     async def _beat(self) -> None:
+        """Send one heartbeat.  Raises KafkaError if the coordinator refuses it."""
         generation = self.generation
         try:
             response: HeartbeatResponse = await self.cluster.ask_coordinator(
@@ -204,11 +206,13 @@ class GroupMember:
         return response
 
     def _check(self, code: int) -> None:
+        """Raise a response's error.  If the coordinator has moved, the next request looks it up."""
         if code in ELSEWHERE:
             self.cluster.forget_coordinator(self.group)
         raise_for(code)
 
     def _forget(self) -> None:
+        """Give up our member id, so that we join as a new member."""
         self.member_id = ""
         self.generation = -1
         self.must_join = True

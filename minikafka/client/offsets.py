@@ -47,9 +47,8 @@ async def find_offsets(
                 if partition not in found:
                     by_leader.setdefault(cluster.leader(*partition), []).append(partition)
             for leader, partitions in by_leader.items():
-                response = await cluster.ask(
-                    leader, _request({partition: wanted[partition] for partition in partitions}, read_committed)
-                )
+                timestamps = {partition: wanted[partition] for partition in partitions}
+                response = await cluster.ask(leader, _request(timestamps, read_committed))
                 found.update(_read(response))
         except KafkaError as error:
             if error.code.refreshes_metadata:
@@ -66,9 +65,9 @@ async def offsets_at(cluster: Cluster, places: Iterable[TopicPartition], when: i
     return {partition: each.offset for partition, each in found.items()}
 
 
-def _request(wanted: Mapping[TopicPartition, int], read_committed: bool) -> ListOffsetsRequest:
+def _request(timestamps: Mapping[TopicPartition, int], read_committed: bool) -> ListOffsetsRequest:
     topics: dict[str, list[ListOffsetsRequest.Topic.Partition]] = {}
-    for (topic, partition), timestamp in wanted.items():
+    for (topic, partition), timestamp in timestamps.items():
         topics.setdefault(topic, []).append(
             ListOffsetsRequest.Topic.Partition(partition_index=partition, timestamp=timestamp)
         )

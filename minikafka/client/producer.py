@@ -48,6 +48,7 @@ PAUSE_AFTER_ERROR_S = 0.1
 GRACE_S = 5.0
 """Extra time for the response to arrive, since the broker may wait for its replicas for the whole request timeout."""
 LOST_COUNT = {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
+"""The errors which say that the leader does not know this producer's sequence numbers any more."""
 
 
 class Delivered(NamedTuple):
@@ -162,11 +163,12 @@ class Producer:
         Waits for the topic's metadata, and for space if `buffer_bytes` are already queued.  Raises KafkaError if the
         topic or partition does not exist.  The future raises all later errors.
         """
-        known = await self.cluster.topic(topic)
+        metadata = await self.cluster.topic(topic)
         if partition is None:
-            partition = self._partitioner.choose(topic, key, len(known.partitions), known.led)
-        elif not 0 <= partition < len(known.partitions):
+            partition = self._partitioner.choose(topic, key, len(metadata.partitions), metadata.led)
+        elif not 0 <= partition < len(metadata.partitions):
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
+
         stamp = self.clock.now_ms() if timestamp_ms < 0 else timestamp_ms
         record = Record(key, value, headers, stamp)
         size = RECORD_OVERHEAD + len(key or b"") + len(value or b"")
@@ -214,7 +216,8 @@ class Producer:
         self._flushing += 1
         self._wake.set()
         try:
-            if batches := [batch.settled for queue in self._queues.values() for batch in queue.batches]:
+            batches = [batch.settled for queue in self._queues.values() for batch in queue.batches]
+            if batches:
                 await asyncio.wait(batches)
         finally:
             self._flushing -= 1
@@ -222,6 +225,7 @@ class Producer:
     # -- batches out --------------------------------------------------------------------------------------------------
 
     async def _sender_loop(self) -> None:
+        """Send the batches that are due, and sleep until the next one is, or until something changes."""
         while True:
             self._wake.clear()
             wait_s = await self._send_what_is_due()
@@ -245,20 +249,25 @@ class Producer:
                 self._wake.set()
                 continue
             # A retry or a flush does not linger, but it still waits for the pause after an error.
-            at = max(queue.not_before, 0.0 if self._flushing or batch.bytes else batch.due)
-            if at <= now:
+            linger_until = 0.0 if self._flushing or batch.bytes else batch.due
+            send_at = max(queue.not_before, linger_until)
+            if send_at <= now:
                 due.append(partition)
-            elif soonest is None or at < soonest:
-                soonest = at
+            elif soonest is None or send_at < soonest:
+                soonest = send_at
+
         if due:
-            if self.settings.idempotent and self._identity is None and not await self._init_producer_id(due):
+            needs_id = self.settings.idempotent and self._identity is None
+            if needs_id and not await self._init_producer_id(due):
                 return PAUSE_AFTER_ERROR_S
-            for leader, partitions in (await self._by_leader(due)).items():
-                for some in self._group_into_requests(partitions):
-                    self._background.start(self._deliver(leader, some), "produce")
+            by_leader = await self._by_leader(due)
+            for leader, partitions in by_leader.items():
+                for request in self._group_into_requests(partitions):
+                    self._background.start(self._deliver(leader, request), "produce")
         return None if soonest is None else max(soonest - self._loop.time(), 0.0)
 
     async def _by_leader(self, due: Iterable[TopicPartition]) -> dict[int, list[TopicPartition]]:
+        """Group partitions by their leaders.  One without a leader is retried later, or given up."""
         leaders: dict[int, list[TopicPartition]] = {}
         failed: dict[TopicPartition, KafkaError] = {}
         for partition in due:
@@ -290,6 +299,7 @@ class Producer:
             yield request
 
     def _build(self, queue: Queue, batch: Batch) -> None:
+        """Give a batch the next sequence number and encode it, unless it is a retry."""
         if batch.bytes:
             return
         producer_id, epoch = self._identity or (-1, -1)
@@ -332,6 +342,7 @@ class Producer:
     async def _ask(
         self, leader: int, request: list[tuple[TopicPartition, Batch]]
     ) -> dict[TopicPartition, ProduceResponse.Topic.Partition]:
+        """Send one Produce, and return the response for each partition."""
         settings = self.settings
         topics: dict[str, list[ProduceRequest.Topic.Partition]] = {}
         for (topic, partition), batch in request:
@@ -342,18 +353,23 @@ class Producer:
             topic_data=[ProduceRequest.Topic(name=name, partition_data=parts) for name, parts in topics.items()],
         )
         if settings.acks == 0:
-            (await self.cluster.connection(leader)).tell(message)
-            silence = ProduceResponse.Topic.Partition(base_offset=-1)
-            return {topic_partition: silence for topic_partition, _ in request}
+            connection = await self.cluster.connection(leader)
+            connection.tell(message)
+            assumed_success = ProduceResponse.Topic.Partition(base_offset=-1)
+            return {topic_partition: assumed_success for topic_partition, _ in request}
+
         timeout_s = settings.request_timeout_ms / 1000 + GRACE_S
         response: ProduceResponse = await self.cluster.ask(leader, message, timeout_s)
-        return {(each.name, one.index): one for each in response.responses for one in each.partition_responses}
+        return {
+            (topic.name, result.index): result for topic in response.responses for result in topic.partition_responses
+        }
 
     # -- the outcome of a batch ---------------------------------------------------------------------------------------
 
     def _complete_futures(
         self, partition: TopicPartition, queue: Queue, batch: Batch, response: ProduceResponse.Topic.Partition
     ) -> None:
+        """Remove a delivered batch from its queue, and give each record's future its offset."""
         self._leave_queue(queue)
         queue.pauses = None
         for delta, (record, future) in enumerate(zip(batch.records, batch.promises, strict=True)):
@@ -375,7 +391,8 @@ class Producer:
             if not error.code.retriable or queue.not_before > queue.batches[0].expires:
                 self._give_up(queue, error)
             elif error.code.refreshes_metadata:
-                stale.add(partition[0])
+                topic, _ = partition
+                stale.add(topic)
         if stale:
             with suppress(KafkaError):  # if no broker answers, we try again after the pause
                 await self.cluster.refresh(sorted(stale))
@@ -383,6 +400,7 @@ class Producer:
             self._wake.set()  # the sender must learn when the pauses end
 
     def _give_up(self, queue: Queue, error: KafkaError) -> None:
+        """Remove the first batch of a queue, and fail its futures."""
         batch = queue.batches[0]
         if batch.sequence >= 0:
             self._identity = None  # later batches could leave a gap in the sequence

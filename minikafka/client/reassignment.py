@@ -35,11 +35,14 @@ SIZES_PATIENCE_S = 2.0
 async def under_way(cluster: Cluster) -> tuple[Assignment, Assignment]:
     """Return the replicas that the moving partitions had before, and those that they will have."""
     response = await admin.ask_controller(cluster, ListPartitionReassignmentsRequest(topics=None))
-    moving = {(topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions}
-    return (
-        {place: [one for one in each.replicas if one not in each.adding_replicas] for place, each in moving.items()},
-        {place: [one for one in each.replicas if one not in each.removing_replicas] for place, each in moving.items()},
-    )
+    before: Assignment = {}
+    after: Assignment = {}
+    for topic in response.topics:
+        for moving in topic.partitions:
+            partition = (topic.name, moving.partition_index)
+            before[partition] = [broker for broker in moving.replicas if broker not in moving.adding_replicas]
+            after[partition] = [broker for broker in moving.replicas if broker not in moving.removing_replicas]
+    return before, after
 
 
 async def reassign(cluster: Cluster, targets: Mapping[TopicPartition, list[int] | None], resizes: bool = True) -> None:
@@ -50,7 +53,8 @@ async def reassign(cluster: Cluster, targets: Mapping[TopicPartition, list[int] 
         for name, indexes in admin.by_topic(targets).items()
     ]
     request = AlterPartitionReassignmentsRequest(topics=topics, allow_replication_factor_change=resizes)
-    for topic in (await admin.ask_controller(cluster, request)).responses:
+    response = await admin.ask_controller(cluster, request)
+    for topic in response.responses:
         for each in topic.partitions:
             if each.error_code != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS:
                 raise_for(each.error_code, f"{topic.name}-{each.partition_index}: {each.error_message}")
@@ -68,16 +72,18 @@ async def bytes_to_copy(cluster: Cluster, targets: Assignment) -> int:
         with suppress(KafkaError):
             response = await cluster.ask(broker, DescribeLogDirsRequest(topics=topics), SIZES_PATIENCE_S)
             answered.add(broker)
-            for topic in (topic for log_dir in response.results for topic in log_dir.topics):
-                for each in topic.partitions:
-                    sizes[topic.name, each.partition_index][broker] = each.partition_size
+            for log_dir in response.results:
+                for topic in log_dir.topics:
+                    for each in topic.partitions:
+                        sizes[topic.name, each.partition_index][broker] = each.partition_size
 
     await asyncio.gather(*map(ask, cluster.brokers))
-    return sum(
-        max(held.values()) - held.get(broker, 0)
-        for place, held in sizes.items()
-        for broker in answered.intersection(targets[place])
-    )
+    missing_bytes = 0
+    for partition, size_by_broker in sizes.items():
+        largest = max(size_by_broker.values())
+        for broker in answered.intersection(targets[partition]):
+            missing_bytes += largest - size_by_broker.get(broker, 0)
+    return missing_bytes
 
 
 async def elect_preferred(cluster: Cluster, places: Iterable[TopicPartition]) -> None:

@@ -21,10 +21,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka")
 
+# The timeouts of the three steps.
 FOLLOWERS_S = 4.0
 CONTROLLED_SHUTDOWN_S = 10.0
 LEADERS_S = 2.0
-LOOK_S = 0.02
+
+LOOK_S = 0.02  # how often a wait checks its condition
 
 
 async def hand_over(broker: Broker) -> None:
@@ -34,7 +36,9 @@ async def hand_over(broker: Broker) -> None:
         text = "Stopping although %s lacks records that were sent with acks=1 or 0: they are lost if it is elected"
         for follower in lagging:
             logger.warning(text, named(broker, follower))
+
     await move_leaderships(broker)
+
     for link in broker.fetchers.links.values():
         link.finish()
     for leader in await wait_for(lambda: leaders_ahead(broker), LEADERS_S):
@@ -94,4 +98,7 @@ def may_be_elected(broker: Broker, partition: Partition, replica: int) -> bool:
 def named(broker: Broker, peer: int) -> str:
     """Return the id and the address of another broker, for the log."""
     address = broker.address_of(peer)
-    return f"broker {peer}" if address is None else f"broker {peer} at {address[0]}:{address[1]}"
+    if address is None:
+        return f"broker {peer}"
+    host, port = address
+    return f"broker {peer} at {host}:{port}"

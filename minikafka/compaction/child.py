@@ -34,6 +34,7 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
         sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, env=environment
     )
     assert child.stdin is not None and child.stdout is not None
+
     try:
         with suppress(PermissionError):
             os.setpriority(os.PRIO_PROCESS, child.pid, NICENESS)
@@ -46,6 +47,7 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
             with suppress(ProcessLookupError):
                 child.kill()
             await child.wait()
+
     if exit_code or not output:
         raise ChildProcessError(f"the cleaner's process has ended with the code {exit_code}")
     outcome: Cleaned | Exception = pickle.loads(output)

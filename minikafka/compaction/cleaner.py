@@ -79,15 +79,17 @@ class Cleaner:
         """Look at every compacted log, pause for log.cleaner.backoff.ms, and repeat."""
         broker = self.broker
         while True:
-            await asyncio.sleep(max(broker.effective().broker_value("log.cleaner.backoff.ms"), PAUSE_MS_MIN) / 1000)
+            backoff_ms = broker.effective().broker_value("log.cleaner.backoff.ms")
+            await asyncio.sleep(max(backoff_ms, PAUSE_MS_MIN) / 1000)
             if not has_transactions(broker.image):
                 continue
             turns = Turns()
-            setting = broker.effective().broker_value
-            limits = setting("log.cleaner.dedupe.buffer.size"), setting("log.cleaner.io.max.bytes.per.second")
+            effective = broker.effective()
+            map_bytes_max = effective.broker_value("log.cleaner.dedupe.buffer.size")
+            bytes_per_second = effective.broker_value("log.cleaner.io.max.bytes.per.second")
             for partition in list(broker.partitions.values()):
                 if self._may_clean(partition.log):
-                    await self._clean_if_due(partition, *limits)
+                    await self._clean_if_due(partition, map_bytes_max, bytes_per_second)
                 await turns.give()
             await broker.folders.checkpoint_cleaner()
 
@@ -128,16 +130,21 @@ class Cleaner:
         return is_current and newest is not None and len(newest.isr) == len(newest.replicas)
 
     async def _clean(self, partition: Partition, job: Job, bytes_per_second: float) -> None:
+        """Write the cleaned segments of `job`, and swap them in."""
         log = partition.log
         truncations = log.mark().truncations
         oldest = log.segments[0].base_offset
 
         def is_unchanged() -> bool:
+            """Return whether the log still has the segments and records for which the job was planned."""
             same_ends = log.mark().truncations == truncations and log.segments[0].base_offset == oldest
             return same_ends and self._may_clean(log)
 
-        if job.may_expire and not (await self._confirm_all_in_sync(partition) and is_unchanged()):
-            return
+        if job.may_expire:
+            all_in_sync = await self._confirm_all_in_sync(partition)
+            if not all_in_sync or not is_unchanged():
+                return
+
         try:
             await log.flush()  # a record must be durable before the older ones of its key are removed
             if self.clean_apart is not None and sum(source.size for source in job.sources) > SMALL_JOB_BYTES:
@@ -157,6 +164,7 @@ class Cleaner:
                         log.disk.unlink(path)
 
     async def _swap_all(self, log: PartitionLog, cleaned: Cleaned, is_unchanged: Callable[[], bool]) -> None:
+        """Swap the new segments in, the oldest first.  Stop if the log has changed in between."""
         turns = Turns()
         for group in cleaned.groups:
             await turns.give()

@@ -96,7 +96,8 @@ class Cleaning:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
         job = self.job
         map_bytes = 0
-        for batch, data in self._batches([each for each in job.sources if each.end_offset > job.first_dirty_offset]):
+        dirty_sources = [source for source in job.sources if source.end_offset > job.first_dirty_offset]
+        for batch, data in self._batches(dirty_sources):
             if map_bytes > job.map_bytes_max:
                 self.result.end_offset = batch.base_offset
                 return
@@ -170,6 +171,7 @@ class Cleaning:
         """Return the bytes that stay of a batch of data, which may be none."""
         if batch.is_transactional:
             self._need_marker.add(batch.producer_id)
+
         kept: list[Span] = []
         payload = b""
         has_tombstone = False
@@ -179,8 +181,12 @@ class Cleaning:
         elif not self._aborted_with(batch):
             payload = payload_of(batch, data)
             kept, has_tombstone = self._records_that_stay(batch, payload)
-        if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
+
+        # An empty batch goes, unless it is the last of its segment or of its producer.
+        is_last_of_producer = self.job.last_batches.get(batch.producer_id) == batch.last_offset
+        if not (kept or ends_segment or is_last_of_producer):
             return b""
+
         horizon_ms = self._horizon_for(batch) if has_tombstone else horizon_of(batch)
         if len(kept) == batch.record_count and horizon_ms == horizon_of(batch):
             return data
@@ -199,7 +205,8 @@ class Cleaning:
             if offset >= newest.get(key, -1) and not (is_tombstone and expired):
                 kept.append((start, end))
                 # A tombstone may only expire after a cleaning has removed the older records of its key.
-                has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
+                if is_tombstone and (key in newest or horizon_of(batch) is not None):
+                    has_tombstone = True
         return kept, has_tombstone
 
     def _filter_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
@@ -215,6 +222,7 @@ class Cleaning:
         return rebuilt(batch, payload, spans, self._horizon_for(batch))
 
     def _has_expired(self, batch: Batch) -> bool:
+        """Return whether the batch's delete horizon has passed, and this cleaning may act on that."""
         horizon_ms = horizon_of(batch)
         return self.job.may_expire and horizon_ms is not None and horizon_ms <= self.job.now_ms
 
@@ -236,7 +244,8 @@ class Cleaning:
         is_whole = len(offsets) == batch.record_count == batch.last_offset_delta + 1
         is_plain = is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1))
         if is_plain and self._positions_bytes < BORDERS_BYTES_MAX:
-            positions = self._positions[batch.base_offset] = array("I", (*starts, end))
+            positions = array("I", (*starts, end))
+            self._positions[batch.base_offset] = positions
             self._positions_bytes += MAP_ENTRY_BYTES + len(positions) * positions.itemsize
 
     def _newest_spans(self, batch: Batch) -> list[Span]:

@@ -43,10 +43,12 @@ def swap(log: PartitionLog, group: list[Source], now_ms: int) -> None:
         paths.pop()  # no aborted transaction is left
     log.fsync_folder()
 
+    # Step 2.
     for path in paths:
         disk.rename(path + CLEANED, path + SWAP)
     log.fsync_folder()
 
+    # Step 3.
     segment = log.new_segment(base_offset, now_ms)
     log.replace(len(group), segment, now_ms + log.settings.file_delete_delay_ms)
     for name in disk.listdir(log.folder):  # a snapshot may show an open transaction whose marker is gone now
@@ -54,6 +56,7 @@ def swap(log: PartitionLog, group: list[Source], now_ms: int) -> None:
             disk.unlink(join(log.folder, name))
     log.fsync_folder()
 
+    # Step 4.
     drop_swap_suffixes(disk, log.folder, [basename(path) + SWAP for path in paths])
     with suppress(BadIndex):  # records without timestamps leave the time index empty
         segment.load()

@@ -114,6 +114,7 @@ def alter_configs(state: ControllerState, request: AlterConfigsRequest, now_ms: 
 
 
 def check_once(times: int) -> None:
+    """Raise INVALID_REQUEST if a request names a resource several `times`."""
     if times > 1:
         raise KafkaError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
 
@@ -142,10 +143,11 @@ def checked_changes(
     new  the resource is being created, so it need not exist
     """
     current = state.image.configs.get((resource_type, name), {})
+    options = state.settings.options.get(resource_type)
     after = dict(current)
     records = []
     for change in changes:
-        value = value_after(state.settings.options.get(resource_type), resource_type, current.get(change.name), change)
+        value = value_after(options, resource_type, current.get(change.name), change)
         check_min_isr(resource_type, name, change.name, value)
         if value is None:
             after.pop(change.name, None)
@@ -159,8 +161,8 @@ def checked_changes(
         # An unchanged broker value is written too, because setting it again makes brokers reload files (keystores).
         if value != current.get(change.name) or resource_type is ResourceType.BROKER:
             records.append(ConfigRecord(resource_type=resource_type, resource_name=name, name=change.name, value=value))
+
     check_resource_name(resource_type, name)
-    options = state.settings.options.get(resource_type)
     if options is not None:
         options.validate(after)
     if not new:
@@ -172,10 +174,13 @@ def value_after(
     options: Options | None, resource_type: ResourceType, current: str | None, change: Change
 ) -> str | None:
     """Return the setting's value after `change`.  Raises INVALID_CONFIG, or the error of `unknown_operation`."""
-    if change.operation in (Operation.SET, Operation.DELETE):
-        return change.value if change.operation == Operation.SET else None
+    if change.operation == Operation.SET:
+        return change.value
+    if change.operation == Operation.DELETE:
+        return None
     if change.operation not in (Operation.APPEND, Operation.SUBTRACT):
         raise unknown_operation(resource_type, change.operation)
+
     operation = Operation(change.operation)
     if options is None or not options.is_list(change.name):
         raise KafkaError(
@@ -203,6 +208,7 @@ def unknown_operation(resource_type: ResourceType, operation: int) -> KafkaError
 
 
 def check_min_isr(resource_type: ResourceType, resource_name: str, name: str, value: str | None) -> None:
+    """Raise KafkaError if a change would leave the brokers without one common, valid min.insync.replicas."""
     if name != MIN_ISR or resource_type is not ResourceType.BROKER:
         return
     if resource_name:

@@ -38,6 +38,7 @@ def assign_replicas(state: ControllerState, request: AssignReplicasToDirsRequest
         check_broker_epoch(state, request.broker_id, request.broker_epoch)
     except KafkaError as error:
         return decided([], AssignReplicasToDirsResponse(error_code=error.code))
+
     records: list[MetadataRecord] = []
     seen: set[tuple[bytes, int]] = set()
     results = []
@@ -45,8 +46,8 @@ def assign_replicas(state: ControllerState, request: AssignReplicasToDirsRequest
         topics = []
         for topic in directory.topics:
             outcomes = []
-            for asked in topic.partitions:
-                key = (topic.topic_id, asked.partition_index)
+            for partition in topic.partitions:
+                key = (topic.topic_id, partition.partition_index)
                 code = ErrorCode.NONE
                 try:
                     if key in seen:
@@ -55,7 +56,7 @@ def assign_replicas(state: ControllerState, request: AssignReplicasToDirsRequest
                     records += assign_one(state, request.broker_id, directory.id, *key)
                 except KafkaError as error:
                     code = error.code
-                outcomes.append(PartitionResult(partition_index=asked.partition_index, error_code=code))
+                outcomes.append(PartitionResult(partition_index=partition.partition_index, error_code=code))
             topics.append(TopicResult(topic_id=topic.topic_id, partitions=outcomes))
         results.append(DirectoryResult(id=directory.id, topics=topics))
     return decided(records, AssignReplicasToDirsResponse(directories=results))
@@ -73,11 +74,14 @@ def assign_one(
     if broker_id not in partition.replicas:
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     broker = state.image.brokers[broker_id]
-    if not (broker.fenced if directory == LOST_DIRECTORY else broker.has_online(directory)):
+    is_allowed = broker.fenced if directory == LOST_DIRECTORY else broker.has_online(directory)
+    if not is_allowed:
         raise KafkaError(ErrorCode.LOG_DIR_NOT_FOUND)
     moved = partition.with_directory(broker_id, directory)
     if moved == partition:
         return []
+
+    # If the old directory is missing, the two cases at the top of this module decide whether the replica may lead.
     record = None
     was_missing = not broker.has_online(partition.directory_of(broker_id))
     if was_missing and partition.leader != broker_id:

@@ -27,17 +27,17 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
     if request.election_type not in (Election.PREFERRED, Election.UNCLEAN):
         return unknown_election(request)
     election = Election(request.election_type)
-    everything = request.topic_partitions is None
+    is_for_all = request.topic_partitions is None
     if request.topic_partitions is None:
-        asked = {topic.name: list(range(len(topic.partitions))) for topic in state.image.topics.values()}
+        requested = {topic.name: list(range(len(topic.partitions))) for topic in state.image.topics.values()}
     else:
-        asked = {}
+        requested = {}
         for named in request.topic_partitions:
-            asked.setdefault(named.topic, []).extend(named.partitions)
+            requested.setdefault(named.topic, []).extend(named.partitions)
 
     records: list[MetadataRecord] = []
     results = []
-    for name, indexes in asked.items():
+    for name, indexes in requested.items():
         outcomes: list[PartitionResult] = []
         seen: set[int] = set()
         for index in indexes:
@@ -51,7 +51,7 @@ def elect_leaders(state: ControllerState, request: ElectLeadersRequest, now_ms: 
             except KafkaError as error:
                 code = error.code
                 message = str(error)
-            if not (everything and code is ErrorCode.ELECTION_NOT_NEEDED):
+            if not (is_for_all and code is ErrorCode.ELECTION_NOT_NEEDED):
                 outcomes.append(PartitionResult(partition_id=index, error_code=code, error_message=message))
         results.append(TopicResult(topic=name, partition_result=outcomes))
     return decided(records, ElectLeadersResponse(replica_election_results=results))
@@ -82,8 +82,8 @@ def elect_one(state: ControllerState, name: str, index: int, election: Election)
     partition = state.image.partition(topic.id, index)
     if partition is None:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such partition as {name}-{index}")
-    wanted = partition.preferred_leader if election is Election.PREFERRED else partition.leader
-    if wanted != NO_LEADER and partition.leader == wanted:
+    desired_leader = partition.preferred_leader if election is Election.PREFERRED else partition.leader
+    if desired_leader != NO_LEADER and partition.leader == desired_leader:
         raise KafkaError(ErrorCode.ELECTION_NOT_NEEDED)
     record = change_partition(state, topic, index, election=election)
     if record is None:

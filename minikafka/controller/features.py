@@ -72,6 +72,7 @@ def require_feature(image: MetadataImage, feature: str, purpose: str) -> None:
 
 
 def bootstrap_records(settings: ControllerSettings, cluster_id: str) -> list[MetadataRecord]:
+    """Return the first entry of a new cluster's metadata log."""
     return [
         ClusterIdRecord(cluster_id=cluster_id),
         *(FeatureLevelRecord(name=name, feature_level=levels.initial) for name, levels in FEATURES.items()),

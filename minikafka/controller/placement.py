@@ -47,12 +47,14 @@ def place(
     if not usable:
         raise CannotPlace("All brokers are currently fenced.")
     reserve = in_turns_of_racks(broker for broker in registered if broker not in usable)
+
     start = random.randrange(len(usable))
     shift = random.randrange(len(usable))
     placed = []
     for turn in range(start + first, start + first + count):
         leader, *others = _rotated(usable, turn)
-        followers = _rotated(others, shift + turn // len(usable))
+        round_number = turn // len(usable)
+        followers = _rotated(others, shift + round_number)
         replicas = _spread([leader], followers, replication_factor)
         if len(replicas) < replication_factor:
             replicas = _spread(replicas, _rotated(reserve, turn), replication_factor)

@@ -42,6 +42,7 @@ def alter_reassignments(state: ControllerState, request: AlterPartitionReassignm
     changes: dict[tuple[str, int], PartitionChangeRecord | None] = {}
 
     def alter(name: str, index: int, target: Sequence[int] | None) -> None:
+        """Begin the reassignment of one partition, or cancel it if `target` is None.  Raises KafkaError."""
         topic = state.image.topic(name)
         if topic is None:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find a topic named {name}.")
@@ -50,6 +51,7 @@ def alter_reassignments(state: ControllerState, request: AlterPartitionReassignm
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"Unable to find partition {name}:{index}.")
         if (name, index) in changes:  # both records would be computed from the same old state
             raise KafkaError(ErrorCode.INVALID_REQUEST, "The partition occurs twice in the request.")
+
         if target is None:
             reassigned = cancelled(state, topic, index)
         else:
@@ -129,14 +131,14 @@ def answer_each(
 def list_reassignments(state: ControllerState, request: ListPartitionReassignmentsRequest, now_ms: int) -> Decision:
     """Answer with the moving partitions among those named, or among all.  Unknown ones are left out without an error."""
     image = state.image
-    asked: list[tuple[Topic | None, Sequence[int]]]
+    requested: list[tuple[Topic | None, Sequence[int]]]
     if request.topics is None:
-        asked = [(topic, range(len(topic.partitions))) for topic in image.topics.values()]
+        requested = [(topic, range(len(topic.partitions))) for topic in image.topics.values()]
     else:
-        asked = [(image.topic(named.name), named.partition_indexes) for named in request.topics]
+        requested = [(image.topic(named.name), named.partition_indexes) for named in request.topics]
 
     topics = []
-    for topic, indexes in asked:
+    for topic, indexes in requested:
         if topic is None:
             continue
         moving = []

@@ -79,18 +79,20 @@ def new_topic_id(random: Random) -> bytes:
 
 
 def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: int) -> Decision:
-    asked = Counter(topic.name for topic in request.topics)
+    """Create topics.  Each topic gets its own result, and one that is named twice is refused."""
+    name_counts = Counter(topic.name for topic in request.topics)
     records: list[MetadataRecord] = []
     responses = []
     partitions = 0
-    taken = {name.lower(): name for wanted in asked for name in state.image.names_like(wanted)}
+    taken = {name.lower(): name for new_name in name_counts for name in state.image.names_like(new_name)}
+
     for topic in request.topics:
-        if asked[topic.name] > 1:
+        if name_counts[topic.name] > 1:
             continue
         try:
             if state.settings.ignores_case:
                 check_case(taken, topic.name)
-            created, parts = create_topic(state, topic)
+            created, topic_records = create_topic(state, topic)
         except KafkaError as error:
             responses.append(
                 TopicResponse(
@@ -99,12 +101,13 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
             )
             continue
         taken[topic.name.lower()] = topic.name
-        records += parts
+        records += topic_records
         partitions += created.num_partitions
         responses.append(created)
+
     if partitions > PARTITIONS_IN_A_REQUEST_MAX:
         return too_many_partitions(request)
-    for name, times in asked.items():
+    for name, times in name_counts.items():
         if times > 1:
             invalid = ErrorCode.INVALID_REQUEST
             responses.append(
@@ -135,6 +138,7 @@ def create_topic(state: ControllerState, topic: TopicRequest) -> tuple[TopicResp
     if topic.name in state.image.topic_ids:
         raise KafkaError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{topic.name}' already exists.")
     check_collision(state.image, topic.name)
+
     config_records = initial_settings(state, topic)
     partitions = initial_partitions(state, topic)
     topic_id = new_topic_id(state.random)
@@ -151,6 +155,7 @@ def create_topic(state: ControllerState, topic: TopicRequest) -> tuple[TopicResp
 
 
 def initial_settings(state: ControllerState, topic: TopicRequest) -> list[ConfigRecord]:
+    """Return the records for the settings that a new topic is given.  Raises KafkaError."""
     without_value = [config.name for config in topic.configs if config.value is None]
     if without_value:
         raise KafkaError(
@@ -184,6 +189,7 @@ def initial_partitions(state: ControllerState, topic: TopicRequest) -> list[Part
 
 
 def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[PartitionRegistration]:
+    """Return the partitions of a new topic whose replicas the client has chosen.  Raises KafkaError."""
     if topic.replication_factor != -1:
         raise KafkaError(
             ErrorCode.INVALID_REQUEST,
@@ -194,6 +200,7 @@ def assigned_partitions(state: ControllerState, topic: TopicRequest) -> list[Par
             ErrorCode.INVALID_REQUEST,
             "A manual partition assignment was specified, but numPartitions was not set to -1.",
         )
+
     partitions: dict[int, PartitionRegistration] = {}
     replication_factor = None
     for assignment in topic.assignments:
@@ -218,8 +225,11 @@ def effective_settings(
     """Return every setting of a topic whose own settings are `own`, with the source of each value."""
     given = {record.name: record.value for record in own if record.value is not None}
     layers = broker_layers(image, settings.node_id, settings.broker_values)
-    holds = {name: holding(option, given, layers) for name, option in sorted(TOPIC_OPTIONS.options.items())}
-    return [TopicResponse.Config(name=name, value=it.value, config_source=it.source) for name, it in holds.items()]
+    configs = []
+    for name, option in sorted(TOPIC_OPTIONS.options.items()):
+        in_effect = holding(option, given, layers)
+        configs.append(TopicResponse.Config(name=name, value=in_effect.value, config_source=in_effect.source))
+    return configs
 
 
 def create_partitions(state: ControllerState, request: CreatePartitionsRequest, now_ms: int) -> Decision:
@@ -258,20 +268,21 @@ def grow_topic(state: ControllerState, topic: CreatePartitionsRequest.Topic) -> 
     existing = state.image.topic(topic.name)
     if existing is None:
         raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-    have = len(existing.partitions)
-    if topic.count == have:
-        raise KafkaError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {have} partition(s).")
-    if topic.count < have:
+    old_count = len(existing.partitions)
+    if topic.count == old_count:
+        raise KafkaError(ErrorCode.INVALID_PARTITIONS, f"Topic already has {old_count} partition(s).")
+    if topic.count < old_count:
         raise KafkaError(
             ErrorCode.INVALID_PARTITIONS,
-            f"The topic {topic.name} currently has {have} partition(s); {topic.count} would not be an increase.",
+            f"The topic {topic.name} currently has {old_count} partition(s); {topic.count} would not be an increase.",
         )
-    additional = topic.count - have
+    additional = topic.count - old_count
     if additional > PARTITIONS_IN_A_REQUEST_MAX:
         raise KafkaError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
+
     replication_factor = len(existing.partitions[0].target)
     if topic.assignments is None:
-        partitions = placed(state, have, additional, replication_factor)
+        partitions = placed(state, old_count, additional, replication_factor)
     elif len(topic.assignments) != additional:
         raise KafkaError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
@@ -281,26 +292,28 @@ def grow_topic(state: ControllerState, topic: CreatePartitionsRequest.Topic) -> 
     else:
         partitions = [
             assigned(state, number, assignment.broker_ids, replication_factor)
-            for number, assignment in enumerate(topic.assignments, have)
+            for number, assignment in enumerate(topic.assignments, old_count)
         ]
-    return [partition_record(existing.id, number, partition) for number, partition in enumerate(partitions, have)]
+    return [partition_record(existing.id, number, partition) for number, partition in enumerate(partitions, old_count)]
 
 
 def delete_topics(state: ControllerState, request: DeleteTopicsRequest, now_ms: int) -> Decision:
     """Delete topics by name, or from version 6 on also by id.  A topic that one request names both ways is kept."""
-    asked = [(topic.name, topic.topic_id) for topic in request.topics]
-    asked += [(name, ZERO_UUID) for name in request.topic_names]
+    requested = [(topic.name, topic.topic_id) for topic in request.topics]
+    requested += [(name, ZERO_UUID) for name in request.topic_names]
     if not state.settings.delete_topic_enable:  # the whole request is refused, without a message for each topic
         switched_off = ErrorCode.TOPIC_DELETION_DISABLED
         refused = [
             DeleteTopicsResponse.Topic(name=name, topic_id=topic_id, error_code=switched_off)
-            for name, topic_id in asked
+            for name, topic_id in requested
         ]
         return decided([], DeleteTopicsResponse(responses=refused))
+
+    # Find each topic's name and id.
     responses = []
     found: dict[bytes, str] = {}
     supplied_again: set[bytes] = set()
-    for (name, topic_id), count in Counter(asked).items():
+    for (name, topic_id), count in Counter(requested).items():
         try:
             if count > 1:
                 what = "id" if name is None else "name"
@@ -312,6 +325,8 @@ def delete_topics(state: ControllerState, request: DeleteTopicsRequest, now_ms: 
         if topic_id in found:
             supplied_again.add(topic_id)
         found[topic_id] = name
+
+    # Delete those that were named in only one way.
     records: list[MetadataRecord] = []
     twice = KafkaError(ErrorCode.INVALID_REQUEST, "The provided topic name maps to an ID that was already supplied.")
     for topic_id, name in found.items():

@@ -31,9 +31,12 @@ from minikafka.wire.types import WireError
 
 SLICE = 500
 """The number of records in one slice, which takes some milliseconds."""
+
+# The types of keys.
 LEGACY_OFFSET = 0
 OFFSET = 1
 GROUP = 2
+
 TYPE_AND_LENGTH = Struct(">hh")
 LENGTH = Struct(">h")
 PARTITION = Struct(">i")
@@ -76,25 +79,29 @@ class Loading:
                     yield
 
     def _replay(self, key: bytes, value: bytes | None, producer_id: int | None) -> None:
+        """Apply one record.  `producer_id` is given if the record belongs to a transaction."""
         # Decode the key: its kind, the group id, and for an offset also the topic and the partition.
         try:
             kind, length = TYPE_AND_LENGTH.unpack_from(key)
-            end = 4 + length
-            group_id = key[4:end].decode()
+            end = TYPE_AND_LENGTH.size + length
+            group_id = key[TYPE_AND_LENGTH.size : end].decode()
             if kind in (OFFSET, LEGACY_OFFSET):
-                start = end + 2
-                end = start + LENGTH.unpack_from(key, end)[0]
-                partition = key[start:end].decode(), PARTITION.unpack_from(key, end)[0]
+                (topic_length,) = LENGTH.unpack_from(key, end)
+                start = end + LENGTH.size
+                end = start + topic_length
+                (index,) = PARTITION.unpack_from(key, end)
+                partition = key[start:end].decode(), index
             elif kind not in VERSIONS:
                 self.skipped += 1
                 return
         except (ValueError, StructError):
             self.skipped += 1
             return
+
+        # Note a value in an unknown version.  A later record may still replace it.
         if value is not None and not value.startswith(VERSIONS[kind]):
-            self.unknown[key] = (
-                f"the group {group_id!r} has a record of type {kind} in version {int.from_bytes(value[:2])}"
-            )
+            version = int.from_bytes(value[:2])
+            self.unknown[key] = f"the group {group_id!r} has a record of type {kind} in version {version}"
             return
         self.unknown.pop(key, None)
 
@@ -128,6 +135,8 @@ class Loading:
         for group_id in [group_id for group_id, kept in self.offsets.items() if not kept]:
             del self.offsets[group_id]
         yield None
+
+        # Decode the groups of both protocols.
         for group_id, value in self.groups.items():
             try:
                 yield group_from(group_id, decode_versioned(GroupMetadataValue, value))
@@ -141,6 +150,8 @@ class Loading:
             except WireError:
                 del self.consumer_groups[group_id]
                 self.skipped += 1
+
+        # A group that has only offsets gets no members.
         for count, group_id in enumerate(self.offsets, 1):
             if group_id not in self.groups and group_id not in self.consumer_groups:
                 yield Group(group_id, wall_ms)

@@ -36,6 +36,7 @@ def list_config_resources(
     if types - {*LISTED, BROKER_LOGGER, CLIENT_METRICS}:
         reply(ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[]))
         return
+
     image = broker.image
     names = {
         ResourceType.TOPIC: sorted(image.topic_ids),

@@ -95,6 +95,7 @@ def wanted(asked: Asked, names: Iterable[str]) -> Iterable[str]:
 
 
 def topic_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
+    """Yield the settings of a topic."""
     effective = broker.effective()
     for name in wanted(asked, TOPIC_OPTIONS.options):
         option = TOPIC_OPTIONS.options[name]
@@ -108,8 +109,8 @@ def group_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest)
     effective = broker.effective()
     for name in wanted(asked, GROUP_OPTIONS.options):
         option = GROUP_OPTIONS.options[name]
-        holds = effective.of_group(asked.resource_name, option)
-        yield config(request, name, holds.value, [holds], option.type, option.doc)
+        in_effect = effective.of_group(asked.resource_name, option)
+        yield config(request, name, in_effect.value, [in_effect], option.type, option.doc)
 
 
 def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
@@ -120,6 +121,7 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
     names = dict.fromkeys(dynamic)
     if asked.resource_name:
         names |= dict.fromkeys(option.name for option in table.options if not option.ours and not option.hidden)
+
     for name in wanted(asked, names):
         option = base_option(table, name)
         if option is None or (option.secret and name in dynamic):
@@ -128,7 +130,10 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
         synonyms = effective.told_of_broker(name)
         if not asked.resource_name:
             synonyms = [each for each in synonyms if each.source is Source.ALL_BROKERS]
-        value = effective.of_broker(name) if asked.resource_name and name == option.name else synonyms[0].value
+        if asked.resource_name and name == option.name:
+            value = effective.of_broker(name)
+        else:
+            value = synonyms[0].value
         yield config(request, name, value, synonyms, type_of(option.kind), option.doc, read_only=not option.mutable)
 
 
@@ -196,7 +201,7 @@ def incremental_alter_configs(
 def change(broker: Broker, request: Any, response: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
     """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller."""
     refused = []
-    others = []
+    accepted = []
     for resource in request.resources:
         try:
             if resource.resource_type == ResourceType.BROKER:
@@ -204,7 +209,7 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
                 check_change(broker.effective(), resource.resource_name, after(broker, resource))
             elif resource.resource_type == ResourceType.GROUP:
                 check_limits(broker.settings, after(broker, resource))
-            others.append(resource)
+            accepted.append(resource)
         except KafkaError as error:
             refused.append(
                 response.Resource(
@@ -214,7 +219,7 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
                     resource_name=resource.resource_name,
                 )
             )
-    if refused and not others:
+    if refused and not accepted:
         reply(response(responses=refused))
         return
 
@@ -222,7 +227,7 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
         from_controller.responses += refused
         reply(from_controller)
 
-    request.resources = others
+    request.resources = accepted
     forward(broker, request, context, answered)
 
 
@@ -234,6 +239,7 @@ def after(broker: Broker, resource: Any) -> dict[str, str]:
         for each in resource.configs
     ]
     check_values(changes)
+
     kind = ResourceType(resource.resource_type)
     options = GROUP_OPTIONS if kind is ResourceType.GROUP else BrokerOptions(broker.settings.table)
     values = dict(broker.image.configs.get((kind, resource.resource_name), {})) if incremental else {}

@@ -43,7 +43,7 @@ def delete_records(
 ) -> None:
     """Move the start of each log, and answer when every replica that is alive has done so."""
     response = DeleteRecordsResponse(topics=[])
-    waiting: list[tuple[Partition, Answer, int]] = []
+    waiting: list[tuple[Partition, Answer, int]] = []  # each with the log start that its replicas must reach
     for asked in request.topics:
         topic = Topic(name=asked.name, partitions=[])
         response.topics.append(topic)
@@ -113,8 +113,8 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
 def low_watermark(broker: Broker, partition: Partition) -> int:
     """Return the smallest log start among the live replicas, or -1 if one has not reported its start yet."""
     starts = [partition.log.log_start_offset]
-    for id, follower in partition.followers.items():
-        registered = broker.image.brokers.get(id)
+    for replica, follower in partition.followers.items():
+        registered = broker.image.brokers.get(replica)
         if registered is not None and not registered.fenced:
             starts.append(follower.log_start_offset)
     return min(starts)

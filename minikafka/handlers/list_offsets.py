@@ -29,14 +29,19 @@ if TYPE_CHECKING:
     from minikafka.network.client_connection import RequestContext
 
 Answer = ListOffsetsResponse.Topic.Partition
+
+# The special timestamps, and the lowest one that each version knows.
 LATEST = -1
 EARLIEST = -2
 MAX_TIMESTAMP = -3
 EARLIEST_LOCAL = -4
 LATEST_TIERED = -5
 LOWEST_OF_VERSION = {7: MAX_TIMESTAMP, 8: EARLIEST_LOCAL, 9: LATEST_TIERED, 10: LATEST_TIERED}
+
+# The special replica ids.
 CONSUMER = -1
 DEBUGGER = -2
+
 READ_COMMITTED = 1
 OFFSET_NOT_AVAILABLE_SINCE = 5
 
@@ -51,7 +56,7 @@ def list_offsets(
         responses = topics.setdefault(topic.name, [])
         for asked in topic.partitions:
             times = asked_for.pop((topic.name, asked.partition_index), 0)
-            if not times:
+            if not times:  # it was answered at its first occurrence
                 continue
             try:
                 if times > 1:
@@ -59,7 +64,11 @@ def list_offsets(
                 responses.append(offset_for(broker, topic.name, asked, request, context.api_version))
             except KafkaError as error:
                 responses.append(answer(asked.partition_index, error.code))
-    reply(ListOffsetsResponse(topics=[ListOffsetsResponse.Topic(name=n, partitions=a) for n, a in topics.items()]))
+    reply(
+        ListOffsetsResponse(
+            topics=[ListOffsetsResponse.Topic(name=name, partitions=answers) for name, answers in topics.items()]
+        )
+    )
 
 
 def answer(index: int, error: ErrorCode, timestamp: int = -1, offset: int = -1, epoch: int = -1) -> Answer:
@@ -78,6 +87,7 @@ def offset_for(
     log = partition.log
     up_to = visible_end(partition, request)
     index = asked.partition_index
+
     if asked.timestamp == LATEST:
         check_end_known(partition, request, version)
         return answer(index, ErrorCode.NONE, offset=up_to, epoch=partition.leader_epoch)
@@ -86,6 +96,8 @@ def offset_for(
         return answer(index, ErrorCode.NONE, offset=start, epoch=log.epochs.epoch_of(start))
     if asked.timestamp == LATEST_TIERED:
         return answer(index, ErrorCode.NONE)
+
+    # Search for a record by its time.
     found: TimedOffset | None
     if asked.timestamp == MAX_TIMESTAMP:
         found = log.offset_of_max_timestamp()
@@ -104,8 +116,8 @@ def check_end_known(partition: Partition, request: ListOffsetsRequest, version: 
     """
     is_uncertain = partition.leading and partition.log.high_watermark < partition.leader_epoch_start
     if request.replica_id == CONSUMER and is_uncertain:
-        known = version >= OFFSET_NOT_AVAILABLE_SINCE
-        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE if known else ErrorCode.LEADER_NOT_AVAILABLE)
+        knows_the_error = version >= OFFSET_NOT_AVAILABLE_SINCE
+        raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE if knows_the_error else ErrorCode.LEADER_NOT_AVAILABLE)
 
 
 def visible_end(partition: Partition, request: ListOffsetsRequest) -> int:

@@ -53,4 +53,5 @@ def alter_user_scram_credentials(
     if MINIKAFKA_VERSION in broker.image.features:
         forward(broker, request, context, reply)
     else:
-        reply(altered(broker.image, request)[1])
+        _, refusal = altered(broker.image, request)
+        reply(refusal)

@@ -75,14 +75,16 @@ def list_transactions(
     """Answer with the ids that this broker coordinates and that pass all filters of the request."""
     known: dict[str, Transaction] = {}
     try:
-        for held in broker.transactions.led.values():
-            if held.coordinator.phase is not Phase.RESIGNED:
-                held.coordinator.check()
-                known |= held.coordinator.transactions
+        for log in broker.transactions.led.values():
+            if log.coordinator.phase is not Phase.RESIGNED:
+                log.coordinator.check()
+                known |= log.coordinator.transactions
         names = matching(request.transactional_id_pattern, list(known))
     except KafkaError as error:
         reply(ListTransactionsResponse(error_code=error.code))
         return
+
+    # A filter that is empty or negative lets everything pass.
     states = set(request.state_filters)
     producer_ids = set(request.producer_id_filters)
     wall_ms = broker.wall_ms()

@@ -116,7 +116,7 @@ def add_partitions_to_txn(
     """Add partitions to the transaction of a producer, or to each of several transactions that a broker names."""
     Response = AddPartitionsToTxnResponse
     from_broker = context.api_version >= FROM_BROKERS_SINCE
-    asked = request.transactions if from_broker else [only_transaction(request)]
+    transactions = request.transactions if from_broker else [only_transaction(request)]
     results: list[AddPartitionsToTxnResponse.Transaction] = []
 
     def added(transactional_id: str, errors: Errors) -> None:
@@ -124,12 +124,12 @@ def add_partitions_to_txn(
         results.append(Response.Transaction(transactional_id=transactional_id, topic_results=topics))
         if not from_broker:
             reply(Response(results_by_topic_v3_and_below=topics))
-        elif len(results) == len(asked):
+        elif len(results) == len(transactions):
             reply(Response(results_by_transaction=results))
 
-    if not asked:
+    if not transactions:
         reply(Response())
-    for each in asked:
+    for each in transactions:
         broker.transactions.add_partitions(
             each.transactional_id,
             Identity(each.producer_id, each.producer_epoch),
@@ -192,18 +192,18 @@ def txn_offset_commit(
     commit = as_offset_commit(request)
     producer = Identity(request.producer_id, request.producer_epoch)
     try:
-        held = coordinator_of(broker, request.group_id)
+        log = coordinator_of(broker, request.group_id)
     except KafkaError as error:
         reply(as_txn_response(commit_failed(commit, error.code)))
         return
-    add = context.api_version >= SECOND_PROTOCOL_SINCE
-    verified = partial(_commit_if_verified, broker, held, commit, producer, context, reply)
-    Verification(broker, request.transactional_id, producer, [held.partition], add, verified).begin()
+    adds_partition = context.api_version >= SECOND_PROTOCOL_SINCE
+    verified = partial(_commit_if_verified, broker, log, commit, producer, context, reply)
+    Verification(broker, request.transactional_id, producer, [log.partition], adds_partition, verified).begin()
 
 
 def _commit_if_verified(
     broker: Broker,
-    held: Coordinating,
+    log: Coordinating,
     commit: OffsetCommitRequest,
     producer: Identity,
     context: RequestContext,
@@ -219,15 +219,15 @@ def _commit_if_verified(
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
         reply(as_txn_response(commit_failed(commit, error)))
         return
-    held.coordinator.commit_offsets(
+    log.coordinator.commit_offsets(
         commit,
         AS_OFFSET_COMMIT,
         exists_in(broker),
-        held.moment(),
+        log.moment(),
         lambda response: reply(as_txn_response(response)),
         InTransaction(*producer),
     )
-    held.append_records()
+    log.append_records()
 
 
 def as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
@@ -315,7 +315,7 @@ def write_txn_markers(
         response.markers.append(Result(producer_id=asked.producer_id, topics=results))
         for topic, result in zip(asked.topics, results, strict=True):
             for index in topic.partition_indexes:
-                if min(producer) < 0:
+                if producer.producer_id < 0 or producer.epoch < 0:
                     written(result, index, ErrorCode.INVALID_REQUEST)
                 elif not has_transactions(broker.image):
                     written(result, index, ErrorCode.UNSUPPORTED_VERSION)

@@ -71,8 +71,14 @@ def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
     # The next start finds the end in the batches.  After a truncation of a compacted log, that is below `log_end_offset`.
     tail = log.active.batches(log.active.index.batch_at(log.active.size))
     end_offset = max((batch.last_offset + 1 for _, batch in tail), default=log.active.base_offset)
-    crcs = derived_crc(log.disk, log.folder), headers_crc(log.disk, log.folder, end_offset)
-    return ClosedLog(log.log_start_offset, end_offset, (topic_id or b"").hex(), log.size, *crcs)
+    return ClosedLog(
+        start_offset=log.log_start_offset,
+        end_offset=end_offset,
+        topic_id=(topic_id or b"").hex(),
+        size=log.size,
+        derived_crc=derived_crc(log.disk, log.folder),
+        headers_crc=headers_crc(log.disk, log.folder, end_offset),
+    )
 
 
 def segments_in(disk: Disk, folder: str) -> list[int]:
@@ -95,7 +101,9 @@ def derived_crc(disk: Disk, folder: str) -> int:
 def headers_crc(disk: Disk, folder: str, end_offset: int) -> int:
     """Return a checksum of the first batch header of each segment below `end_offset`.  It reveals a foreign segment."""
     crc = 0
-    for base_offset in (base for base in segments_in(disk, folder) if base < end_offset):
+    for base_offset in segments_in(disk, folder):
+        if base_offset >= end_offset:
+            break
         with closing(disk.open(join(folder, file_name(base_offset, LOG)))) as file:
             crc = crc32(file.pread(HEADER_SIZE, 0), crc)
     return crc
@@ -105,9 +113,8 @@ def write_closed_logs(
     disk: Disk, path: str, logs: Mapping[TopicPartition, ClosedLog], broker_epoch: int = UNKNOWN
 ) -> None:
     """Replace the file at `path` durably.  Raises OSError."""
-    line = json.dumps(
-        {"brokerEpoch": broker_epoch, "logs": [[*partition, *log] for partition, log in logs.items()]}
-    ).encode()
+    entries = [[topic, index, *log] for (topic, index), log in logs.items()]
+    line = json.dumps({"brokerEpoch": broker_epoch, "logs": entries}).encode()
     replace_file(disk, path, b"%s\n%d\n" % (line, crc32(line)))
 
 

@@ -20,7 +20,7 @@ from minikafka.log.folder_identity import FolderError
 logger = logging.getLogger("minikafka.log")
 
 END = ".end"
-CONTENT = re.compile(rb"(\d{20}\.journal) (\d+) (\d+)\n")
+CONTENT = re.compile(rb"(?P<name>\d{20}\.journal) (?P<size>\d+) (?P<crc>\d+)\n")
 
 
 def note_end(disk: Disk, metadata_folder: str, journal: Journal) -> None:
@@ -28,7 +28,8 @@ def note_end(disk: Disk, metadata_folder: str, journal: Journal) -> None:
     last = journal.segments[-1]
     size = journal.durable - last.base
     try:
-        line = f"{last.base:020}{SUFFIX} {size} {crc32(disk.read(last.path)[:size])}\n"
+        crc = crc32(disk.read(last.path)[:size])
+        line = f"{last.base:020}{SUFFIX} {size} {crc}\n"
         replace_file(disk, metadata_folder + END, line.encode())
     except OSError as error:
         logger.warning("The end of the metadata log cannot be written down: %s", error)
@@ -49,9 +50,9 @@ def check_end(disk: Disk, metadata_folder: str, founded: bool) -> None:
     if not (noted := CONTENT.fullmatch(disk.read(path))):
         logger.warning("%s is damaged: going on without it", path)
         return
-    name = noted[1].decode()
-    size = int(noted[2])
-    crc = int(noted[3])
+    name = noted["name"].decode()
+    size = int(noted["size"])
+    crc = int(noted["crc"])
 
     names = []
     if disk.exists(folder):

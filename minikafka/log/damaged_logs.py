@@ -45,18 +45,21 @@ class Damages:
     def note(self, log_dir: DataFolder, partition: TopicPartition, closed: ClosedLog, reason: str) -> None:
         """Note a log that should hold `closed`, but does not.  The last stop then no longer counts as clean."""
         log_dir.damaged[partition] = closed
-        self.damaged[partition] = damage = Damage(log_dir, path_of(log_dir, partition), closed, reason)
+        damage = Damage(log_dir, path_of(log_dir, partition), closed, reason)
+        self.damaged[partition] = damage
         self.folder_set.previous_epoch = -1
         logger.error("%s has lost records: %s", damage.path, reason)
 
     def give_up(self, damage: Damage, partition: TopicPartition, topic_id: bytes, led_elsewhere: bool) -> None:
         """Set a damaged log aside, or open what is left of it.  Raises KAFKA_STORAGE_ERROR if it must wait."""
         name = basename(damage.path)
+        accepted = self.folder_set.settings.mini_accept_damaged_logs
         if damage.closed.topic_id not in ("", topic_id.hex()):
-            self.set_aside(damage, f"it belongs to an earlier topic named {partition[0]}")
+            topic, _ = partition
+            self.set_aside(damage, f"it belongs to an earlier topic named {topic}")
         elif led_elsewhere:
             self.set_aside(damage, "it is damaged, and is copied again from its leader")
-        elif {name, "*"}.isdisjoint(self.folder_set.settings.mini_accept_damaged_logs):
+        elif name not in accepted and "*" not in accepted:
             raise KafkaError(
                 ErrorCode.KAFKA_STORAGE_ERROR,
                 f"{damage.path} has lost records: {damage.reason}.  It is copied again as soon as another replica leads, "

@@ -113,7 +113,7 @@ class DataFolders(FolderSet):
         if damage is None:
             return self._find_or_create(topic, index, topic_id, settings, directory, led_elsewhere)
         self.damages.give_up(damage, (topic, index), topic_id, led_elsewhere)
-        log = self._find_or_create(topic, index, topic_id, settings, b"", True)
+        log = self._find_or_create(topic, index, topic_id, settings, directory=b"", led_elsewhere=True)
         self.damages.forget((topic, index), log)
         return log
 
@@ -124,22 +124,26 @@ class DataFolders(FolderSet):
         if log is not None:
             log.configure(settings)
             return log
+
+        # Refuse to create an empty log in place of one that may still exist.
         if (topic, index) in self.loader.unreadable:
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, self.loader.unreadable[topic, index])
         if directory in self.offline_ids():
             raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "its log directory is offline")
-        if any(directory) and directory not in self.online_ids() and not led_elsewhere:
+        is_assigned = any(directory)  # its id is not all zeros
+        if is_assigned and directory not in self.online_ids() and not led_elsewhere:
             raise KafkaError(
                 ErrorCode.KAFKA_STORAGE_ERROR,
                 f"it is in the log directory with id {uuid_text(directory)}, and none of log.dirs has that id: "
                 "is a disk missing?  If its records are lost for good, `mini kafka elect --unclean` goes on without them",
             )
+
         while online := self.online():  # a log directory that fails now is not tried again
             least_used = min(online, key=lambda log_dir: (log_dir.is_full, len(log_dir.logs)))
-            made = self.logs.open(least_used, (topic, index), topic_id, settings)
-            if made is not None:
-                self.remover.make_name_durable(made)
-                return made
+            created = self.logs.open(least_used, (topic, index), topic_id, settings)
+            if created is not None:
+                self.remover.make_name_durable(created)
+                return created
         raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, "no log directory is left")
 
     def _find(self, topic: str, index: int, topic_id: bytes, directory: bytes) -> PartitionLog | None:
@@ -147,15 +151,17 @@ class DataFolders(FolderSet):
 
         A log that has lost its partition.metadata has no topic id, so it is matched by name.
         """
-        found = [log for log_dir in self.folders if (log := log_dir.logs.get((topic, index))) is not None]
+        found = [log_dir.logs[topic, index] for log_dir in self.folders if (topic, index) in log_dir.logs]
         fitting = [log for log in found if self.logs.topic_ids[log] in (None, topic_id)]
         fitting.sort(key=lambda log: self._rank(log, topic_id, directory))
         chosen = fitting.pop() if fitting else None
+
         for log in found:
             if log in fitting:
                 self.remover.set_aside(log, "another log directory holds the log of this partition")
             elif log is not chosen:
                 self.remover.set_aside(log, f"it belongs to an earlier topic named {topic}")
+
         if chosen is not None and self.logs.topic_ids[chosen] is None:
             self.logs.topic_ids[chosen] = topic_id
             try:
@@ -195,6 +201,7 @@ class DataFolders(FolderSet):
                         self.remover.delete(log)
                     else:
                         self.remover.set_aside(log, "the partition has no replica on this broker")
+
         for (topic, index), damage in list(self.damaged.items()):
             registration = image.partition(image.topic_ids.get(topic, b""), index)
             if registration is None or self.settings.node_id not in registration.replicas:

@@ -24,7 +24,15 @@ from minikafka.log import producer_snapshot, transaction_index
 from minikafka.log.index import OFFSET_ENTRY, TIME_ENTRY
 from minikafka.log.producer_snapshot import BadSnapshot
 from minikafka.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTIONS
-from minikafka.records.batch import HEADER_SIZE, BadBatch, Batch, checksum_holds, read_header, read_records
+from minikafka.records.batch import (
+    DELETE_HORIZON,
+    HEADER_SIZE,
+    BadBatch,
+    Batch,
+    checksum_holds,
+    read_header,
+    read_records,
+)
 from minikafka.records.compression import Codec
 from minikafka.records.coordinator import decode_key, decode_value
 from minikafka.records.marker import read_marker
@@ -49,11 +57,17 @@ def dump_file(disk: Disk, path: str, write: Write, options: DumpOptions | None =
 
     Raises OSError; ValueError for a file of another kind.
     """
-    kind = splitext(path)[1]
+    _, kind = splitext(path)
     if kind not in DUMPS:
         raise ValueError(f"{path} does not end in one of {' '.join(DUMPS)}")
     write(f"Dumping {path}")
     return DUMPS[kind](disk, path, write, options or DumpOptions())
+
+
+def _base_offset(path: str) -> int:
+    """Return the offset in the name of a segment's file.  Raises ValueError."""
+    digits, _ = splitext(basename(path))
+    return int(digits)
 
 
 # -- .log -------------------------------------------------------------------------------------------------------------
@@ -61,7 +75,7 @@ def dump_file(disk: Disk, path: str, write: Write, options: DumpOptions | None =
 
 def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
     """Print the batches of a segment, and return the number of faults in it."""
-    base_offset = int(splitext(basename(path))[0])
+    base_offset = _base_offset(path)
     write(f"Log starting offset: {base_offset}")
     data = disk.view(path, 0, disk.size(path))
     faults = 0
@@ -69,11 +83,11 @@ def _dump_log(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
     last_offset = base_offset - 1
     holes = []
     for position, batch in _batches(data, 0):
-        sound = checksum_holds(data, position, batch)
-        if not sound:
+        is_valid = checksum_holds(data, position, batch)
+        if not is_valid:
             faults += 1
         if not options.quiet:
-            write(_batch_line(batch, position, sound))
+            write(_batch_line(batch, position, is_valid))
         if batch.base_offset <= last_offset:
             holes.append(f"  {last_offset} is followed by {batch.base_offset}")
         last_offset = batch.last_offset
@@ -104,19 +118,20 @@ def _batches(data: memoryview, position: int) -> Iterator[tuple[int, Batch]]:
         position += batch.size
 
 
-def _batch_line(batch: Batch, position: int, sound: bool) -> str:
-    horizon = f"OptionalLong[{batch.base_timestamp}]" if batch.attributes & 0x40 else "OptionalLong.empty"
+def _batch_line(batch: Batch, position: int, is_valid: bool) -> str:
+    horizon = f"OptionalLong[{batch.base_timestamp}]" if batch.attributes & DELETE_HORIZON else "OptionalLong.empty"
     return (
         f"baseOffset: {batch.base_offset} lastOffset: {batch.last_offset} count: {batch.record_count} "
         f"baseSequence: {batch.base_sequence} lastSequence: {batch.last_sequence} producerId: {batch.producer_id} "
         f"producerEpoch: {batch.producer_epoch} partitionLeaderEpoch: {batch.leader_epoch} "
         f"isTransactional: {_bool_text(batch.is_transactional)} isControl: {_bool_text(batch.is_control)} "
         f"deleteHorizonMs: {horizon} position: {position} {_time_type(batch)}: {batch.max_timestamp} size: {batch.size} "
-        f"magic: {batch.magic} compresscodec: {_codec(batch)} crc: {batch.crc} isvalid: {_bool_text(sound)}"
+        f"magic: {batch.magic} compresscodec: {_codec(batch)} crc: {batch.crc} isvalid: {_bool_text(is_valid)}"
     )
 
 
 def _dump_records(data: memoryview, position: int, batch: Batch, write: Write, options: DumpOptions) -> int:
+    """Print a line for each record of a batch.  Return the number of faults: 1 if they cannot be read."""
     try:
         for record in read_records(data, position):
             sequence = -1
@@ -211,38 +226,45 @@ def _log_beside(disk: Disk, path: str) -> memoryview:
 
 
 def _dump_index(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
-    base_offset = int(splitext(basename(path))[0])
+    """Print the entries of an offset index, compare each with the log, and return the number of faults."""
+    base_offset = _base_offset(path)
     log = _log_beside(disk, path)
     content = disk.read(path)
     if not content:
         write(f"{path} is empty.")
+
     faults = []
-    for number, (relative, position) in enumerate(OFFSET_ENTRY.iter_unpack(_whole_entries(content, OFFSET_ENTRY.size))):
-        if number and not relative:
+    entries = OFFSET_ENTRY.iter_unpack(_whole_entries(content, OFFSET_ENTRY.size))
+    for number, (relative, position) in enumerate(entries):
+        if number > 0 and relative == 0:
             break  # the zeros that Kafka preallocated begin here
         offset = base_offset + relative
         if not options.quiet:
             write(f"offset: {offset} position: {position}")
         batch = next((batch for _, batch in _batches(log, position)), None) if position >= 0 else None
         found = batch.last_offset if batch else -1
-        if found != offset and (number or position or relative):
+        is_all_zeros = relative == 0 and position == 0
+        if found != offset and not is_all_zeros:
             faults.append(f"  Index offset: {offset}, log offset: {found}")
     return _report(faults, f"Mismatches in :{path}", write) + _remainder(content, OFFSET_ENTRY.size, path, write)
 
 
 def _dump_time_index(disk: Disk, path: str, write: Write, options: DumpOptions) -> int:
-    base_offset = int(splitext(basename(path))[0])
+    """Print the entries of a time index, compare each with the log, and return the number of faults."""
+    base_offset = _base_offset(path)
     log = _log_beside(disk, path)
     by_last_offset = {batch.last_offset: batch for _, batch in _batches(log, 0)}
     content = disk.read(path)
     if not content:
         write(f"{path} is empty.")
+
     wrong = []
     missing = []
     disordered = []
     previous = -1
-    for number, (timestamp, relative) in enumerate(TIME_ENTRY.iter_unpack(_whole_entries(content, TIME_ENTRY.size))):
-        if not timestamp and not relative:
+    entries = TIME_ENTRY.iter_unpack(_whole_entries(content, TIME_ENTRY.size))
+    for number, (timestamp, relative) in enumerate(entries):
+        if timestamp == 0 and relative == 0:  # the zeros that Kafka preallocated
             if number == 0 and log:
                 continue
             break
@@ -257,6 +279,7 @@ def _dump_time_index(disk: Disk, path: str, write: Write, options: DumpOptions) 
         if timestamp <= previous:
             disordered.append(f"  Index timestamp: {timestamp}, Previously indexed timestamp: {previous}")
         previous = timestamp
+
     return (
         _report(wrong, f"Found timestamp mismatch in :{path}", write)
         + _report(disordered, f"Found out of order timestamp in :{path}", write)
@@ -270,6 +293,7 @@ def _whole_entries(content: bytes, size: int) -> bytes:
 
 
 def _remainder(content: bytes, size: int, path: str, write: Write) -> int:
+    """Report an incomplete entry at the end of a file, and return the number of faults."""
     if len(content) % size == 0:
         return 0
     write(f"Found {len(content) % size} bytes of an entry at the end of {basename(path)}")
@@ -277,6 +301,7 @@ def _remainder(content: bytes, size: int, path: str, write: Write) -> int:
 
 
 def _report(faults: list[str], title: str, write: Write) -> int:
+    """Print `faults` under a title, and return their number."""
     if faults:
         write(title)
         for line in faults:

@@ -42,42 +42,49 @@ def _timestamp_deltas(data: bytes, count: int, needs_keys: bool) -> set[int] | N
         # The length of the record.  The walk only goes forward, so no field can lie outside if it arrives at `end`.
         low = data[at]
         high = data[at + 1]
-        if low & 0x81 == 0x80 and high < 0x80:
+        if (low & 0x81) == 0x80 and high < 0x80:  # two bytes
             at += 2
             end = at + (low >> 1) - 0x40 + (high << 6)
         else:
             length, at = read_varint(data, at)
             end = at + length
-        # The attributes are skipped, then comes the timestamp, and then the offset is skipped.
+
+        # The timestamp delta, after the attributes.
         low = data[at + 1]
-        if not low & 0x81:
+        if not low & 0x81:  # one byte
             deltas.add(low >> 1)
             at += 2
         else:
             delta, at = read_varint(data, at + 1, VARLONG_BYTES)
             deltas.add(delta)
+
+        # Skip the offset delta.
         if data[at] < 0x80:
             at += 1
         elif data[at + 1] < 0x80:
             at += 2
         else:
             _, at = read_varint(data, at)
-        # The key and the value.
+
+        # Skip the key.
         low = data[at]
-        if not low & 0x81:
+        if not low & 0x81:  # one byte
             at += 1 + (low >> 1)
         elif low == NULL and not needs_keys:
             at += 1
         else:
             at = _after_bytes(data, at, may_be_null=False)
+
+        # Skip the value.
         low = data[at]
         high = data[at + 1]
-        if low & 0x81 == 0x80 and high < 0x80:
+        if (low & 0x81) == 0x80 and high < 0x80:  # two bytes
             at += (low >> 1) - (0x40 - 2) + (high << 6)  # the value, and the two bytes of its length
-        elif not low & 0x81:
+        elif not low & 0x81:  # one byte
             at += 1 + (low >> 1)
         else:
             at = _after_bytes(data, at, may_be_null=True)
+
         # The headers.  Their names must be UTF-8, and only ASCII is accepted here.
         headers = data[at]
         at += 1
@@ -94,6 +101,7 @@ def _timestamp_deltas(data: bytes, count: int, needs_keys: bool) -> set[int] | N
                 at = name_end + 1 + (low >> 1)
             else:
                 at = _after_bytes(data, name_end, may_be_null=True)
+
         if at != end:
             return None
     return deltas if at <= len(data) else None

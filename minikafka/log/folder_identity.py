@@ -42,10 +42,11 @@ def read_identity(disk: Disk, folder: str, node_id: int) -> Meta:
         return {}
     if not meta.get("node.id"):
         raise FolderError(f"{path} is damaged: it has no node.id")
-    try:
-        uuid_bytes(meta.get("directory.id") or "A" * 22)
-    except ValueError:
-        raise FolderError(f"{path} is damaged: {meta['directory.id']!r} is not a valid directory.id") from None
+    if directory_id := meta.get("directory.id"):
+        try:
+            uuid_bytes(directory_id)
+        except ValueError:
+            raise FolderError(f"{path} is damaged: {directory_id!r} is not a valid directory.id") from None
     if meta["node.id"] != str(node_id):
         raise FolderError(f"{folder} holds the data of node {meta['node.id']}, not of node {node_id}")
     return meta
@@ -67,6 +68,7 @@ def check_together(metas: Mapping[str, Meta], cluster_id: str) -> str:
         if cluster and known and cluster != known:
             raise FolderError(f"{folder} belongs to cluster {cluster}, but other folders of log.dirs to {known}")
         known = known or cluster
+
         directory = meta.get("directory.id", "")
         if directory and directory in directories:
             raise FolderError(

@@ -19,16 +19,16 @@ STRAY = "-stray"
 NAME_BYTES_MAX = 255
 KAFKAS_METADATA_TOPIC = "__cluster_metadata"
 
-PARTITION = re.compile(r"(.+)-([0-9]+)")
+PARTITION = re.compile(r"(?P<topic>.+)-(?P<index>[0-9]+)")
 ON_ITS_WAY_OUT = re.compile(r".+\.[0-9a-f]{32}-delete")
 
 
 def partition_of(name: str) -> tuple[str, int] | None:
     """Return the topic and the partition for a directory name, or None if the directory has no log to open."""
     found = PARTITION.fullmatch(name)
-    if found is None or found[1] == KAFKAS_METADATA_TOPIC:
+    if found is None or found["topic"] == KAFKAS_METADATA_TOPIC:
         return None
-    return found[1], int(found[2])
+    return found["topic"], int(found["index"])
 
 
 def is_deleted(name: str) -> bool:

@@ -27,7 +27,7 @@ logger = logging.getLogger("minikafka")
 CLEANED = ".cleaned"
 SWAP = ".swap"
 HALF_MADE = (DELETED, ".cut", ".new")
-NONE_CLEANED = 1 << 63
+NONE_CLEANED = 1 << 63  # an offset above all others
 
 
 def clean_up_leftovers(disk: Disk, folder: str) -> None:
@@ -35,6 +35,8 @@ def clean_up_leftovers(disk: Disk, folder: str) -> None:
     names = disk.listdir(folder)
     cleaned = [name for name in names if name.endswith(CLEANED) and offset_in(name) is not None]
     first_cleaned = min((offset_in(name) or 0 for name in cleaned), default=NONE_CLEANED)
+
+    # Keep the swaps that are complete, and remove the other temporary files.
     swaps = []
     for name in names:
         offset = offset_in(name)
@@ -42,6 +44,7 @@ def clean_up_leftovers(disk: Disk, folder: str) -> None:
             swaps.append(name)
         elif name.endswith((*HALF_MADE, CLEANED, SWAP)) and name not in cleaned:
             disk.unlink(join(folder, name))
+
     if cleaned:
         # The `.cleaned` files are removed last: without them, an unfinished swap would look like a finished one.
         disk.fsync_dir(folder)
@@ -76,7 +79,8 @@ def drop_swap_suffixes(disk: Disk, folder: str, swaps: list[str]) -> None:
     The indexes come last: beside a `.log.swap`, a start would take an index without the suffix for an old one.
     """
     logs = [name for name in swaps if name.endswith(LOG + SWAP)]
-    for names in (logs, [name for name in swaps if name not in logs]):
+    indexes = [name for name in swaps if name not in logs]
+    for names in (logs, indexes):
         for name in names:
             disk.rename(join(folder, name), join(folder, name.removesuffix(SWAP)))
         disk.fsync_dir(folder)

@@ -89,19 +89,22 @@ class Loader:
 
     async def _load_all(self, found: list[Place], expected: dict[Place, ClosedLog]) -> None:
         """Open the logs.  A log that is not in its log directory may have been moved to another one by hand."""
-        there = set(found)
+        present = set(found)
         turns = Turns()
-        gone = {
+        missing = {
             partition: (log_dir, closed)
             for (log_dir, partition), closed in expected.items()
-            if (log_dir, partition) not in there
+            if (log_dir, partition) not in present
         }
+
         for log_dir, partition in found:
-            moved = gone.pop(partition)[1] if partition in gone else None
+            moved = None  # what the log held in the log directory from which it is missing
+            if partition in missing:
+                _, moved = missing.pop(partition)
             if log_dir.online:
                 self._load(log_dir, partition, expected.get((log_dir, partition), moved))
             await turns.give()
-        for partition, (log_dir, closed) in gone.items():
+        for partition, (log_dir, closed) in missing.items():
             self.damages.note(log_dir, partition, closed, "the folder is missing")
 
     def _list(self, log_dir: DataFolder) -> list[TopicPartition]:
@@ -141,14 +144,12 @@ class Loader:
         """Warn of the logs that end below their recovery points after a crash."""
         for partition, durable in log_dir.recovery_points.items():
             ends = [each.logs[partition].log_end_offset for each in self.folder_set.folders if partition in each.logs]
-            if (
-                max(ends, default=0) < durable
-                and partition not in self.damages.damaged
-                and partition not in self.unreadable
-            ):
+            end = max(ends, default=0)
+            is_reported = partition in self.damages.damaged or partition in self.unreadable
+            if end < durable and not is_reported:
                 logger.warning(
                     "%s was durable up to offset %d, but ends at %d: records are lost, unless the topic was deleted",
-                    path_of(log_dir, partition), durable, max(ends, default=0),
+                    path_of(log_dir, partition), durable, end,
                 )  # fmt: skip
 
     async def _keep_recovery_points(self, log_dir: DataFolder) -> None:

@@ -44,7 +44,8 @@ def offset_of_max_timestamp(segments: Sequence[Segment], log_start_offset: int) 
     largest = max(segments, key=lambda segment: segment.max_timestamp)
     if largest.max_timestamp < 0:
         return None
-    for position, batch in largest.batches(largest.locate(max(largest.max_timestamp_offset, log_start_offset))):
+    start = max(largest.max_timestamp_offset, log_start_offset)
+    for position, batch in largest.batches(largest.locate(start)):
         if batch.max_timestamp >= largest.max_timestamp:
             return _record(largest, position, batch, batch.max_timestamp, log_start_offset)
     return None

@@ -70,10 +70,12 @@ class OpenLogs:
         except OSError as error:
             self.folder_set.take_offline(log_dir, error)
             return None
-        log.high_watermark = max(log.log_start_offset, min(log_dir.watermarks.get(partition, 0), log.log_end_offset))
+        saved_watermark = log_dir.watermarks.get(partition, 0)
+        log.high_watermark = max(log.log_start_offset, min(saved_watermark, log.log_end_offset))
 
         # The cleaner's checkpoint is ignored if it is beyond the closed segments: it was written for an earlier log.
-        if 0 < (cleaned := log_dir.cleaned.get(partition, 0)) <= log.active.base_offset:
+        cleaned = log_dir.cleaned.get(partition, 0)
+        if 0 < cleaned <= log.active.base_offset:
             log.first_dirty_offset = cleaned
             log.delete_horizon_ms = log_dir.horizons_ms.get(partition, 0)  # if it is unknown, a cleaning finds it
         log_dir.logs[partition] = log
@@ -85,7 +87,8 @@ class OpenLogs:
         """Forget a log that is no longer used, and return its log directory."""
         log_dir = self.log_dir_of.pop(log)
         del self.topic_ids[log]
-        log_dir.forget(next(key for key, each in log_dir.logs.items() if each is log))
+        partition = next(key for key, each in log_dir.logs.items() if each is log)
+        log_dir.forget(partition)
         return log_dir
 
     def directory_of(self, log: PartitionLog) -> bytes | None:
@@ -119,7 +122,8 @@ class OpenLogs:
 
 def path_of(log_dir: DataFolder, partition: TopicPartition) -> str:
     """Return the path of a partition's log in `log_dir`."""
-    return join(log_dir.path, f"{partition[0]}-{partition[1]}")
+    topic, index = partition
+    return join(log_dir.path, f"{topic}-{index}")
 
 
 def topic_id_in(disk: Disk, path: str) -> bytes | None:

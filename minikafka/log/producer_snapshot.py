@@ -20,6 +20,7 @@ HEAD = Struct(">hIi")
 ENTRY = Struct(">qhiqiqiq")
 VERSION = 1
 CRC_START = 6
+NO_BATCH = SeenBatch(last_sequence=-1, last_offset=-1, offset_delta=0, timestamp=-1)
 
 
 class BadSnapshot(ValueError):
@@ -27,10 +28,11 @@ class BadSnapshot(ValueError):
 
 
 def encode(producers: dict[int, Producer]) -> bytes:
+    """Return the content of a snapshot file.  Its checksum is filled in last."""
     body = bytearray(HEAD.size)
     HEAD.pack_into(body, 0, VERSION, 0, len(producers))
     for producer_id, producer in producers.items():
-        last = producer.batches[-1] if producer.batches else SeenBatch(-1, -1, 0, -1)
+        last = producer.batches[-1] if producer.batches else NO_BATCH
         body += ENTRY.pack(
             producer_id, producer.epoch, last.last_sequence, last.last_offset, last.offset_delta,
             producer.last_timestamp, producer.coordinator_epoch, producer.open_since,
@@ -50,10 +52,12 @@ def decode(content: bytes) -> dict[int, Producer]:
         raise BadSnapshot("the checksum is wrong")
     if len(content) != HEAD.size + count * ENTRY.size:
         raise BadSnapshot(f"{len(content)} bytes for {count} producers")
+
     producers = {}
     for fields in ENTRY.iter_unpack(content[HEAD.size :]):
         producer_id, epoch, sequence, offset, delta, timestamp, coordinator_epoch, open_since = fields
-        producer = producers[producer_id] = Producer(epoch)
+        producer = Producer(epoch)
+        producers[producer_id] = producer
         producer.last_timestamp = timestamp
         producer.coordinator_epoch = coordinator_epoch
         producer.open_since = open_since
@@ -66,4 +70,6 @@ def restore(state: ProducerState, producers: dict[int, Producer], end_offset: in
     """Reset `state` to the producers of a snapshot that was taken at `end_offset`."""
     state.clear(end_offset)
     state.producers.update(producers)
-    state.open.update((key, producer.open_since) for key, producer in producers.items() if producer.open_since >= 0)
+    for producer_id, producer in producers.items():
+        if producer.open_since >= 0:
+            state.open[producer_id] = producer.open_since

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka")
 
 METADATA = "partition.metadata"
-EVERYTHING = 1 << 63
+EVERYTHING = 1 << 63  # an offset above all others
 RECALLED_BYTES = 256 * 1024
 """How much of the log before a snapshot is searched for the last batches of its producers."""
 
@@ -162,6 +162,7 @@ def _restore_first_epochs(log: PartitionLog) -> None:
 
 
 def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:
+    """Raise INCONSISTENT_TOPIC_ID if the directory belongs to another topic.  If it names none, write `topic_id`."""
     path = join(log.folder, METADATA)
     try:
         found = read_partition_metadata(log.disk, path)
@@ -190,50 +191,63 @@ def _load_segments(
     gaps     the log is known to be compacted: a segment may end before the next begins
     closed   if given, a bad batch before its end offset raises BadBatch instead of ending the log
     """
-    doubted = False
+    has_forgotten_epochs = False
     for index, base_offset in enumerate(bases):
         segment = log.new_segment(base_offset, now_ms)
-        last = index == len(bases) - 1
-        next_base = durable if last else bases[index + 1]
-        whole = True
-        end_offset = None
+        is_last = index == len(bases) - 1
+        next_base = durable if is_last else bases[index + 1]
+
         # Check a segment that may not be durable, and trust the others.  A segment that ends exactly at the recovery
         # point may have been rolled after the flush, so its indexes may not be durable.
+        end_offset: int | None
         if check_all or (durable != EVERYTHING and next_base >= durable):
-            if not doubted:
-                doubted = True
+            if not has_forgotten_epochs:  # from here on, they are read from the batches
+                has_forgotten_epochs = True
                 log.epochs.forget_from(base_offset)
-            whole, end_offset = _recover(log, segment, closed)
+            is_whole, end_offset = _recover(log, segment, closed)
         else:
-            try:
-                if last:
-                    end_offset = segment.open_active()
-                else:
-                    segment.load()
-            except (BadIndex, BadBatch) as error:
-                logger.warning("%s: %s; recovering the segment", log.name, error)
-                whole, end_offset = _recover(log, segment, closed)
+            is_whole, end_offset = _load_trusted(log, segment, is_last, closed)
         log.segments.append(segment)
         log.active = segment
-        # A checked segment must reach the next one, unless compaction explains the gap.  A hole ends the log.
-        if not last and end_offset is not None:
-            if whole and next_base > durable and end_offset != next_base:
-                gaps = gaps or _is_compacted(log, bases, now_ms)
-                whole = gaps and end_offset < next_base and not log.disk.exists(segment.unflushed_path)
-            if not whole:
-                for base in bases[index + 1 :]:
-                    logger.warning("%s: the segment at %d follows a hole at %d: removed", log.name, base, end_offset)
-                    log.drop(log.new_segment(base, now_ms))
-                log.fsync_folder()  # otherwise a power failure could bring them back after new appends
-                last = True
-            else:
-                segment.retire(durably=next_base <= durable)
-                if next_base > durable:
-                    log.unsynced.append(segment)
-        if last:
-            assert end_offset is not None
+        if end_offset is None:
+            continue
+        if is_last:
             log.log_end_offset = end_offset
             return
+
+        # A checked segment must reach the next one, unless compaction explains the gap.  A hole ends the log.
+        is_durable = next_base <= durable
+        if is_whole and not is_durable and end_offset != next_base:
+            gaps = gaps or _is_compacted(log, bases, now_ms)
+            is_whole = gaps and end_offset < next_base and not log.disk.exists(segment.unflushed_path)
+        if not is_whole:
+            for base in bases[index + 1 :]:
+                logger.warning("%s: the segment at %d follows a hole at %d: removed", log.name, base, end_offset)
+                log.drop(log.new_segment(base, now_ms))
+            log.fsync_folder()  # otherwise a power failure could bring them back after new appends
+            log.log_end_offset = end_offset
+            return
+
+        segment.retire(durably=is_durable)
+        if not is_durable:
+            log.unsynced.append(segment)
+
+
+def _load_trusted(
+    log: PartitionLog, segment: Segment, is_last: bool, closed: ClosedLog | None
+) -> tuple[bool, int | None]:
+    """Load a durable segment, and recover it only if that fails.
+
+    Returns whether it was intact, and its end offset.  That is None for a full segment whose batches were not read.
+    """
+    try:
+        if is_last:
+            return True, segment.open_active()
+        segment.load()
+        return True, None
+    except (BadIndex, BadBatch) as error:
+        logger.warning("%s: %s; recovering the segment", log.name, error)
+        return _recover(log, segment, closed)
 
 
 def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
@@ -275,6 +289,8 @@ def load_producers(log: PartitionLog) -> None:
     """
     end_offset = log.log_end_offset
     start_offset = log.segments[0].base_offset
+
+    # Find the snapshots that fit the log, and remove the others.
     newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
     offsets = []
     for name in log.disk.listdir(log.folder):

@@ -78,7 +78,8 @@ class Remover:
             return ""
         self._freed[log.folder] = None
         if len(self._freed) > FREED_MAX:  # the sync of a checkpoint has made older renames durable
-            del self._freed[next(iter(self._freed))]
+            oldest = next(iter(self._freed))
+            del self._freed[oldest]
         return path
 
     def make_name_durable(self, log: PartitionLog) -> None:
@@ -106,8 +107,9 @@ class Remover:
             await turns.give()
 
     def _sweep(self, now_ms: int) -> Iterator[None]:
+        """Remove the deleted logs that are due, and then the deleted segments.  Yield after each step."""
         due = [path for when, path, _ in self._to_remove if when <= now_ms]
-        self._to_remove = [each for each in self._to_remove if each[0] > now_ms]
+        self._to_remove = [(when, path, size) for when, path, size in self._to_remove if when > now_ms]
         for path in due:
             try:
                 for name in self.disk.listdir(path):
@@ -174,14 +176,15 @@ class Remover:
             return False
 
     async def _delete_segments(self, log: PartitionLog, needs_room: bool, turns: Turns) -> None:
-        busy = True
-        while busy and self._is_usable(log):
+        """Apply retention to one log, a few segments at a time."""
+        may_have_more = True
+        while may_have_more and self._is_usable(log):
             now_ms = self.logs.clock.now_ms()
             try:
                 log.roll_if_due(now_ms)
                 deleted = log.delete_due_segments(now_ms, SEGMENTS_IN_A_STEP, needs_room)
                 removed = log.remove_doomed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
-                busy = SEGMENTS_IN_A_STEP in (deleted, removed)
+                may_have_more = SEGMENTS_IN_A_STEP in (deleted, removed)
             except KafkaError as error:
                 self._failed(log, error)
             await turns.give()

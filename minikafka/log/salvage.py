@@ -22,16 +22,17 @@ def salvage(files: OpenFiles, folder: str, closed: ClosedLog) -> None:
     disk = files.disk
     bases = segments_in(disk, folder)
     end_offset = FOREVER if closed.size == UNKNOWN else closed.end_offset
-    for base_offset, limit in zip(bases, [*bases[1:], end_offset], strict=False):
+    limits = [*bases[1:], end_offset]  # a segment's offsets are below those of the next
+    for base_offset, limit in zip(bases, limits, strict=False):
         segment = Segment(files, folder, base_offset, index_interval_bytes=0, index_bytes_max=0, created_ms=0)
         segment.size = disk.size(segment.path)
-        good = sum(batch.size for batch, _ in segment.good_batches() if batch.last_offset < limit)
-        if good < segment.size:
-            path = join(folder, f"damaged-{base_offset:020d}-{good}")
-            logger.warning("%s: its last %d bytes are moved to %s", segment.path, segment.size - good, path)
-            segment.copy_to(path, good, segment.size)
+        good_bytes = sum(batch.size for batch, _ in segment.good_batches() if batch.last_offset < limit)
+        if good_bytes < segment.size:
+            path = join(folder, f"damaged-{base_offset:020d}-{good_bytes}")
+            logger.warning("%s: its last %d bytes are moved to %s", segment.path, segment.size - good_bytes, path)
+            segment.copy_to(path, good_bytes, segment.size)
             if disk.exists(segment.index.path):
                 disk.unlink(segment.index.path)  # so that the indexes are rebuilt
             disk.fsync_dir(folder)
-            segment.cut(good)
+            segment.cut(good_bytes)
         segment.let_go()

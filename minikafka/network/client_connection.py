@@ -39,10 +39,12 @@ from serving.reply_order import ReplyOrder
 
 logger = logging.getLogger("minikafka")
 
+# The reasons for which a connection's requests are held.
 IN_ORDER = "requests waiting for answers"
 EARLIER_FIRST = "a request waits for an earlier one"
 VERIFYING = "a transactional produce is being verified"
 STARTING = "the broker is starting"
+
 CONTEXTS_MAX = 100
 WAITING_MAX = 1000  # requests of one connection without a response
 WAITING_BYTES_MAX = 64 * 1024 * 1024  # responses of one connection that wait for an earlier one
@@ -76,6 +78,7 @@ class Client(PacedConnection):
         self.ended = False  # the client sends no more
 
     def made(self) -> None:
+        """Note a new connection.  Its requests wait if the broker is still starting."""
         peer = self.transport.get_extra_info("peername")
         self.host = f"/{peer[0]}" if isinstance(peer, tuple) else ""
         if self.listener.held:
@@ -84,15 +87,18 @@ class Client(PacedConnection):
             self.server.places.take(self)
 
     def size_of_frame(self, header: bytes) -> int:
+        """Return the size of a whole frame from its first four bytes.  Raises BadFrame."""
         size = int.from_bytes(header, "big", signed=True)
         if not SMALLEST_HEADER <= size <= self.server.request_bytes_max:
             raise BadFrame(f"a request of {size} bytes")
         return 4 + size
 
     def may_begin(self, size: int) -> bool:
+        """Reserve memory for a large request, and return whether its reading may begin."""
         return self.server.memory.reserve(self, size)
 
     def large_received(self) -> None:
+        """Release the memory of a large request, unless that request still waits."""
         if self.kept is None and not self.verifying:
             self.server.memory.release(self)
 
@@ -200,14 +206,17 @@ class Client(PacedConnection):
         if context is None:
             if len(self.contexts) > CONTEXTS_MAX:
                 self.contexts.clear()
-            context = self.contexts[version, client_id] = RequestContext(self, version, client_id)
+            context = RequestContext(self, version, client_id)
+            self.contexts[version, client_id] = context
         return context
 
     def _resume_in_order(self) -> None:
+        """Read requests again once the waiting responses have fallen to half of their limits."""
         if len(self.replies) <= WAITING_MAX // 2 and self.replies.waiting_bytes <= WAITING_BYTES_MAX // 2:
             self.loop.call_soon(self.resume, IN_ORDER)
 
     def _not_served(self, header: RequestHeader) -> None:
+        """Handle an API or a version that this listener does not serve."""
         if header.api_key == API_VERSIONS:  # a newer client: it asks again in one of these versions
             self.replies.reserve().fill(unsupported_version(header))
             return
@@ -228,6 +237,7 @@ class Client(PacedConnection):
         self.abort("unsupported API or version")
 
     def lost(self, why: Exception | str | None) -> None:
+        """Drop the waiting responses of a connection that has ended, and free its share of the limits."""
         super().lost(why)
         self.replies.discard()
         self.kept = None
@@ -288,7 +298,8 @@ class Served:
         """Return the function that decodes a request's body in `version`."""
         found = self.decoders[version]
         if found is None:
-            found = self.decoders[version] = decoder(self.api.request, version)
+            found = decoder(self.api.request, version)
+            self.decoders[version] = found
         return found
 
 

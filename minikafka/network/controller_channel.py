@@ -60,7 +60,8 @@ def wrap(request: Any) -> EnvelopeRequest:
 def unwrap(envelope: EnvelopeRequest) -> Any:
     """Return the request inside `envelope`.  Raises WireError."""
     header = request_header(envelope.request_data, 0)
-    return decode(APIS[header.api_key].request, header.api_version, envelope.request_data, header.position)[0]
+    request, _ = decode(APIS[header.api_key].request, header.api_version, envelope.request_data, header.position)
+    return request
 
 
 def wrap_answer(response: Any) -> EnvelopeResponse:
@@ -81,14 +82,14 @@ async def unless_silent(
 
     The whole response may take longer, for example a snapshot over a slow link.
     """
-    come = 0
+    received_bytes = 0
     while True:
         await asyncio.wait([answer], timeout=patience_s)
         if answer.done():
             return answer.result()
-        if link.partly_received <= come and not waits_on():
+        if link.partly_received <= received_bytes and not waits_on():
             raise TimeoutError
-        come = link.partly_received
+        received_bytes = link.partly_received
 
 
 class ControllerChannel:
@@ -160,6 +161,7 @@ class ControllerChannel:
         return self.me if self.local is not None and self.local.is_active() else self.active
 
     def _choose(self) -> int:
+        """Return the voter to ask: the active controller if it is known, and otherwise each voter in turn."""
         if (known := self._active_id()) is not None:
             return known
         self._next += 1
@@ -233,6 +235,7 @@ class ControllerChannel:
             del self._standby_dials[voter]
 
     async def _link(self, voter: int) -> PeerLink:
+        """Return the connection to a voter, and open it if needed.  Raises OSError, TimeoutError."""
         async with self._dialling[voter]:
             link = self._links.get(voter)
             if link is None or not link.is_open:

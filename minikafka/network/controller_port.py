@@ -16,7 +16,8 @@ from mini_former.attributes import keep_former_names
 
 HELLO_BEGINS = b"\x95\xa9"
 """The bytes after the length in the hello of `raft/transport.py`: an array of five, then a string of nine bytes."""
-PATIENCE_S = 10.0
+SIZE_BYTES = 4
+PATIENCE_S = 10.0  # the timeout for the first bytes
 
 
 class ProtocolDetector(asyncio.Protocol):
@@ -36,10 +37,10 @@ class ProtocolDetector(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._data += data
-        if len(self._data) < 4 + len(HELLO_BEGINS):
+        if len(self._data) < SIZE_BYTES + len(HELLO_BEGINS):
             return
         self._timeout.cancel()
-        if self._data[4:6] == HELLO_BEGINS:
+        if self._data.startswith(HELLO_BEGINS, SIZE_BYTES):
             peer = self.raft()
             self._hand_over(peer)
             peer.data_received(self._data)

@@ -36,12 +36,12 @@ class PeerLink(FrameConnection):
         self.on_lost = on_lost
         self.is_open = True
         self._correlation = 0
-        self._asked: deque[tuple[int, Api, int, Answered]] = deque()
+        self._unanswered: deque[tuple[int, Api, int, Answered]] = deque()
         """The unanswered requests, oldest first: (correlation id, API, version, callback)."""
 
     def __len__(self) -> int:
         """Return the number of unanswered requests."""
-        return len(self._asked)
+        return len(self._unanswered)
 
     def call(self, request: Any, answered: Answered) -> None:
         """Send `request` in its newest version."""
@@ -52,24 +52,27 @@ class PeerLink(FrameConnection):
         """Send `request` in a version that the other side is known to speak."""
         api = APIS[request.__api_key__]
         correlation = self.next_correlation()
-        self._asked.append((correlation, api, version, answered))
+        self._unanswered.append((correlation, api, version, answered))
         self.write(request_frame(request, version, correlation, self.client_id))
 
     def next_correlation(self) -> int:
+        """Return a new correlation id.  The ids wrap around, because they have 31 bits."""
         self._correlation = (self._correlation + 1) & 0x7FFFFFFF
         return self._correlation
 
     def size_of_frame(self, header: bytes) -> int:
+        """Return the size of a whole frame from its first four bytes.  Raises BadFrame."""
         size = int.from_bytes(header, "big")
         if size > FRAME_MAX:
             raise BadFrame(f"an answer of {size} bytes")
         return 4 + size
 
     def frame_received(self, frame: Frame) -> None:
-        if not self._asked:
+        """Pass a response to the callback of the oldest request.  Any other frame ends the connection."""
+        if not self._unanswered:
             self.abort("an answer to nothing")
             return
-        correlation, api, version, answered = self._asked[0]
+        correlation, api, version, answered = self._unanswered[0]
         try:
             found, response = read_response(frame, api.response, version)
         except WireError as error:
@@ -78,14 +81,15 @@ class PeerLink(FrameConnection):
         if found != correlation:
             self.abort("an answer to another question")
             return
-        self._asked.popleft()
+        self._unanswered.popleft()
         answered(response)
 
     def lost(self, why: Exception | str | None) -> None:
+        """Answer all open requests with None, because the connection has ended."""
         self.is_open = False
-        asked = self._asked
-        self._asked = deque()
-        for *_, answered in asked:
+        unanswered = self._unanswered
+        self._unanswered = deque()
+        for *_, answered in unanswered:
             answered(None)
         self.on_lost(self)
 

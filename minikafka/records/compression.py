@@ -26,7 +26,7 @@ XERIAL_MAGIC = b"\x82SNAPPY\x00"
 XERIAL_HEADER = XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 XERIAL_BLOCK = 32 * 1024  # bytes of plain data in each block, as snappy-java cuts them
 LENGTH = Struct(">i")
-GROWTH = 8
+GROWTH = 8  # the factor by which the output buffer grows
 FIRST_BYTES = {1: b"\x1f\x8b\x08", 3: b"\x04\x22\x4d\x18", 4: b"\x28\xb5\x2f\xfd"}
 """The magic bytes with which the frames of gzip, lz4 and zstd begin."""
 TRIED_MAX = 256
@@ -92,6 +92,7 @@ def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer
         if codec not in Codec._value2member_map_:
             raise CompressionError(f"Unknown compression type id: {codec}")
         codec_module = {Codec.GZIP: cramjam.gzip, Codec.LZ4: cramjam.lz4, Codec.ZSTD: cramjam.zstd}[Codec(codec)]
+
         # The unpacked size is unknown.  Guess it, and try again with a larger buffer if the output does not fit.
         room = min(max(64 * 1024, GROWTH * len(data)), unpacked_max)
         while True:
@@ -127,11 +128,13 @@ def _pack_zstd(data: Buffer) -> bytes:
 
 
 def _unpack_snappy(data: Buffer, unpacked_max: int) -> bytearray:
+    """Unpack snappy in either of its framings."""
     packed = memoryview(data)
     if packed[: len(XERIAL_MAGIC)] != XERIAL_MAGIC:
         out = bytearray()
         _unpack_block(out, packed, unpacked_max)
         return out
+
     if len(packed) < len(XERIAL_HEADER):
         raise CompressionError("snappy: the header is cut off")
     out = bytearray()

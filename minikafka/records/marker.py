@@ -47,7 +47,8 @@ def read_marker(data: Buffer, position: int = 0) -> Marker | None:
         try:
             _, kind = KEY.unpack_from(record.key or b"")
             if kind in (ABORT, COMMIT):
-                return Marker(kind, VALUE.unpack_from(record.value or b"")[1])
+                _, coordinator_epoch = VALUE.unpack_from(record.value or b"")
+                return Marker(kind, coordinator_epoch)
         except StructError:
             pass
     return None

@@ -20,7 +20,9 @@ from minikafka.security.scram import ITERATIONS, SCRAMS, Credential
 logger = logging.getLogger("minikafka.security")
 
 USER = re.compile(r"""[\s,']*+([A-Z0-9-]++)=\[((?:"[^"]*+"|[^"\]])*)\][\s,']*+""")
+"""One user.  The groups are the mechanism, and the text in the brackets."""
 FIELD = re.compile(r'\s*+(name|password|salt|saltedpassword|iterations)=(?:"([^"]*+)"|([^",]*+))(?:,|\Z)')
+"""One field in the brackets.  The groups are its name, its value in quotes, and its value without quotes."""
 EXPECTED = f"expected MECHANISM=[name=NAME,password=PASSWORD] for each user, with {' or '.join(SCRAMS)}"
 
 
@@ -59,9 +61,8 @@ def parse_initial_users(text: str, random: Random) -> list[Credential]:
 
 def warn_of_missing_users(text: str, existing: Container[tuple[str, int]]) -> None:
     """Log the users of mini.add.scram that a cluster does not have, because it was bootstrapped without them."""
-    missing = {
-        each.name for each in parse_initial_users(text, Random(0)) if (each.name, each.mechanism) not in existing
-    }
+    users = parse_initial_users(text, Random(0))  # the salts are not used
+    missing = {user.name for user in users if (user.name, user.mechanism) not in existing}
     if missing:
         names = ", ".join(sorted(missing))
         logger.warning("mini.add.scram counts only for a new cluster.  Make these users with kafka-configs: %s", names)

@@ -44,6 +44,7 @@ class Refused(LoginFailed):
 
 
 def answer(header: RequestHeader, response: Struct) -> bytes:
+    """Return the frame that answers the request with `header`."""
     tagged = bool(APIS[header.api_key].response_header_version(header.api_version))
     return response_frame(response, header.api_version, header.correlation_id, tagged)
 
@@ -83,12 +84,15 @@ class ServerLogin:
         self._frames += 1
         if self._frames > FRAMES_MAX:
             raise Refused("too many requests came before the login")
+
+        # An old client's token has only its size of four bytes before it.
         if self._side is not None and self._has_bare_tokens:
             try:
                 token = self._side.step(frame[4:])
             except LoginFailed as error:
                 raise Refused(str(error)) from None
             return len(token).to_bytes(4, "big") + token
+
         try:
             header = request_header(frame)
             api = APIS[header.api_key]
@@ -102,6 +106,7 @@ class ServerLogin:
         return self._handshake(header, request) if self._side is None else self._token(header, request, self._side)
 
     def _handshake(self, header: RequestHeader, request: Any) -> bytes:
+        """Answer a request that comes before the mechanism is chosen: ApiVersions or SaslHandshake."""
         if header.api_key == API_VERSIONS and not self._knows_versions:
             versions = self.versions(request, header.api_version)
             self._knows_versions = not versions.error_code
@@ -117,6 +122,7 @@ class ServerLogin:
         return answer(header, response)
 
     def _token(self, header: RequestHeader, request: Any, side: Side) -> bytes:
+        """Pass the token of a SaslAuthenticate to the mechanism, and answer with its next token."""
         if header.api_key != AUTHENTICATE:
             refusal: Any = APIS[header.api_key].response()
             refusal.error_code = ErrorCode.ILLEGAL_SASL_STATE
@@ -153,6 +159,7 @@ class ClientLogin:
         return request_frame(SaslAuthenticateRequest(auth_bytes=self.side.step(token)), OUR_VERSION, 0)
 
     def _token_in(self, frame: bytes) -> bytes:
+        """Return the server's token.  The response to the handshake has none, and gives an empty one."""
         if self._is_agreed:
             _, response = read_response(frame, SaslAuthenticateResponse, OUR_VERSION)
             if response.error_code:

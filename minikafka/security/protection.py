@@ -101,7 +101,10 @@ class Security:
         self._used = set[str]()
         self._refusals = Refusals(without_value)
         self.protections: dict[str, Protection] = {}
-        self.to_brokers = self.to_controllers = UNPROTECTED
+        self.to_brokers = UNPROTECTED
+        self.to_controllers = UNPROTECTED
+
+        # `with self._refusals` collects an error instead of raising it, so that one start reports them all.
         for each in listeners:
             with self._refusals:
                 self.protections[each.name] = protection_of(self._listener_settings(each.name), each.protocol)
@@ -109,10 +112,12 @@ class Security:
             with self._refusals:
                 name = settings.inter_broker_listener_name
                 self.to_brokers = self._dialler(name, "sasl.mechanism.inter.broker.protocol")
-        for name in settings.controller_listener_names[:1]:
+        if settings.controller_listener_names:
+            name = settings.controller_listener_names[0]
             with self._refusals:
                 self.to_controllers = self._dialler(name, "sasl.mechanism.controller.protocol", is_controllers=True)
         self._refusals.raise_any()
+
         self._log_unused_settings()
         self._warn_of_open_listeners()
 
@@ -142,16 +147,17 @@ class Security:
         """Warn if some listener asks who its peers are, but a listener for nodes does not."""
         settings = self.settings
         protocols = protocols_of(self.settings)
-        authenticates = {
-            name: bool(each.mechanisms or (each.tls and each.tls.verify_mode == ssl.CERT_REQUIRED))
-            for name, each in self.protections.items()
-        }
+        authenticates = {}
+        for name, protection in self.protections.items():
+            needs_certificate = protection.tls is not None and protection.tls.verify_mode == ssl.CERT_REQUIRED
+            authenticates[name] = needs_certificate or bool(protection.mechanisms)
         if not any(authenticates.values()):
             return
         of_brokers = [settings.inter_broker_listener_name] if "broker" in settings.process_roles else []
         for name in [*settings.controller_listener_names, *of_brokers]:
             # Of a listener that only other nodes have, we know only the protocol.
-            if not authenticates.get(name, protocols.get(name, PLAINTEXT) != PLAINTEXT):
+            is_protected = protocols.get(name, PLAINTEXT) != PLAINTEXT
+            if not authenticates.get(name, is_protected):
                 text = "Whoever reaches the listener %s can pose as a node: let it ask for a login or a certificate too"
                 logger.warning(text, name)
 
@@ -171,11 +177,13 @@ def protection_of(own: ListenerSettings, protocol: str) -> Protection:
     has_logins = protocol.startswith("SASL")
     if protocol.endswith("SSL"):
         # As in Kafka, a listener with SASL asks for certificates only if the setting has the listener's prefix.
-        asks = not has_logins or own.own("ssl.client.auth") is not None
+        uses_client_auth = not has_logins or own.own("ssl.client.auth") is not None
         with own.refusals:
-            protection.tls = accepting_context(own, own.get("ssl.client.auth") if asks else "none")
+            protection.tls = accepting_context(own, own.get("ssl.client.auth") if uses_client_auth else "none")
     if not has_logins:
         return protection
+
+    # Refuse what minikafka lacks, and then read the mechanisms and their users.
     for name, reason in NOT_WITH_LOGINS.items():
         for mechanism in MECHANISMS:
             if own.get(name, mechanism):
@@ -187,7 +195,9 @@ def protection_of(own: ListenerSettings, protocol: str) -> Protection:
     for mechanism in protection.mechanisms:
         options = options_of(own, mechanism)
         if mechanism == PLAIN:
-            protection.passwords = {name[5:]: value for name, value in options.items() if name.startswith("user_")}
+            protection.passwords = {
+                name.removeprefix("user_"): value for name, value in options.items() if name.startswith("user_")
+            }
             if not protection.passwords:
                 raise lacks(own, PLAIN, 'user_NAME="PASSWORD"')
     protection.size_max = own.get("sasl.server.max.receive.size")

@@ -81,15 +81,15 @@ def read_pkcs12(data: bytes, password: str, only_trusted: bool = False) -> Store
         store = pkcs12.load_pkcs12(data, password.encode() or None)
     except (ValueError, UnsupportedAlgorithm):
         raise ValueError("the store's password is wrong, or it is no PKCS12 that can be read") from None
+
     key = store.key
     own = store.cert
     others = store.additional_certs
     if only_trusted and own:
         others = _entries_beside(own, others)
-    return Store(
-        key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode() if key else "",
-        "".join(each.certificate.public_bytes(Encoding.PEM).decode() for each in (own, *others) if each),
-    )
+    key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) if key else b""
+    certificates = [each.certificate.public_bytes(Encoding.PEM) for each in (own, *others) if each]
+    return Store(key_pem.decode(), b"".join(certificates).decode())
 
 
 def _entries_beside(own: PKCS12Certificate, others: list[PKCS12Certificate]) -> list[PKCS12Certificate]:

@@ -84,12 +84,14 @@ def limit_handshake(context: ssl.SSLContext, own: ListenerSettings, newest: str)
         if "TLSv1.3" in versions and not suites >= SUITES_OF_TLS_1_3:
             all_three = ", ".join(sorted(SUITES_OF_TLS_1_3))
             raise own.refusal("ssl.cipher.suites", f"Python cannot choose among {all_three}: list all, or none")
+
         names = [openssl_name(suite) for suite in own.get("ssl.cipher.suites") if suite in of_version["TLSv1.2"]]
         context.set_ciphers("ALL")
         available = {cipher["name"] for cipher in context.get_ciphers()}
         if not available.issuperset(names):
             raise own.refusal("ssl.cipher.suites", "OpenSSL does not have all of these suites")
         context.set_ciphers(":".join(names) or "DEFAULT")
+
     if not versions:
         raise own.refusal("ssl.enabled.protocols", "neither TLSv1.2 nor TLSv1.3 is enabled and has a cipher suite")
     context.minimum_version = VERSIONS[versions[0]]
@@ -136,10 +138,11 @@ def load_key(context: ssl.SSLContext, own: ListenerSettings) -> bool:
 
 def store_of(own: ListenerSettings, location: str, password: str, *inline: str) -> tuple[str, Store | None]:
     """Return the setting that holds a store, and the store.  It is in the file `location` or in the settings `inline`."""
-    if text := " ".join(filter(None, map(own.get, inline))):
+    texts = [own.get(setting) for setting in inline]
+    if any(texts):
         if own.get(location):
             raise own.refusal(location, f"{inline[0]} is set too: keep one of them")
-        return inline[0], read_pem(text)
+        return inline[0], read_pem(" ".join(text for text in texts if text))
     if not (path := own.get(location)):
         return location, None
     try:

@@ -37,7 +37,8 @@ def altered(image: MetadataImage, request: AlterRequest) -> tuple[list[MetadataR
     records = []
     results = {}
     for change in changes:
-        result = results[change.name] = AlterResponse.Result(user=change.name, error_message=None)
+        result = AlterResponse.Result(user=change.name, error_message=None)
+        results[change.name] = result
         try:
             if counts[change.name] > 1:
                 raise KafkaError(
@@ -73,7 +74,8 @@ def describe_credentials(image: MetadataImage, names: list[str]) -> DescribeResp
     """Return the mechanisms and iterations of the users `names`, or of all users if it is empty."""
     Result = DescribeResponse.Result
     results = []
-    for name, count in (Counter(names) or {name: 1 for name, _ in image.credentials}).items():
+    counts = Counter(names) if names else {name: 1 for name, _ in image.credentials}
+    for name, count in counts.items():
         result = Result(user=name, error_message="", credential_infos=[])
         found = [image.credentials[name, number] for number in BY_NUMBER if (name, number) in image.credentials]
         if count > 1:
@@ -84,7 +86,7 @@ def describe_credentials(image: MetadataImage, names: list[str]) -> DescribeResp
             result.error_message = f"Attempt to describe a user credential that does not exist: {name}"
         else:
             result.credential_infos = [
-                Result.CredentialInfo(mechanism=c.mechanism, iterations=c.iterations) for c in found
+                Result.CredentialInfo(mechanism=each.mechanism, iterations=each.iterations) for each in found
             ]
         results.append(result)
     return DescribeResponse(error_message="", results=results)

@@ -24,9 +24,11 @@ from minikafka.settings.security_options import PROTOCOLS
 from minikafka.settings.typed_settings import KafkaSettings
 from serving.config import SettingError
 
-LISTENER = re.compile(r"([A-Za-z0-9_-]+)://(?:\[([0-9a-fA-F:.%]*)\]|([^:/\[\]\s]*)):(\d{1,19})")
-VOTER = re.compile(r"(\d{1,19})@(?:\[([0-9a-fA-F:.%]*)\]|([^:@\[\]\s]+)):(\d{1,19})")
-ADDRESS = re.compile(r"(?:\[([0-9a-fA-F:.%]*)\]|([^:\[\]\s]+)):(\d{1,19})")
+_IPV6 = r"\[(?P<ipv6>[0-9a-fA-F:.%]*)\]"
+_PORT = r"(?P<port>\d{1,19})"
+LISTENER = re.compile(rf"(?P<name>[A-Za-z0-9_-]+)://(?:{_IPV6}|(?P<host>[^:/\[\]\s]*)):{_PORT}")
+VOTER = re.compile(rf"(?P<id>\d{{1,19}})@(?:{_IPV6}|(?P<host>[^:@\[\]\s]+)):{_PORT}")
+ADDRESS = re.compile(rf"(?:{_IPV6}|(?P<host>[^:\[\]\s]+)):{_PORT}")
 PORT_MAX = 65535
 PLAINTEXT = "PLAINTEXT"
 PROTOCOL_MAP = "listener.security.protocol.map"
@@ -63,10 +65,15 @@ def refused(settings: KafkaSettings, name: str, value: str, reason: str) -> Sett
 def parse_listener(settings: KafkaSettings, text: str, setting: str) -> tuple[str, str, int]:
     """Split `NAME://host:port` into its name, host and port.  Raises SettingError."""
     match = LISTENER.fullmatch(text.strip())
-    if match is None or int(match[4]) > PORT_MAX:
+    if match is None or int(match["port"]) > PORT_MAX:
         raise refused(settings, setting, text, "expected NAME://host:port")
-    name, bracketed_host, host, port = match.groups()
-    return name.upper(), bracketed_host or host or "", int(port)
+    host = match["ipv6"] or match["host"] or ""
+    return match["name"].upper(), host, int(match["port"])
+
+
+def _split_list(text: str) -> list[str]:
+    """Return the items of a list with commas, without blanks and empty items."""
+    return [item.strip() for item in text.split(",") if item.strip()]
 
 
 # -- how listeners are protected ------------------------------------------------------------------------------------------
@@ -76,7 +83,7 @@ def protocols_of(settings: KafkaSettings) -> dict[str, str]:
     """Return the security protocol of each listener, by its name.  Raises SettingError."""
     setting = PROTOCOL_MAP
     found: dict[str, str] = {}
-    for each in filter(None, map(str.strip, settings.listener_security_protocol_map.split(","))):
+    for each in _split_list(settings.listener_security_protocol_map):
         name, colon, protocol = each.rpartition(":")
         if not colon or protocol.strip().upper() not in PROTOCOLS:
             raise refused(
@@ -87,7 +94,10 @@ def protocols_of(settings: KafkaSettings) -> dict[str, str]:
         return found
 
     # Without a map, the listeners of controllers are in plain text, unless the name of another one asks for protection.
-    names = [*settings.controller_listener_names, *(each.partition(":")[0].upper() for each in settings.listeners)]
+    names = list(settings.controller_listener_names)
+    for listener in settings.listeners:
+        name, _, _ = listener.partition(":")
+        names.append(name.upper())
     protecting = set(PROTOCOLS) - {PLAINTEXT}
     if protecting.isdisjoint(names):
         found |= dict.fromkeys(settings.controller_listener_names, PLAINTEXT)
@@ -124,10 +134,22 @@ def listeners_of(settings: KafkaSettings) -> list[Listener]:
         check_protocol(settings, protocols, name, each)
         if any(other.name == name for other in found):
             raise refused(settings, "listeners", each, "each listener needs a name of its own")
+
         advertised_host, advertised_port = advertised.get(name, (host, port))
         left_out = role == "broker" and "advertised.listeners" in settings.where and name not in advertised
-        told = advertised_host or "127.0.0.1", advertised_port
-        found.append(Listener(name, host or "*", port, role, *told, not left_out, protocols[name]))
+        found.append(
+            Listener(
+                name=name,
+                host=host or "*",
+                port=port,
+                role=role,
+                advertised_host=advertised_host or "127.0.0.1",
+                advertised_port=advertised_port,
+                advertised=not left_out,
+                protocol=protocols[name],
+            )
+        )
+
     for role in settings.process_roles:
         if not any(listener.role == role for listener in found):
             reason = f"no listener for the {role}: controller.listener.names says which ones are the controller's"
@@ -169,6 +191,7 @@ def name_this_machine(settings: KafkaSettings, host_name: Callable[[], str]) -> 
 
 
 def bracketed(host: str) -> str:
+    """Return `host` as it is written before a port: an IPv6 address gets brackets."""
     return f"[{host}]" if ":" in host else host
 
 
@@ -192,11 +215,12 @@ def check_names(settings: KafkaSettings, listeners: list[Listener]) -> None:
     names = {listener.name for listener in listeners}
     if "controller" in settings.process_roles:
         name_each(settings, "controller.listener.names", settings.controller_listener_names, names)
-    early = filter(None, map(str.strip, settings.early_start_listeners.split(",")))
+    early = _split_list(settings.early_start_listeners)
     name_each(settings, "early.start.listeners", early, names | set(settings.controller_listener_names))
 
 
 def name_each(settings: KafkaSettings, setting: str, named: Iterable[str], names: set[str]) -> None:
+    """Raise SettingError unless each listener that is `named` in `setting` is one of `names`."""
     for name in named:
         if name not in names:
             raise refused(settings, setting, name, f"no listener has this name: there are {', '.join(sorted(names))}")
@@ -228,6 +252,7 @@ def check_advertised(settings: KafkaSettings, listeners: list[Listener]) -> None
             raise refused(settings, setting, f"{name}://{bracketed(host)}:{port}", reason)
     if not any(listener.advertised for listener in listeners if listener.role == "broker"):
         raise refused(settings, setting, settings.text(setting), "no listener of the broker is advertised")
+
     for listener in listeners:
         if listener.advertised_host == EVERYWHERE and (listener.role == "broker" or setting in settings.where):
             blamed = setting if listener.name in advertised_of(settings) else "listeners"
@@ -272,10 +297,10 @@ def voters_of(settings: KafkaSettings) -> dict[int, tuple[str, int]]:
     voters = {}
     for each in settings.controller_quorum_voters:
         match = VOTER.fullmatch(each)
-        if match is None or int(match[4]) > PORT_MAX:
+        if match is None or int(match["port"]) > PORT_MAX:
             raise refused(settings, setting, each, "expected id@host:port")
-        node_id, bracketed_host, host, port = match.groups()
-        voters[int(node_id)] = (bracketed_host or host, int(port))
+        host = match["ipv6"] or match["host"]
+        voters[int(match["id"])] = (host, int(match["port"]))
 
     me = settings.node_id
     is_controller = "controller" in settings.process_roles
@@ -319,6 +344,6 @@ def check_alone(settings: KafkaSettings, own: Listener) -> None:
 def parse_address(text: str, setting: str, settings: KafkaSettings | None = None) -> tuple[str, int]:
     """Split `host:port` into its parts.  Raises SettingError, which names the line of `settings` that set it."""
     match = ADDRESS.fullmatch(text)
-    if match is None or int(match[3]) > PORT_MAX:
+    if match is None or int(match["port"]) > PORT_MAX:
         raise SettingError(setting, text, settings.where.get(setting, "") if settings else "", "expected host:port")
-    return match[1] or match[2], int(match[3])
+    return match["ipv6"] or match["host"], int(match["port"])

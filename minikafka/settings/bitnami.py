@@ -23,13 +23,14 @@ logger = logging.getLogger("minikafka")
 
 DEFAULT = "a default of Bitnami's image"
 BITNAMI_LOGINS = re.compile(r"client\.(users|passwords)|(inter\.broker|controller)\.(user|password)")
-CLIENT_AUTH = re.compile(r"tls\.(.+\.)?client\.auth")
+CLIENT_AUTH = re.compile(r"tls\.(?P<listener>.+\.)?client\.auth")
 READ_HERE = re.compile(rf"{BITNAMI_LOGINS.pattern}|{CLIENT_AUTH.pattern}|mounted\.conf\.dir")
 MECHANISMS = "sasl.enabled.mechanisms"
 ALL_MECHANISMS = ",".join([PLAIN, *SCRAMS])
 
 
 def is_for_bitnami(variables: list[Given]) -> bool:
+    """Return whether any of the variables is one that only Bitnami's image has."""
     return any(each.where.startswith("KAFKA_CFG_") or READ_HERE.fullmatch(each.name) for each in variables)
 
 
@@ -43,7 +44,7 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
     settings = [Given("ssl.client.auth", ["required"], DEFAULT)] if "SSL" in block.protocols.values() else []
     for each in variables:
         if match := CLIENT_AUTH.fullmatch(each.name):
-            prefix = f"listener.name.{match[1]}" if match[1] else ""
+            prefix = f"listener.name.{match['listener']}" if match["listener"] else ""
             settings.append(each._replace(name=f"{prefix}ssl.client.auth"))
 
     # The image always has a trust store.  Without one, every authority that this machine trusts could admit clients.
@@ -51,7 +52,8 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
     for name in block.having("SSL"):
         general = block.get("ssl.client.auth") if block.protocols[name] == "SSL" else "none"
         has_store = any(block.of_listener(name, f"ssl.truststore.{form}") for form in ("location", "certificates"))
-        if block.get(f"listener.name.{name}.ssl.client.auth", general) != "none" and not has_store:
+        client_auth = block.get(f"listener.name.{name}.ssl.client.auth", general)
+        if client_auth != "none" and not has_store:
             reason = (
                 f"the listener {name} asks for clients' certificates, and minikafka does not look for the image's trust "
                 "store: set KAFKA_CFG_SSL_TRUSTSTORE_LOCATION, or KAFKA_TLS_CLIENT_AUTH=none"
@@ -101,7 +103,8 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
             accepted = of_controllers
         else:
             own = of_brokers
-            accepted = clients | of_brokers if block.inter_broker in (name, "") else clients
+            serves_brokers = block.inter_broker in (name, "")
+            accepted = (clients | of_brokers) if serves_brokers else clients
             for_clients.update(mechanisms)
         options = [f'username="{user}" password="{password}"' for user, password in own.items()]
         options += [f'"user_{user}"="{password}"' for user, password in accepted.items()]
@@ -111,7 +114,8 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
     # SCRAM gets its users when the cluster is bootstrapped.
     scram = []
     for kind in sorted(for_clients & SCRAMS.keys()):
-        users = clients | of_brokers if block.get("sasl.mechanism.inter.broker.protocol", kind) == kind else clients
+        serves_brokers = block.get("sasl.mechanism.inter.broker.protocol", kind) == kind
+        users = (clients | of_brokers) if serves_brokers else clients
         scram += [f'{kind}=[name="{user}",password="{password}"]' for user, password in users.items()]
     yield Given("mini.add.scram", [" ".join(scram)], where)
 

@@ -69,10 +69,12 @@ def holding(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Said
     """Return the value in effect for a topic whose own settings are `own`, converted to the unit of `option`."""
     if option.name in own:
         return Said(option.name, own[option.name], Source.TOPIC)
-    factors = {follows.name: follows for follows in option.follows}
-    for name, value, source in said(layers, *factors):
-        return Said(name, factors[name].converted(value), source)
-    return Said(option.name, option.default, Source.DEFAULT)
+    fallbacks = {follows.name: follows for follows in option.follows}
+    candidates = said(layers, *fallbacks)
+    if not candidates:
+        return Said(option.name, option.default, Source.DEFAULT)
+    name, value, source = candidates[0]
+    return Said(name, fallbacks[name].converted(value), source)
 
 
 class Effective:
@@ -101,32 +103,42 @@ class Effective:
     def broker_value(self, name: str) -> Any:
         """Return the parsed value in effect for a setting of this broker."""
         option = self.settings.table.named[name]
-        dynamic = said(self.layers, name)
-        return option.parse([trimmed(dynamic[0].value)]) if dynamic else getattr(self.settings, option.attribute)
+        candidates = said(self.layers, name)
+        if not candidates:
+            return getattr(self.settings, option.attribute)
+        return option.parse([trimmed(candidates[0].value)])
 
     def of_broker(self, name: str) -> str | None:
         """Return the value in effect for a setting of this broker as normalized text, or None for null."""
         option = self.settings.table.named[name]
-        text = next((each.value for each in said(self.with_defaults, name)), None)
-        return None if text is None else told(option.kind, option.parse([trimmed(text)]))
+        candidates = said(self.with_defaults, name)
+        if not candidates:
+            return None
+        value = option.parse([trimmed(candidates[0].value)])
+        return told(option.kind, value)
 
     def settings_with(self, broker: str, changed: Mapping[str, str]) -> KafkaSettings:
         """Return this broker's settings as they would be if the dynamic ones of `broker` ("" for all) were `changed`."""
         changed_source = Source.BROKER if broker else Source.ALL_BROKERS
-        then = copy(self.settings)
+        settings = copy(self.settings)
         for source, values in reversed(self.layers):
             if source is Source.FILE:
                 continue
-            for name, text in (changed if source is changed_source else values).items():
+            texts = changed if source is changed_source else values
+            for name, text in texts.items():
                 if (option := self.settings.table.find(name)) is not None:
-                    setattr(then, option.attribute, option.parse([trimmed(text)]))
-        return then
+                    setattr(settings, option.attribute, option.parse([trimmed(text)]))
+        return settings
 
     def told_of_topic(self, topic: str, option: TopicOption) -> list[Said]:
         """Return the synonyms that DescribeConfigs lists for a topic's setting."""
         own = self._dynamic_settings(ResourceType.TOPIC, topic).get(option.name)
-        first = [] if own is None else [Said(option.name, option.normal(own), Source.TOPIC)]
-        return first + (self.told_of_broker(option.follows[0].name) if option.follows else [])
+        synonyms = []
+        if own is not None:
+            synonyms.append(Said(option.name, option.normal(own), Source.TOPIC))
+        if option.follows:
+            synonyms += self.told_of_broker(option.follows[0].name)
+        return synonyms
 
     def told_of_broker(self, name: str) -> list[Said]:
         """Return the synonyms that DescribeConfigs lists for a setting of this broker."""

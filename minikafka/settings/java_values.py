@@ -14,9 +14,9 @@ import re
 from decimal import Decimal
 from enum import IntEnum
 
-NUMBER = re.compile(r"([+-]?)0*([0-9]{1,19})")
+NUMBER = re.compile(r"(?P<sign>[+-]?)0*(?P<digits>[0-9]{1,19})")
 DECIMAL = re.compile(r"[+-]?(NaN|Infinity|([0-9]++\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?)[fFdD]?")
-BLANKS = "".join(map(chr, range(33)))
+BLANKS = "".join(map(chr, range(ord(" ") + 1)))
 
 
 class Type(IntEnum):
@@ -44,11 +44,12 @@ def trimmed(text: str) -> str:
 def whole_number(text: str, type: Type) -> int:
     """Parse an integer as Java does.  Raises ValueError with the reason."""
     match = NUMBER.fullmatch(text)
-    limit = 1 << (BITS[type] - 1)
-    value = int(match[1] + match[2]) if match else limit
-    if not -limit <= value < limit:
-        raise ValueError(f"Not a number of type {type.name}")
-    return value
+    limit = 2 ** (BITS[type] - 1)
+    if match:
+        value = int(match["sign"] + match["digits"])
+        if -limit <= value < limit:
+            return value
+    raise ValueError(f"Not a number of type {type.name}")
 
 
 def real_number(text: str) -> float:

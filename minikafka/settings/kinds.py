@@ -167,8 +167,10 @@ TYPES = {AnyBoolean: Type.BOOLEAN, CommaList: Type.LIST, Choice: Type.STRING, Te
 
 def type_of(kind: Kind) -> Type:
     """Return Kafka's type for values of this kind."""
-    found = getattr(kind, "type", None)
-    return found or next(TYPES[ancestor] for ancestor in type(kind).__mro__ if ancestor in TYPES)
+    declared: Type | None = getattr(kind, "type", None)
+    if declared:
+        return declared
+    return next(TYPES[ancestor] for ancestor in type(kind).__mro__ if ancestor in TYPES)
 
 
 def told(kind: Kind, value: Any) -> str | None:

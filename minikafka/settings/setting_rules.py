@@ -54,53 +54,59 @@ def bytes_for_each_cleaner(settings: KafkaSettings) -> int:
 RULES = [
     Rule(
         ("broker.id", "node.id"),
-        lambda now: now.broker_id == now.node_id,
+        lambda settings: settings.broker_id == settings.node_id,
         "broker.id is the older name of node.id, and they differ: keep one of them",
     ),
     Rule(
         ("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
-        lambda now: retention_ms(now) != 0,
+        lambda settings: retention_ms(settings) != 0,
         "would delete every record at once: set at least 1, or -1 to keep records forever",
     ),
-    Rule(("log.roll.ms",), lambda now: now.log_roll_ms is None or now.log_roll_ms >= 1, "must be at least 1"),
+    Rule(
+        ("log.roll.ms",),
+        lambda settings: settings.log_roll_ms is None or settings.log_roll_ms >= 1,
+        "must be at least 1",
+    ),
     Rule(
         ("log.roll.jitter.ms",),
-        lambda now: now.log_roll_jitter_ms is None or now.log_roll_jitter_ms >= 0,
+        lambda settings: settings.log_roll_jitter_ms is None or settings.log_roll_jitter_ms >= 0,
         "must be at least 0",
     ),
     Rule(
         ("log.dirs", "log.dir"),
-        lambda now: bool(now.log_dirs or ("log.dirs" not in now.where and now.log_dir)),
+        lambda settings: bool(settings.log_dirs or ("log.dirs" not in settings.where and settings.log_dir)),
         "names no folder for the data: name one, or leave the setting out",
     ),
     Rule(
         ("log.dirs",),
-        lambda now: len({folder.rstrip("/") for folder in now.log_dirs}) == len(now.log_dirs),
+        lambda settings: len({folder.rstrip("/") for folder in settings.log_dirs}) == len(settings.log_dirs),
         "names one folder twice",
     ),
     Rule(
         ("log.cleaner.threads", "log.cleaner.dedupe.buffer.size"),
-        lambda now: bytes_for_each_cleaner(now) > MEBIBYTE,
+        lambda settings: bytes_for_each_cleaner(settings) > MEBIBYTE,
         "each of log.cleaner.threads needs more than 1 MiB of log.cleaner.dedupe.buffer.size",
     ),
     Rule(
         ("replica.fetch.wait.max.ms", "replica.socket.timeout.ms"),
-        lambda now: now.replica_fetch_wait_max_ms <= now.replica_socket_timeout_ms,
+        lambda settings: settings.replica_fetch_wait_max_ms <= settings.replica_socket_timeout_ms,
         "replica.fetch.wait.max.ms must not exceed replica.socket.timeout.ms, or each idle fetch would time out",
     ),
     Rule(
         ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
-        lambda now: now.replica_fetch_wait_max_ms <= now.replica_lag_time_max_ms,
+        lambda settings: settings.replica_fetch_wait_max_ms <= settings.replica_lag_time_max_ms,
         "replica.fetch.wait.max.ms must not exceed replica.lag.time.max.ms, or idle followers would leave the in-sync set",
     ),
     Rule(
         ("queued.max.request.bytes", "socket.request.max.bytes"),
-        lambda now: not 0 < now.queued_max_request_bytes < now.socket_request_max_bytes,
+        lambda settings: not 0 < settings.queued_max_request_bytes < settings.socket_request_max_bytes,
         "queued.max.request.bytes must be at least socket.request.max.bytes, or the largest request is never read",
     ),
     Rule(
         ("connections.max.idle.ms", "connection.failed.authentication.delay.ms"),
-        lambda now: not 0 <= now.connections_max_idle_ms <= now.connection_failed_authentication_delay_ms,
+        lambda settings: (
+            not 0 <= settings.connections_max_idle_ms <= settings.connection_failed_authentication_delay_ms
+        ),
         "connections.max.idle.ms must exceed connection.failed.authentication.delay.ms; -1 never closes idle connections",
     ),
 ]
@@ -108,7 +114,11 @@ RULES = [
 
 def ordered(lower: str, upper: str) -> Rule:
     """Return the rule that `lower` must not exceed `upper`."""
-    return Rule((lower, upper), lambda now: value(now, lower) <= value(now, upper), f"{lower} must not exceed {upper}")
+    return Rule(
+        (lower, upper),
+        lambda settings: value(settings, lower) <= value(settings, upper),
+        f"{lower} must not exceed {upper}",
+    )
 
 
 def value(settings: KafkaSettings, name: str) -> Any:
@@ -124,7 +134,7 @@ def of_groups(kind: str) -> Iterable[Rule]:
     session = f"group.{kind}.session.timeout.ms"
     yield Rule(
         (heartbeat, session),
-        lambda now: value(now, heartbeat) < value(now, session),
+        lambda settings: value(settings, heartbeat) < value(settings, session),
         f"{heartbeat} must be less than {session}, or every member would be taken for dead",
     )
 

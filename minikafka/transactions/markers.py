@@ -54,6 +54,7 @@ class Delivery:
         broker = self.broker
         if self.log.coordinator.phase is not Phase.ACTIVE:
             return
+
         by_leader: dict[int, list[TopicPartition]] = {}
         for partition in sorted(self.missing):
             if (registration := broker.registration_named(*partition)) is not None:
@@ -63,6 +64,8 @@ class Delivery:
         self._unanswered = len(self.missing)
         if not self.missing:
             self.log.markers_written(self.transactional_id)
+
+        # Our own partitions need no request.
         for partition in by_leader.pop(broker.me, ()):
             write_marker(broker, partition, self.producer, self.marker, partial(self._written, partition))
         for leader, partitions in by_leader.items():
@@ -71,23 +74,27 @@ class Delivery:
             )
 
     def _request(self, partitions: list[TopicPartition]) -> WriteTxnMarkersRequest:
-        Asked = WriteTxnMarkersRequest.Marker
-        asked = Asked(
+        RequestMarker = WriteTxnMarkersRequest.Marker
+        marker = RequestMarker(
             producer_id=self.producer.producer_id,
             producer_epoch=self.producer.epoch,
             transaction_result=self.marker.kind == COMMIT,
             coordinator_epoch=self.marker.coordinator_epoch,
-            topics=[Asked.Topic(name=name, partition_indexes=indexes) for name, indexes in by_topic(partitions)],
+            topics=[
+                RequestMarker.Topic(name=name, partition_indexes=indexes) for name, indexes in by_topic(partitions)
+            ],
         )
-        return WriteTxnMarkersRequest(markers=[asked])
+        return WriteTxnMarkersRequest(markers=[marker])
 
     def _answered(self, partitions: list[TopicPartition], response: WriteTxnMarkersResponse | None) -> None:
+        """Take a leader's response.  None means that the request has failed."""
         topics = response.markers[0].topics if response is not None else []
         errors = {(topic.name, each.partition_index): each.error_code for topic in topics for each in topic.partitions}
         for partition in partitions:
             self._written(partition, error_named(errors.get(partition, ErrorCode.NETWORK_EXCEPTION)))
 
     def _written(self, partition: TopicPartition, error: ErrorCode) -> None:
+        """Note the outcome for one partition.  After the last, complete the transaction or try the missing ones again."""
         if error in FENCED:  # the partition stays unanswered, so this delivery neither completes nor repeats itself
             logger.warning("%s-%d refuses the marker of %r: %s", *partition, self.transactional_id, error.name)
             return
@@ -110,6 +117,7 @@ def write_marker(broker: Broker, place: TopicPartition, producer: Identity, mark
     if partition.topic == GROUP_OFFSETS:
         write_offsets_marker(broker, partition.index, producer, marker, settled)
         return
+
     now_ms = broker.now_ms()
     wall_ms = broker.wall_ms()
     batch = build_marker(marker, producer_id=producer.producer_id, producer_epoch=producer.epoch, timestamp_ms=wall_ms)
@@ -121,6 +129,8 @@ def write_marker(broker: Broker, place: TopicPartition, producer: Identity, mark
         return
     if partition.flush_asked:
         broker.flush_soon(partition)
+
+    # Wait for the followers, as a produce with acks=all does.
     waiting = WaitingProduce(broker.deadlines, lambda _, error: settled(error), lambda: None)
     if waiting.wait_for(place, partition, appended.last_offset + 1):
         waiting.begin(now_ms, broker.settings.request_timeout_ms)
@@ -130,9 +140,9 @@ def write_marker(broker: Broker, place: TopicPartition, producer: Identity, mark
 
 def write_offsets_marker(broker: Broker, index: int, producer: Identity, marker: Marker, settled: OnOutcome) -> None:
     """Have a marker for __consumer_offsets written by the group coordinator, which must apply the pending offsets."""
-    held = broker.coordination.led.get(index) if broker.coordination is not None else None
-    if held is None or not held.current or held.coordinator.phase is not Phase.ACTIVE:
+    log = broker.coordination.led.get(index) if broker.coordination is not None else None
+    if log is None or not log.current or log.coordinator.phase is not Phase.ACTIVE:
         settled(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return
-    held.coordinator.end_transaction(*producer, marker, held.moment(), settled)
-    held.append_records()
+    log.coordinator.end_transaction(*producer, marker, log.moment(), settled)
+    log.append_records()

@@ -57,6 +57,7 @@ class DecodeSource(Source):
         self._run.append((target, code))
 
     def _flush(self) -> None:
+        """Emit one read for all fields of the run."""
         if not self._run:
             return
         targets, codes = zip(*self._run, strict=True)
@@ -79,6 +80,7 @@ class DecodeSource(Source):
         else:
             self._read("n", "i")
         self._flush()
+
         if self.flexible:
             self.line("if n > 127:")
             if of == "records":  # inline the two-byte length of a small batch: this saves a twentieth of a Produce
@@ -91,6 +93,8 @@ class DecodeSource(Source):
                 self.line("    n, position = read_varint(data, position - 1)")
         if of == "array":
             self._check_count(name)
+
+        # A flexible version sends the length plus one, so that 0 can mean null.
         self.line("if n == 0:" if self.flexible else "if n < 0:")
         if may_be_null:
             self.line(f"    {target} = None")
@@ -101,16 +105,18 @@ class DecodeSource(Source):
 
     def _check_count(self, name: str) -> None:
         """Emit a check that the data has a byte for each item of a large count.  A small wrong count soon fails anyway."""
+        error = f'raise WireError("{self.cls.__name__} v{self.version}: {name} has more items than bytes")'
         if self.flexible:  # inside the branch for a length of several bytes
             self.line("    if n - 1 > len(data) - position:")
+            self.line(f"        {error}")
         else:
             self.line("if n > 127 and n > len(data) - position:")
-        error = f'raise WireError("{self.cls.__name__} v{self.version}: {name} has more items than bytes")'
-        self.line(f"    {'    ' if self.flexible else ''}{error}")
+            self.line(f"    {error}")
 
     def _struct(self, cls: type[Struct], name: str) -> None:
-        made = self.constant(cls.__name__, cls)
-        self.line(f"{name} = new({made})")
+        """Emit the reading of a struct into the variable `name`."""
+        class_name = self.constant(cls.__name__, cls)
+        self.line(f"{name} = new({class_name})")
         for field in cls.__fields__:
             if self.version not in field.versions or field.tag is not None:
                 self._absent(field, f"{name}.{field.name}")
@@ -133,12 +139,13 @@ class DecodeSource(Source):
             self.line(f"{target} = {self.constant(f'Fresh_{field.name}', field.item)}()")
 
     def _field(self, field: Field, target: str) -> None:
+        """Emit the reading of one field into `target`: an array, a plain value, or a struct."""
         may_be_null = self.version in field.nullable
         if field.is_array:
             self._array(field, target, may_be_null)
         elif isinstance(field.item, Wire):
             self._scalar(field.item, target, may_be_null, field.name)
-        elif may_be_null:
+        elif may_be_null:  # a byte before the struct says whether it is there
             self._read("n", "b")
             self._flush()
             self.line("if n < 0:")
@@ -152,6 +159,7 @@ class DecodeSource(Source):
             self._nested(field, target)
 
     def _nested(self, field: Field, target: str) -> None:
+        """Emit the reading of a field that is a struct."""
         self._flush()
         inner = self.variable(field.name)
         self._struct(field.struct, inner)
@@ -159,6 +167,7 @@ class DecodeSource(Source):
         self.line(f"{target} = {inner}")
 
     def _scalar(self, wire: Wire, target: str, may_be_null: bool, name: str) -> None:
+        """Emit the reading of a value of fixed size, or of a string or bytes after their length."""
         if wire.code:
             self._read(target, wire.code)
             return
@@ -169,11 +178,13 @@ class DecodeSource(Source):
 
     @staticmethod
     def _slice(wire: Wire) -> str:
+        """Return the expression for the value between `position` and `end`.  Records are not copied."""
         if wire.name == "string":
             return 'data[position:end].decode("utf-8", "replace")'
         return "memoryview(data)[position:end]" if wire.name == "records" else "bytes(data[position:end])"
 
     def _array(self, field: Field, target: str, may_be_null: bool) -> None:
+        """Emit the reading of an array: its length, and then its items."""
         count = self._length("array", target, may_be_null, field.name)
         self.depth += 1
         item = field.item
@@ -185,7 +196,7 @@ class DecodeSource(Source):
             self.line(
                 f'    raise WireError("{self.cls.__name__} v{self.version}: {field.name} has more items than bytes")'
             )
-            if item.code == "16s":
+            if item.code == "16s":  # uuids
                 self.line(f'{target} = [uuid for uuid, in iter_unpack("16s", data[position:end])]')
             else:
                 self.line(f'{target} = list(unpack_from(f">{{n}}{item.code}", data, position))')
@@ -195,7 +206,7 @@ class DecodeSource(Source):
             self.line(f"{items} = {target} = []")
             self.line(f"for _ in range({count}):")
             self.depth += 1
-            self._scalar(item, "item", False, field.name)
+            self._scalar(item, "item", may_be_null=False, name=field.name)
             self.line(f"{items}.append(item)")
             self.depth -= 1
         else:
@@ -211,6 +222,7 @@ class DecodeSource(Source):
         self.depth -= 1
 
     def _tags(self, cls: type[Struct], name: str) -> None:
+        """Emit the reading of the tagged fields at the end of a struct."""
         fields = self.tagged_fields(cls)
 
         # Read the number of tags, with the fields before it if there are any.  It is usually 0.

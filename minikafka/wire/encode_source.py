@@ -3,6 +3,9 @@
 A function collects pieces in `out` and joins them at the end.  `_run` holds neighbouring fields of fixed size that are
 not in a piece yet.  A compact length joins the run if it fits in one byte, which is why such places have two branches.
 
+The generated code keeps a length in `n`, and the bytes that follow it in `raw`.  An argument `source` is the expression
+for the value to write.  show.py prints the result, which is the easiest way into this file.
+
 Next: frame.py puts a header before the body.
 """
 
@@ -63,6 +66,7 @@ class EncodeSource(Source):
         return f"{self.layout(codes, 'pack')}({', '.join(values)})"
 
     def _flush(self) -> None:
+        """Emit one piece for all fields of the run."""
         if self._run:
             self.line(f"push({self._packed()})")
             self._run = []
@@ -83,15 +87,18 @@ class EncodeSource(Source):
             self.line("push(varint(n))")
 
     def _struct(self, cls: type[Struct], name: str) -> None:
+        """Emit the writing of all fields of the struct in the variable `name`."""
         for field in self.fields(cls):
             self._field(field, f"{name}.{field.name}")
         if self.flexible:
             self._tags(cls, name)
 
     def _field(self, field: Field, source: str) -> None:
+        """Emit the writing of one field: an array, a plain value, or a struct."""
         may_be_null = self.version in field.nullable
         if field.nullable != NEVER and not may_be_null:
-            source = f"({source} or {[] if field.is_array else ''!r})"  # null in other versions, empty in this one
+            empty = "[]" if field.is_array else "''"
+            source = f"({source} or {empty})"  # null in other versions, empty in this one
         if field.is_array:
             self._array(field, source, may_be_null)
         elif isinstance(field.item, Wire):
@@ -102,6 +109,8 @@ class EncodeSource(Source):
                 self.line(f"{inner} = {source}")
                 self._struct(field.struct, inner)
                 return
+
+            # A struct that may be null has a byte before it: -1 for null, and otherwise 1.
             self._flush()
             self.line(f"{inner} = {source}")
             self.line(f"if {inner} is None:")
@@ -114,9 +123,11 @@ class EncodeSource(Source):
             self.depth -= 1
 
     def _scalar(self, wire: Wire, source: str, may_be_null: bool) -> None:
+        """Emit the writing of a value of fixed size, or of a string or bytes after their length."""
         if wire.code:
             self._write(source, wire.code)
             return
+
         is_string = wire.name == "string"
         plus_one = " + 1" if self.flexible else ""
         if may_be_null:
@@ -132,6 +143,7 @@ class EncodeSource(Source):
             self.line(f"raw = {source}{'.encode()' if is_string else ''}")
             self.line(f"n = len(raw){plus_one}")
         self._length("h" if is_string else "i")
+
         if wire.name == "records" and self.in_parts:
             self.line(f"if n < {JOIN_BELOW}:")
             self.line("    push(raw)")
@@ -159,7 +171,7 @@ class EncodeSource(Source):
             self.line(f"if {items}:")
             self.depth += 1
         if isinstance(item, Wire) and item.code:
-            if item.code == "16s":
+            if item.code == "16s":  # uuids, which are bytes already
                 self.line(f"push(join({items}))")
             else:
                 self.line(f'push(pack(f">{{len({items})}}{item.code}", *{items}))')
@@ -168,7 +180,7 @@ class EncodeSource(Source):
             self.line(f"for {one_name} in {items}:")
             self.depth += 1
             if isinstance(item, Wire):
-                self._scalar(item, one_name, False)
+                self._scalar(item, one_name, may_be_null=False)
             else:
                 self._struct(item, one_name)
             self._flush()
@@ -177,6 +189,7 @@ class EncodeSource(Source):
             self.depth -= 1
 
     def _tags(self, cls: type[Struct], name: str) -> None:
+        """Emit the tagged fields of a struct.  If all have their defaults, a zero byte says that there are none."""
         fields = self.tagged_fields(cls)
         if not fields:
             self._write("", "x")
@@ -190,6 +203,7 @@ class EncodeSource(Source):
         self.line('    push(b"\\x00")')
 
     def _differs(self, field: Field, source: str) -> str:
+        """Return an expression that is true if the field does not have its default."""
         if field.default is None:
             return f"{source} is not None"
         if field.default == []:

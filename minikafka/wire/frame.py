@@ -24,10 +24,15 @@ from minikafka.wire.compile import Part, decoder, encoder, part_encoder
 from minikafka.wire.decode_source import skip_tags
 from minikafka.wire.types import Struct, StructType, WireError
 
-_REQUEST = struct.Struct(">hhih")
-_REQUEST_FRAME = struct.Struct(">ihhih")
-_RESPONSE = struct.Struct(">ii")
-_RESPONSE_TAGGED = struct.Struct(">iix")
+_REQUEST = struct.Struct(">hhih")  # api key, api version, correlation id, length of the client id
+_REQUEST_FRAME = struct.Struct(">ihhih")  # the same after the size
+_RESPONSE = struct.Struct(">ii")  # size, correlation id
+_RESPONSE_TAGGED = struct.Struct(">iix")  # the same, and a zero byte for no tags
+
+# The bytes of the headers, without the size and the client id.
+_REQUEST_BYTES = 10
+_RESPONSE_BYTES = 4
+_RESPONSE_TAGGED_BYTES = 5
 
 _FIRST_FLEXIBLE = {key: api.first_flexible for key, api in APIS.items()}
 
@@ -55,12 +60,15 @@ def request_header(frame: bytes | bytearray, position: int = 4) -> RequestHeader
         raise WireError("a request header cut short") from error
     except KeyError:
         raise WireError(f"a request of the unknown api key {api_key}") from None
-    position += 10
+    position += _REQUEST_BYTES
+
     client_id = None
     if length >= 0:
         end = position + length
         client_id = frame[position:end].decode("utf-8", "replace")
         position = end
+
+    # Skip the tags.  Usually there are none, which takes one zero byte.
     try:
         if api_version >= first_flexible:
             position = position + 1 if frame[position] == 0 else skip_tags(frame, position)
@@ -75,8 +83,8 @@ def response_frame(value: Struct, version: int, correlation_id: int, tagged: boo
     """Return a whole response, with its size first.  `tagged` is `Api.response_header_version(version)`."""
     body = encoder(type(value), version)(value)
     if tagged:
-        return _RESPONSE_TAGGED.pack(len(body) + 5, correlation_id) + body
-    return _RESPONSE.pack(len(body) + 4, correlation_id) + body
+        return _RESPONSE_TAGGED.pack(len(body) + _RESPONSE_TAGGED_BYTES, correlation_id) + body
+    return _RESPONSE.pack(len(body) + _RESPONSE_BYTES, correlation_id) + body
 
 
 def response_parts(value: Struct, version: int, correlation_id: int, tagged: bool) -> list[Part]:
@@ -84,9 +92,9 @@ def response_parts(value: Struct, version: int, correlation_id: int, tagged: boo
     parts = part_encoder(type(value), version)(value)
     size = sum(map(len, parts))
     if tagged:
-        parts[0] = _RESPONSE_TAGGED.pack(size + 5, correlation_id) + parts[0]
+        parts[0] = _RESPONSE_TAGGED.pack(size + _RESPONSE_TAGGED_BYTES, correlation_id) + parts[0]
     else:
-        parts[0] = _RESPONSE.pack(size + 4, correlation_id) + parts[0]
+        parts[0] = _RESPONSE.pack(size + _RESPONSE_BYTES, correlation_id) + parts[0]
     return parts
 
 
@@ -96,7 +104,7 @@ def request_frame(value: Struct, version: int, correlation_id: int, client_id: s
     name = b"" if client_id is None else client_id.encode()
     length = -1 if client_id is None else len(name)
     tags = b"\0" if version >= _FIRST_FLEXIBLE[value.__api_key__] else b""
-    size = 10 + len(name) + len(tags) + len(body)  # the API key, version, correlation id and `length` take 10 bytes
+    size = _REQUEST_BYTES + len(name) + len(tags) + len(body)
     return _REQUEST_FRAME.pack(size, value.__api_key__, version, correlation_id, length) + name + tags + body
 
 

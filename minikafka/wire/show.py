@@ -31,10 +31,10 @@ def show(name_or_key: str | int, version: int) -> str:
 
 
 def _both_directions(cls: type[Struct], version: int) -> str:
+    """Return the decoder and the encoder of one message."""
     if version not in cls.__versions__:
         raise WireError(f"{cls.__name__} has no version {version}, only {cls.__versions__}")
-    large = any("memoryview" in line for line in DecodeSource(cls, version).lines)
-    sources: list[type[Source]] = [DecodeSource, EncodePartsSource if large else EncodeSource]
-    return "\n\n".join(
-        [f"# {cls.__name__}, version {version}", *(source(cls, version).text().strip("\n") for source in sources)],
-    )
+    has_records = any("memoryview" in line for line in DecodeSource(cls, version).lines)
+    sources: list[type[Source]] = [DecodeSource, EncodePartsSource if has_records else EncodeSource]
+    functions = [source(cls, version).text().strip("\n") for source in sources]
+    return "\n\n".join([f"# {cls.__name__}, version {version}", *functions])

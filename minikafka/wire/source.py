@@ -28,6 +28,7 @@ class Source:
         self._variables: set[str] = set()
 
     def line(self, text: str) -> None:
+        """Add a line at the current depth of indentation."""
         self.lines.append("    " * self.depth + text)
 
     def variable(self, wanted: str) -> str:
@@ -62,6 +63,7 @@ class Source:
         return [field for field in cls.__fields__ if self.version in field.versions and field.tag is None]
 
     def tagged_fields(self, cls: type[Struct]) -> list[Field]:
+        """Return the tagged fields that this version has, in the order of their tags."""
         fields = [field for field in cls.__fields__ if self.version in field.versions and field.tag is not None]
         return sorted(fields, key=lambda field: field.tag or 0)
 
@@ -69,6 +71,7 @@ class Source:
         return "\n".join(self.lines) + "\n"
 
     def function(self) -> Any:
+        """Compile the text, and return its function."""
         name = f"<{type(self).__name__} {self.cls.__name__} {self.version}>"
         exec(compile(self.text(), name, "exec"), self.names)
         return self.names[self.function_name]

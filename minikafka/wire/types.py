@@ -223,6 +223,7 @@ class Struct(metaclass=_StructMeta):
 
     def __init__(self, **fields: Any) -> None:
         """Take any of the fields by name.  Raises TypeError for other names."""
+        # This runs once for each class: it generates the real constructor, which then takes its place.
         type(self).__init__ = _constructor(type(self))  # type: ignore[method-assign]
         self.__init__(**fields)  # type: ignore[misc]
 
@@ -252,6 +253,7 @@ def _constructor(cls: type[Struct]) -> Callable[..., None]:
             value = f"Fresh_{field.name}() if {field.name} is MISSING else {field.name}"
         keywords.append(f"{field.name}=default_{field.name}")
         lines.append(f"    self.{field.name} = {value}")
+
     arguments = f"self, *, {', '.join(keywords)}" if keywords else "self"
     exec("\n".join([f"def __init__({arguments}):", *lines, "    pass"]), names)
     constructor: Callable[..., None] = names["__init__"]
@@ -291,6 +293,7 @@ def _resolve(cls: type[Struct], around: list[type[Struct]]) -> None:
 
 
 def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -> Field:
+    """Return the field for the declaration `name: annotation = right`."""
     special = right if isinstance(right, Special) else Special(default=right)
 
     # Take the annotation apart: first `| None`, then `list[...]`, then the item.
@@ -309,7 +312,8 @@ def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -
 
     # Decide in which versions the field may be null, and what its default is.
     nulls = special.nullable or (ALWAYS if may_be_null else NEVER)
-    if special.tag is not None and not special.nullable and not isinstance(item, Wire) and not is_array:
+    is_struct = not isinstance(item, Wire) and not is_array
+    if is_struct and special.tag is not None and not special.nullable:
         nulls = NEVER  # None says that the tag is absent
     default = special.default
     if default is MISSING:
@@ -323,11 +327,13 @@ def _field(name: str, annotation: Any, right: Any, scopes: list[type[Struct]]) -
 
 
 def _item(annotation: Any, scopes: list[type[Struct]]) -> "Wire | type[Struct]":
+    """Return the wire type or the struct that an annotation means.  A name is looked up from the innermost scope on."""
     if isinstance(annotation, str):
-        annotation = annotation.rpartition(".")[2]
-        found: type[Struct] = next(vars(scope)[annotation] for scope in scopes if annotation in vars(scope))
+        _, _, name = annotation.rpartition(".")
+        scope = next(scope for scope in scopes if name in vars(scope))
+        found: type[Struct] = vars(scope)[name]
         return found
     if isinstance(annotation, type) and issubclass(annotation, Struct):
         return annotation
-    wire: Wire = annotation.__metadata__[0]
+    wire: Wire = annotation.__metadata__[0]  # the second argument of `Annotated`
     return wire

@@ -10,7 +10,9 @@ Source: KIP-482; Protocol Buffers, "Encoding".
 
 from minikafka.wire.types import WireError
 
-SMALL = tuple(bytes([n]) for n in range(128)) + tuple(bytes([n & 127 | 128, n >> 7]) for n in range(128, 2048))
+_ONE_BYTE = [bytes([number]) for number in range(128)]
+_TWO_BYTES = [bytes([(number & 0x7F) | 0x80, number >> 7]) for number in range(128, 2048)]
+SMALL = (*_ONE_BYTE, *_TWO_BYTES)
 """The encodings of 0 to 2047, which cover nearly all uses."""
 
 
@@ -19,8 +21,8 @@ def unsigned_varint(number: int) -> bytes:
     if number < 2048:
         return SMALL[number]
     encoded = bytearray()
-    while number > 127:
-        encoded.append(number & 127 | 128)
+    while number > 0x7F:
+        encoded.append((number & 0x7F) | 0x80)
         number >>= 7
     encoded.append(number)
     return bytes(encoded)
@@ -29,17 +31,18 @@ def unsigned_varint(number: int) -> bytes:
 def read_unsigned_varint(data: bytes | bytearray | memoryview, position: int) -> tuple[int, int]:
     """Return the number at `position`, and where it ends.  Raises WireError past five bytes, IndexError if cut short."""
     number = data[position]
-    if number < 128:
+    if number < 0x80:
         return number, position + 1
     byte = data[position + 1]
-    if byte < 128:  # two bytes are common, so they avoid the loop
-        return byte << 7 | number & 127, position + 2
-    number = (byte & 127) << 7 | number & 127
+    if byte < 0x80:  # two bytes are common, so they avoid the loop
+        return (byte << 7) | (number & 0x7F), position + 2
+
+    number = ((byte & 0x7F) << 7) | (number & 0x7F)
     position += 1
     for shift in (14, 21, 28):
         position += 1
         byte = data[position]
-        number |= (byte & 127) << shift
-        if byte < 128:
+        number |= (byte & 0x7F) << shift
+        if byte < 0x80:
             return number, position + 1
     raise WireError("a varint of more than five bytes")

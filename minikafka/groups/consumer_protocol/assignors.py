@@ -18,6 +18,7 @@ from typing import NamedTuple
 from minikafka.groups.consumer_protocol.reconciliation import Partition, Partitions
 
 Targets = dict[str, list[Partition]]
+MOVE_WORK = 5  # the work that one move of a partition counts for
 
 
 class Pool(NamedTuple):
@@ -63,10 +64,15 @@ def uniform(pools: list[Pool], old: Mapping[str, Partitions]) -> Generator[int, 
         free: list[Partition] = []
         for topic_id, size in pool.sizes.items():
             for index in range(size):
-                held.get(owners.get((topic_id, index), ""), free).append((topic_id, index))
+                partition = (topic_id, index)
+                owner = owners.get(partition, "")
+                if owner in held:
+                    held[owner].append(partition)
+                else:
+                    free.append(partition)
             yield size
         for member, kept in held.items():
-            kept.sort(key=lambda partition: partition[1])  # so that it gives up some of each topic
+            kept.sort(key=lambda partition: partition[1])  # by index, so that it gives up some of each topic
             loads[member] += len(kept)
             yield len(kept) + 1
         shares.append((held, free))
@@ -80,6 +86,7 @@ def uniform(pools: list[Pool], old: Mapping[str, Partitions]) -> Generator[int, 
                 moved = True
                 yield work
             yield len(held)
+
     targets: Targets = {}
     for held, _ in shares:
         for member, kept in held.items():
@@ -114,7 +121,7 @@ def balance(held: Targets, free: list[Partition], loads: dict[str, int]) -> Iter
         held[taker].append(free.pop())
         loads[taker] += 1
         heapreplace(takers, (loads[taker], taker))
-        yield 5
+        yield MOVE_WORK
 
 
 ASSIGNORS: dict[str, Callable[[list[Pool], Mapping[str, Partitions]], Generator[int, None, Targets]]] = {

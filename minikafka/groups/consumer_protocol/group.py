@@ -48,7 +48,8 @@ class ConsumerGroup:
     static_members   instance id -> member id
     """
 
-    type = protocol_type = CONSUMER
+    type = CONSUMER
+    protocol_type = CONSUMER
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
@@ -107,6 +108,7 @@ class ConsumerGroup:
         return old
 
     def _count_topics(self, fewer: list[str], more: list[str]) -> None:
+        """Count one subscription less for each topic in `fewer`, and one more for each in `more`."""
         self._subscribed.update(more)
         for topic in fewer:
             self._subscribed[topic] -= 1
@@ -120,8 +122,8 @@ class ConsumerGroup:
             return "Empty"
         if self.epoch > self.assignment_epoch:
             return "Assigning"
-        arrived = all((each.epoch, each.state) == (self.epoch, STABLE) for each in self.current.values())
-        return "Stable" if arrived else "Reconciling"
+        all_reconciled = all((each.epoch, each.state) == (self.epoch, STABLE) for each in self.current.values())
+        return "Stable" if all_reconciled else "Reconciling"
 
     def check_member(self, member_id: str, instance_id: str | None = None) -> Current:
         """Return a member's current assignment.

@@ -22,7 +22,7 @@ from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.groups.consumer_protocol.changes import Change
 from minikafka.groups.consumer_protocol.group import CURRENT, MEMBER, TARGET, ConsumerGroup, Member
 from minikafka.groups.consumer_protocol.planning import update_target
-from minikafka.groups.consumer_protocol.reconciliation import STABLE, Current, Partitions, reconciled
+from minikafka.groups.consumer_protocol.reconciliation import STABLE, Current, Partition, Partitions, reconciled
 from minikafka.groups.consumer_protocol.records import as_list, as_set
 from minikafka.groups.consumer_protocol.validation import JOIN, LEAVE, LEAVE_FOR_A_WHILE, TEXT_MAX, check_heartbeat
 from minikafka.groups.joining import Caller
@@ -92,6 +92,7 @@ class Heartbeats:
     # -- joining and staying ------------------------------------------------------------------------------------------
 
     def _update_member(self, change: Change, request: Request, caller: Caller) -> Response:
+        """Take the five steps for a member that joins or stays, and return its response."""
         group = change.group
         member_id = request.member_id
         reported = None if request.topic_partitions is None else as_set(request.topic_partitions)
@@ -105,15 +106,12 @@ class Heartbeats:
         update_target(change, self.image())
 
         # 4 reconcile
+        def is_free(partition: Partition) -> bool:
+            return group.owners.get(partition, member_id) == member_id
+
         before = group.current.get(member_id, Current())
         target = group.targets.get(member_id, frozenset())
-        after = reconciled(
-            before,
-            target,
-            group.assignment_epoch,
-            reported,
-            lambda each: group.owners.get(each, member_id) == member_id,
-        )
+        after = reconciled(before, target, group.assignment_epoch, reported, is_free)
         change.put(CURRENT, member_id, after)
         self.keep_alive(group, member_id, revokes=after is not before and bool(after.revoking))
 
@@ -159,11 +157,13 @@ class Heartbeats:
 
     def _setting(self, group: ConsumerGroup, name: str, default: int) -> int:
         """Return a setting that a group may have for itself."""
-        return int(self.image().configs.get((ResourceType.GROUP, group.group_id), {}).get(name, default))
+        own_settings = self.image().configs.get((ResourceType.GROUP, group.group_id), {})
+        return int(own_settings.get(name, default))
 
     # -- leaving ------------------------------------------------------------------------------------------------------
 
     def _leave(self, change: Change, request: Request) -> Response:
+        """Remove a member.  A static one that leaves only for a while keeps its partitions."""
         current = change.group.check_member(request.member_id, request.instance_id)
         if request.member_epoch == LEAVE:
             self._remove(change, request.member_id, "has left")
@@ -204,9 +204,11 @@ class Heartbeats:
         A change of a group's settings is checked, but a broker may start later with other defaults.  So the interval that
         is set can still be too long for the session.
         """
-        wanted = self._setting(group, "consumer.heartbeat.interval.ms", self.membership.settings.consumer_heartbeat_ms)
+        interval_ms = self._setting(
+            group, "consumer.heartbeat.interval.ms", self.membership.settings.consumer_heartbeat_ms
+        )
         session_ms = self._session_ms(group)
-        return wanted if wanted < session_ms else max(1, session_ms // 3)
+        return interval_ms if interval_ms < session_ms else max(1, session_ms // 3)
 
     def keep_alive(self, group: ConsumerGroup, member_id: str, revokes: bool) -> None:
         """Restart a member's session.  If it `revokes` partitions from now on, also start its rebalance timeout."""
@@ -249,6 +251,8 @@ def subscribe(change: Change, request: Request, caller: Caller) -> None:
     names = request.subscribed_topic_names
     pattern = request.subscribed_topic_regex
     timeout_ms = request.rebalance_timeout_ms
+
+    # A field that the heartbeat leaves out keeps its value.
     new = Member(
         instance_id=request.instance_id or old.instance_id,
         rack_id=request.rack_id or old.rack_id,

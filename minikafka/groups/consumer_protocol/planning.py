@@ -26,7 +26,8 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 SLICE = 10_000
 """The work of one slice.  A unit is about one partition, so a slice takes a few milliseconds."""
 PAUSE_MS = 1
-MEMBER_WORK = 20
+MEMBER_WORK = 20  # the units that looking at one member counts for
+TOPIC_WORK = 5
 
 
 class Plan(NamedTuple):
@@ -42,7 +43,8 @@ def update_target(change: Change, image: MetadataImage) -> None:
     """Begin to plan if the group or the cluster's metadata has changed.  A small group has its new target afterwards."""
     group = change.group
     membership = change.membership
-    if group.planning is None and (group.epoch > group.assignment_epoch or group.planned_offset != image.offset):
+    is_outdated = group.epoch > group.assignment_epoch or group.planned_offset != image.offset
+    if is_outdated and group.planning is None:
         group.planned_offset = image.offset
         group.planning = plan(group, image, membership.settings.assignors, membership.now.wall_ms)
         run_slice(change)
@@ -94,9 +96,11 @@ def plan(
     names_hash = hash(tuple(names))
     for text, matches in patterns.items():
         known = group.patterns.get(text)
-        is_fresh = known is not None and group.matched_names == names_hash
+        if known and group.matched_names == names_hash:
+            matches.topics = known.topics
+            continue
         try:
-            matches.topics = known.topics if known and is_fresh else (yield from topic_pattern(text).select(names))
+            matches.topics = yield from topic_pattern(text).select(names)
         except KafkaError as error:  # an older release has accepted and stored this pattern
             logger.warning("The group %.100r gets no new topics for a pattern.  %s", group.group_id, error)
             matches.topics = known.topics if known else []
@@ -104,10 +108,12 @@ def plan(
     # If neither the group nor its topics have changed, the target stays.
     pools = yield from pools_of(members, patterns, image)
     topics = sorted(topic for pool in pools for topic in pool.sizes.items())
-    topics_hash = int.from_bytes(blake2b(repr(topics).encode(), digest_size=8).digest(), signed=True)
+    digest = blake2b(repr(topics).encode(), digest_size=8).digest()
+    topics_hash = int.from_bytes(digest, signed=True)
     targets = None
     if epoch > group.assignment_epoch or topics_hash != group.topics_hash:
-        assigned = yield from ASSIGNORS[chosen_assignor(members.values(), assignors)](pools, old)
+        assignor = ASSIGNORS[chosen_assignor(members.values(), assignors)]
+        assigned = yield from assignor(pools, old)
         targets = {}
         for member_id in members:
             targets[member_id] = frozenset(assigned.get(member_id, ()))
@@ -126,6 +132,7 @@ def pools_of(
         subscription = (member.subscribed_topic_regex, *member.subscribed_topic_names)
         alike.setdefault(subscription, []).append(member_id)
         yield MEMBER_WORK + len(member.subscribed_topic_names) // 10
+
     subscribers = list(alike.values())
     subscriptions: dict[str, list[int]] = {}  # topic -> positions in `subscribers`
     for position, member_ids in enumerate(subscribers):
@@ -153,7 +160,7 @@ def pools_of(
             pools[positions] = Pool(sorted(pool_members, key=order), sizes={})
             yield len(pools[positions].members)
         pools[positions].sizes[topic.id] = len(topic.partitions)
-        yield 5
+        yield TOPIC_WORK
     return list(pools.values())
 
 
@@ -173,9 +180,14 @@ def adopt(change: Change, plan: Plan) -> None:
             change.put(PATTERN, text, new)
     if plan.targets is None:
         return
-    extra = plan.epoch == group.assignment_epoch  # only the topics have changed, which raises the group epoch too
-    change.set_epoch(group.epoch + extra, plan.topics_hash)
+
+    group_epoch = group.epoch
+    target_epoch = plan.epoch
+    if plan.epoch == group.assignment_epoch:  # only the topics have changed, which raises the group epoch too
+        group_epoch += 1
+        target_epoch += 1
+    change.set_epoch(group_epoch, plan.topics_hash)
     for member_id, target in plan.targets.items():
         if member_id in group.members:
             change.put(TARGET, member_id, target)
-    change.put(TARGET_EPOCH, "", plan.epoch + extra)
+    change.put(TARGET_EPOCH, "", target_epoch)

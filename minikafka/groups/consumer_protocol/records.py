@@ -48,9 +48,13 @@ def as_set(topics: Iterable[Any]) -> Partitions:
 def record_of(group_id: str, kind: int, name: str, value: Any) -> Record:
     """Return the record of an entry.  If `value` is None, return its tombstone."""
     field = NAMED_BY[kind]
-    key = encode_key(KEYS[kind](group_id=group_id, **({field: name} if field else {})))
+    key_fields = {"group_id": group_id}
+    if field:
+        key_fields[field] = name
+    key = encode_key(KEYS[kind](**key_fields))
     if value is None:
         return Record(key, None)
+
     if kind == TARGET_EPOCH:
         value = TargetEpochValue(assignment_epoch=value)
     elif kind == TARGET:
@@ -71,7 +75,8 @@ def restore(group: ConsumerGroup, records: Mapping[bytes, bytes]) -> Iterator[No
     for key_bytes, value_bytes in records.items():
         key = decode_key(key_bytes)
         kind = key.__api_key__
-        field = NAMED_BY[key.__api_key__]
+        field = NAMED_BY[kind]
+        name = getattr(key, field) if field else ""
         value: Any = decode_versioned(VALUES[kind], value_bytes)
         if kind == TARGET_EPOCH:
             value = value.assignment_epoch
@@ -81,5 +86,5 @@ def restore(group: ConsumerGroup, records: Mapping[bytes, bytes]) -> Iterator[No
             assigned = as_set(value.assigned_partitions)
             revoking = as_set(value.partitions_pending_revocation)
             value = Current(value.member_epoch, value.previous_member_epoch, value.state, assigned, revoking)
-        group.put(kind, getattr(key, field) if field else "", value)
+        group.put(kind, name, value)
         yield
