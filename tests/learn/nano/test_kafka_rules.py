@@ -181,7 +181,7 @@ async def test_a_broker_that_was_frozen_keeps_its_followers_and_its_group_member
     assert (leader.propose_isr(), list(group.members)) == ([], ["a"])
 
 
-@rule(fencing=("if broker in self.processes and", "if False and"), new_epoch=("state.epoch += 1", "pass"))
+@rule(fencing=("if broker in self.processes and", "if False and"), new_epoch=("if not others:", "if False:"))
 async def test_a_broker_that_restarts_quickly_leaves_the_isr_or_gets_a_new_epoch(nano, folder):
     controller = nano.Controller(folder, [1, 2, 3])
     await heartbeat(controller, 1)
