@@ -80,9 +80,8 @@ def begins_with_empty_batch(log: PartitionLog, records: Buffer) -> bool:
     is_compacted = log.settings.compact or log.first_dirty_offset > 0
     if not is_compacted or not records:
         return False
-    length: int
     _, length = PREFIX.unpack_from(records)
-    return length == LENGTH_MIN
+    return bool(length == LENGTH_MIN)
 
 
 def read(
