@@ -28,7 +28,7 @@ def test_restarts_do_not_lengthen_the_metadata_log_that_a_start_replays(monkeypa
 
 
 def test_a_new_topic_does_not_look_at_the_others():
-    watched = ("check_collision", "_respond", "_settings_changed")
+    watched = ("check_collision", "_add_entries", "_settings_changed")
 
     async def lines_for(client, topic):
         lines, other_tracer = Counter(), sys.gettrace()
