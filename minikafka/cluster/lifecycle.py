@@ -177,6 +177,7 @@ class Lifecycle:
         timer: asyncio.TimerHandle
 
         def tell_standbys() -> None:
+            """Send the heartbeat to the standby controllers, now and after each interval."""
             nonlocal timer
             timer = asyncio.get_running_loop().call_later(self.interval_ms / 1000, tell_standbys)
             self.channel.tell_standbys(request)

@@ -42,12 +42,13 @@ class ProducerIds:
             self.prefetch()
             return None
         taken = self._next
-        self._next = self._next + 1
+        self._next += 1
         if self._next >= self._ask_at and self._ahead is None:
             self.prefetch()
         return taken
 
     def _use(self, block: tuple[int, int]) -> None:
+        """Hand out ids from `block`, which is a first id and a count."""
         start, length = block
         self._next = start
         self._end = start + length
@@ -60,6 +61,7 @@ class ProducerIds:
             self.broker.background.start(self._ask(), "producer ids")
 
     async def _ask(self) -> None:
+        """Ask the controller for the next block of ids, and keep it until it is needed."""
         broker = self.broker
         request = AllocateProducerIdsRequest(broker_id=broker.me, broker_epoch=broker.lifecycle.epoch)
         try:

@@ -33,6 +33,8 @@ def assigned(
 
 
 def check_assignment(state: ControllerState, replicas: Sequence[int], replication_factor: int | None) -> None:
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `replicas` are distinct registered brokers in the right number."""
+
     def refused(reason: str) -> KafkaError:
         return KafkaError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"The manual partition assignment includes {reason}")
 

@@ -157,6 +157,7 @@ class Standing(Enum):
 
     @classmethod
     def of(cls, broker: Broker) -> "Standing":
+        """Return the standing that the metadata records for `broker`."""
         if broker.fenced:
             return cls.FENCED
         return cls.CONTROLLED_SHUTDOWN if broker.in_controlled_shutdown else cls.UNFENCED

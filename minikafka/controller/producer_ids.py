@@ -17,6 +17,7 @@ LAST_ID = 2**63 - 1
 
 
 def allocate(state: ControllerState, request: AllocateProducerIdsRequest, now_ms: int) -> Decision:
+    """Give a broker the next block of producer ids.  The record ensures that no id is given out twice."""
     start = state.image.next_producer_id
     try:
         check_broker_epoch(state, request.broker_id, request.broker_epoch)

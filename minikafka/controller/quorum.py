@@ -266,6 +266,7 @@ class Quorum:
         return min(limit, max(self._snapshot_bytes, REPLAY_BYTES_MIN))
 
     def _snapshot_due(self) -> bool:
+        """Return whether enough was logged since the last snapshot, or a snapshot was postponed."""
         return self._bytes_since_snapshot > self.replay_bytes_max or self.driver.snapshot_is_postponed
 
     def snapshot(self) -> Coroutine[Any, Any, bytes]:

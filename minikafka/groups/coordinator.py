@@ -215,6 +215,7 @@ class GroupCoordinator:
         self.membership.now = now
 
         def respond(group: FetchedGroup) -> None:
+            """Reply, with NOT_COORDINATOR in place of COORDINATOR_NOT_AVAILABLE."""
             if group.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE:
                 group.error_code = ErrorCode.NOT_COORDINATOR
             reply(group)

@@ -96,6 +96,7 @@ class Offsets(OffsetStore):
 
         # Write the records.  The offsets become visible only when the records are committed.
         def ended(committed: bool) -> None:
+            """Store the offsets if their records are committed.  Those of a transaction stay pending."""
             self.in_flight[group_id] -= 1
             if not self.in_flight[group_id]:
                 del self.in_flight[group_id]
@@ -108,6 +109,7 @@ class Offsets(OffsetStore):
                 self.keep(group_id, offsets)
 
         def on_outcome(error: ErrorCode) -> None:
+            """Reply, with the outcome of the write for each accepted partition."""
             for result in accepted:
                 result.error_code = answer_for(error)
             reply(response)
@@ -186,6 +188,7 @@ class Offsets(OffsetStore):
             return
 
         def on_outcome(error: ErrorCode) -> None:
+            """Reply with the offsets as they are now, or with the error."""
             if error is ErrorCode.NONE:
                 reply(self._fetched(asked, self.pending.places(asked.group_id)))
             else:

@@ -115,5 +115,6 @@ class Timers:
             timer.due()
 
     def _push(self, name: Hashable, timer: Timer) -> None:
+        """Put `timer` on the heap.  The number keeps timers with equal times in order."""
         self._number += 1
         heapq.heappush(self._heap, (timer.queued_ms, self._number, name, timer))

@@ -68,10 +68,12 @@ class Write:
         self.size = sum(RECORD_OVERHEAD + len(key or b"") + len(value or b"") for key, value, *_ in records)
 
     def end(self, error: ErrorCode) -> None:
+        """Report whether the records were committed, then answer the request."""
         self.ended(error is ErrorCode.NONE)
         self.answer(error)
 
     def answer(self, error: ErrorCode) -> None:
+        """Answer the request that waits for this write, unless it has its answer already."""
         settled = self.settled
         self.settled = None
         if settled is not None:

@@ -42,14 +42,14 @@ def consumer_group_heartbeat(
             raise KafkaError(ErrorCode.UNSUPPORTED_VERSION, "group.coordinator.rebalance.protocols lacks `consumer`.")
         if not request.group_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "The id of the group is empty.")
-        held = coordinator_of(broker, request.group_id)
-        held.coordinator.consumer_heartbeat(request, caller, held.moment(), reply)
+        log = coordinator_of(broker, request.group_id)
+        log.coordinator.consumer_heartbeat(request, caller, log.moment(), reply)
     except KafkaError as error:
         if error.code is ErrorCode.UNSUPPORTED_VERSION:  # librdkafka does not show the message of the response
             logger.warning("The group %.100r is refused.  %s", request.group_id, error)
         reply(refusal(error))
         return
-    held.append_records()
+    log.append_records()
 
 
 def consumer_group_describe(

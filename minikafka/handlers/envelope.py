@@ -31,6 +31,7 @@ def envelope(
     """Handle the request inside the Envelope.  Answer NOT_CONTROLLER if this controller is not the active one."""
 
     def answered(response: Any) -> None:
+        """Send the controller's response back in an envelope."""
         wrapped = wrap_answer(response)
         if response is None and isinstance(inside, DescribeQuorumRequest):  # `mini kafka status` shows this text
             wrapped.response_data = quorum.waits_for().encode() or None

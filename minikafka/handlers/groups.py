@@ -141,6 +141,7 @@ def join_group(
     """Let a member join its group.  Answer when the next generation begins."""
 
     def respond(response: JoinGroupResponse) -> None:
+        """Reply.  Old versions cannot encode a null protocol name."""
         if context.api_version < NULL_PROTOCOL_SINCE and response.protocol_name is None:
             response.protocol_name = ""
         reply(response)

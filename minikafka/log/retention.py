@@ -52,6 +52,7 @@ def deletable(
 
 
 def _by_size(segments: Sequence[SegmentFacts], surplus: int) -> int:
+    """Return how many of the oldest segments fit whole into `surplus` bytes."""
     count = 0
     for segment in segments:
         surplus -= segment.size
@@ -62,6 +63,7 @@ def _by_size(segments: Sequence[SegmentFacts], surplus: int) -> int:
 
 
 def _count_while(segments: Sequence[SegmentFacts], may_go: Callable[[SegmentFacts], bool]) -> int:
+    """Count the segments before the first one that must stay."""
     count = 0
     for segment in segments:
         if not may_go(segment):

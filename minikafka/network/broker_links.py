@@ -42,6 +42,7 @@ class BrokerLinks:
             self.broker.background.start(self._dial(node), f"{self.client_id} dials {node}")
 
     def _send(self, link: PeerLink, request: Any, answered: Answered) -> None:
+        """Send `request`, and abort the link if no response comes within `request.timeout.ms`."""
         broker = self.broker
         until_ms = broker.now_ms() + broker.settings.request_timeout_ms
         deadline = broker.deadlines.add(until_ms, lambda: link.abort("no answer in time"))
@@ -53,6 +54,7 @@ class BrokerLinks:
         link.call_in(self.version, request, received)
 
     async def _dial(self, node: int) -> None:
+        """Connect to `node` and send the requests that waited.  If that fails, answer each with None."""
         link = None
         if (address := self.broker.address_of(node)) is not None:
             with suppress(OSError, TimeoutError):

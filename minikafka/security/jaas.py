@@ -77,6 +77,7 @@ class Tokens:
         return sign
 
     def module(self) -> Module:
+        """Parse one login module: `Class required name=value ... ;`."""
         module = Module(self.take("", "the class of a login module"), {})
         if self.take("", "`required` after the class").lower() not in FLAGS:
             raise ValueError("invalid JAAS text: expected `required` after the class")

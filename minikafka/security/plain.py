@@ -36,6 +36,7 @@ class PlainServer:
         self.done = False
 
     def step(self, token: bytes) -> bytes:
+        """Check the client's only message: an authorization id, a user and a password.  Raises LoginFailed."""
         if token.count(b"\0") != 2:
             raise LoginFailed("Invalid SASL/PLAIN response: expected 3 tokens")
         acts_for, user, password = token.split(b"\0")
@@ -57,6 +58,7 @@ class PlainClient:
         self.done = False
 
     def step(self, token: bytes) -> bytes:
+        """Return the credentials at the first call.  The second call ends the login."""
         answer = self._token
         self._token = b""
         self.done = not answer

@@ -105,20 +105,25 @@ class ScramServer:
         return self._challenge(token) if self._credential is None else self._verify(token, self._credential)
 
     def _challenge(self, token: bytes) -> bytes:
+        """Answer the client's first message with the joint nonce, the user's salt and the iteration count."""
         acts_for, message, name, nonce = parts(CLIENT_FIRST, token)
-        self._credential = self.find(name.replace(b"=2C", b",").replace(b"=3D", b"=").decode(errors="replace"))
+        user = name.replace(b"=2C", b",").replace(b"=3D", b"=")  # SCRAM escapes its two separators
+        self._credential = self.find(user.decode(errors="replace"))
         is_delegation_token = b",tokenauth=true" in message.lower()  # minikafka issues none
         if self._credential is None or acts_for not in (b"", name) or is_delegation_token:
             raise LoginFailed(WRONG_LOGIN)
+
         self.nonce = nonce + self.nonce
         challenge = b"r=%s,s=%s,i=%d" % (self.nonce, b64encode(self._credential.salt), self._credential.iterations)
         self._messages = message + b"," + challenge
         return challenge
 
     def _verify(self, token: bytes, credential: Credential) -> bytes:
+        """Check the client's proof, and return the server's signature.  Raises LoginFailed."""
         message, nonce, proof = parts(CLIENT_FINAL, token)
         if nonce != self.nonce and nonce.endswith(self.nonce):
             raise LoginFailed("The client repeats its nonce, as librdkafka does before 2.6.1: upgrade it, or use PLAIN")
+
         messages = self._messages + b"," + message
         client_key = xor(b64decode(proof), self.scram.sign(credential.stored_key, messages))
         if nonce != self.nonce or not hmac.compare_digest(self.scram.digest(client_key), credential.stored_key):
@@ -140,8 +145,10 @@ class ScramClient:
         self._signature = b""
 
     def step(self, token: bytes) -> bytes:
+        """Take the next of three steps: name the user, prove the password, check the server's signature."""
         if not self._first:
-            self._first = b"n=%s,r=%s" % (self.user.encode().replace(b"=", b"=3D").replace(b",", b"=2C"), self.nonce)
+            name = self.user.encode().replace(b"=", b"=3D").replace(b",", b"=2C")
+            self._first = b"n=%s,r=%s" % (name, self.nonce)
             return b"n,," + self._first
         if not self._signature:
             return self._prove(token)

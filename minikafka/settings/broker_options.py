@@ -92,6 +92,7 @@ class BrokerOptions:
         return option is not None and not option.mutable
 
     def _check(self, name: str, text: str) -> None:
+        """Raise KafkaError if `text` is no valid value for the setting `name`."""
         option = base_option(self.table, name)
         try:
             if name in FOLLOWED:

@@ -313,6 +313,8 @@ class KafkaTable(Table[KafkaSettings]):
         Raises SettingError with all refusals if further checks would only show the consequences of these.
         """
         lines = [without_blanks(line) for line in without_open_authorizer(lines)]
+
+        # Loading stops at the first bad setting.  Leave that one out and load again, to find them all.
         is_readable = True
         general = [line for line in lines if not overridden(line.name)]
         while True:
@@ -323,9 +325,11 @@ class KafkaTable(Table[KafkaSettings]):
                 refusals.add(error)
                 option = self.find(error.name)
                 general = [line for line in general if self.find(line.name) is not option]
-                is_readable &= option is None or bool(option.lacking)
+                if option is not None and not option.lacking:
+                    is_readable = False
         if not is_readable:
             refusals.raise_any()
+
         settings.of_listeners = {dotted(line.name): line for line in lines if overridden(line.name)}
         try:
             one_node_id(settings)

@@ -335,7 +335,8 @@ def as_of_topics(name: str) -> Callable[[Any], None] | None:
                 within(name, list(value) if isinstance(value, tuple) else value)
         except KafkaError as error:
             reason = str(error)
-            raise ValueError(reason.partition(f" for configuration {name}: ")[2] or reason) from None
+            _, _, detail = reason.partition(f" for configuration {name}: ")
+            raise ValueError(detail or reason) from None
 
     return check
 

@@ -93,6 +93,7 @@ class TransactionCoordinator:
         return transactional_id in self._writing or (current is not None and current.state in PREPARED)
 
     def _decide(self, transactional_id: str, rule: Rule, respond: Answer) -> None:
+        """Apply `rule` to the transaction.  If that changes it, respond only when the write has an outcome."""
         current = self.transactions.get(transactional_id)
         try:
             changed = rule(current)

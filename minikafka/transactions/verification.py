@@ -102,6 +102,7 @@ class Verification:
         return AddPartitionsToTxnRequest(transactions=[asked])
 
     def _decided(self, guard: Guard, errors: Errors) -> None:
+        """Pass on the coordinator's verdict.  Ask again if a marker has ended the transaction in the meantime."""
         for partition in self.partitions:
             partition.log.producers.guards.remove(guard)
         refused = {

@@ -64,6 +64,7 @@ class Change:
         membership.groups[group.group_id] = successor or group
 
         def ended(committed: bool) -> None:
+            """Undo the change in memory if its records were not committed."""
             if committed:
                 return
             for kind, name, old, _ in reversed(self._steps):
