@@ -41,7 +41,7 @@ def list_config_resources(
     names = {
         ResourceType.TOPIC: sorted(image.topic_ids),
         ResourceType.BROKER: [str(each.id) for each in image.brokers.values() if not each.fenced],
-        ResourceType.GROUP: sorted(name for kind, name in image.configs if kind is ResourceType.GROUP),
+        ResourceType.GROUP: sorted(name for kind, name in image.configs if kind == ResourceType.GROUP),
     }
     reply(
         ListConfigResourcesResponse(

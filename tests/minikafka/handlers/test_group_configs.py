@@ -1,8 +1,9 @@
-"""A group's settings are checked as they would be after a change."""
+"""A group's settings are checked as they would be after a change, and a group that has some is listed."""
 
 from minikafka.controller.image import ResourceType
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.configs import IncrementalAlterConfigsRequest as Alter
+from minikafka.wire.messages.configs import ListConfigResourcesRequest
 from tests.minikafka.simulated_nodes import in_world
 
 SESSION, HEARTBEAT = "consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"
@@ -32,3 +33,16 @@ def test_no_change_leaves_a_heartbeat_interval_that_is_as_long_as_the_session():
         return answers
 
     assert in_world(story, group_consumer_min_session_timeout_ms=1, group_consumer_min_heartbeat_interval_ms=1) == STEPS
+
+
+def test_a_group_with_settings_is_listed():
+    async def story(nodes):
+        client = await nodes.connect()
+        config = Alter.Resource.Config(name=SESSION, config_operation=0, value="50000")
+        group = Alter.Resource(resource_type=ResourceType.GROUP, resource_name="g", configs=[config])
+        await client.ask(Alter(resources=[group]), 1)
+
+        listed = await client.ask(ListConfigResourcesRequest(resource_types=[ResourceType.GROUP]), 1)
+        return [resource.resource_name for resource in listed.config_resources]
+
+    assert in_world(story) == ["g"]
