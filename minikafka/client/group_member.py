@@ -93,8 +93,10 @@ class GroupMember:
                     self._forget()
 
     async def _join_once(self) -> list[TopicPartition]:
+        """Send JoinGroup and then SyncGroup, and return this member's partitions."""
         joined = await self._ask_to_join()
-        self.member_id, self.generation = joined.member_id, joined.generation_id
+        self.member_id = joined.member_id
+        self.generation = joined.generation_id
         assignments: dict[str, list[TopicPartition]] = {}
         if joined.leader == joined.member_id and not joined.skip_assignment:
             assignments = await self._assign(joined)
@@ -117,6 +119,7 @@ class GroupMember:
         return decode_share(synced.assignment)
 
     async def _ask_to_join(self) -> JoinGroupResponse:
+        """Send JoinGroup, and return the response that begins the next generation."""
         settings = self.settings
         subscription = ConsumerProtocolSubscription(topics=self.topics, user_data=None)
         metadata = encode_versioned(subscription, SUBSCRIPTION_VERSION)
@@ -139,18 +142,18 @@ class GroupMember:
 
     async def _assign(self, joined: JoinGroupResponse) -> dict[str, list[TopicPartition]]:
         """Compute the assignments of all members.  Only the group's leader does this."""
-        wanted = {
+        subscriptions = {
             member.member_id: decode_of_consumer(ConsumerProtocolSubscription, member.metadata).topics
             for member in sorted(joined.members, key=turn_of)
         }
-        await self.cluster.refresh(sorted({topic for topics in wanted.values() for topic in topics}))
+        await self.cluster.refresh(sorted({topic for topics in subscriptions.values() for topic in topics}))
         partitions = {
             topic: len(self.cluster.topics[topic].partitions)
-            for topics in wanted.values()
+            for topics in subscriptions.values()
             for topic in topics
             if topic in self.cluster.topics
         }
-        return ASSIGNORS[joined.protocol_name or ""](wanted, partitions)
+        return ASSIGNORS[joined.protocol_name or ""](subscriptions, partitions)
 
     async def beat_for_ever(self) -> None:
         """Send heartbeats while the member is part of a generation.  Errors set `must_join` or `failure`."""
@@ -169,6 +172,7 @@ class GroupMember:
                     self.failure = error
 
     async def _beat(self) -> None:
+        """Send one heartbeat.  Raises KafkaError if the coordinator refuses it."""
         generation = self.generation
         try:
             response: HeartbeatResponse = await self.cluster.ask_coordinator(
@@ -202,11 +206,13 @@ class GroupMember:
         return response
 
     def _check(self, code: int) -> None:
+        """Raise a response's error.  If the coordinator has moved, the next request looks it up."""
         if code in ELSEWHERE:
             self.cluster.forget_coordinator(self.group)
         raise_for(code)
 
     def _forget(self) -> None:
+        """Give up our member id, so that we join as a new member."""
         self.member_id = ""
         self.generation = -1
         self.must_join = True

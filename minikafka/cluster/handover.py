@@ -21,10 +21,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka")
 
+# The timeouts of the three steps.
 FOLLOWERS_S = 4.0
 CONTROLLED_SHUTDOWN_S = 10.0
 LEADERS_S = 2.0
-LOOK_S = 0.02
+
+LOOK_S = 0.02  # how often a wait checks its condition
 
 
 async def hand_over(broker: Broker) -> None:
@@ -34,7 +36,9 @@ async def hand_over(broker: Broker) -> None:
         text = "Stopping although %s lacks records that were sent with acks=1 or 0: they are lost if it is elected"
         for follower in lagging:
             logger.warning(text, named(broker, follower))
+
     await move_leaderships(broker)
+
     for link in broker.fetchers.links.values():
         link.finish()
     for leader in await wait_for(lambda: leaders_ahead(broker), LEADERS_S):
@@ -64,13 +68,14 @@ async def wait_for(missing: Callable[[], Collection[int]], seconds: float) -> li
 
 def lagging_followers(broker: Broker) -> set[int]:
     """Return the brokers that may be elected for a partition although they lack one of its acknowledged records."""
-    return {
-        replica
-        for partition in broker.partitions.values()
-        if partition.log.high_watermark < partition.acknowledged_end and partition.log.offline is None
-        for replica, follower in partition.followers.items()
-        if follower.log_end_offset < partition.acknowledged_end and may_be_elected(broker, partition, replica)
-    }
+    lagging = set()
+    for partition in broker.partitions.values():
+        if partition.log.high_watermark >= partition.acknowledged_end or partition.log.offline is not None:
+            continue
+        for replica, follower in partition.followers.items():
+            if follower.log_end_offset < partition.acknowledged_end and may_be_elected(broker, partition, replica):
+                lagging.add(replica)
+    return lagging
 
 
 def leaders_ahead(broker: Broker) -> set[int]:
@@ -86,10 +91,14 @@ def leaders_ahead(broker: Broker) -> set[int]:
 def may_be_elected(broker: Broker, partition: Partition, replica: int) -> bool:
     """Return whether `replica` is in sync, is about to be, or is an eligible leader replica."""
     registration = broker.image.partition(partition.topic_id, partition.index)
-    return partition.waits_for(replica, broker.now_ms()) or (registration is not None and replica in registration.elr)
+    is_eligible = registration is not None and replica in registration.elr
+    return partition.waits_for(replica, broker.now_ms()) or is_eligible
 
 
 def named(broker: Broker, peer: int) -> str:
     """Return the id and the address of another broker, for the log."""
     address = broker.address_of(peer)
-    return f"broker {peer}" if address is None else f"broker {peer} at {address[0]}:{address[1]}"
+    if address is None:
+        return f"broker {peer}"
+    host, port = address
+    return f"broker {peer} at {host}:{port}"

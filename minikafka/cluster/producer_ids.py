@@ -27,7 +27,8 @@ class ProducerIds:
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self._next = self._end = 0
+        self._next = 0
+        self._end = 0
         self._ahead: tuple[int, int] | None = None
         self._ask_at = 0
         self._asking = False
@@ -41,14 +42,16 @@ class ProducerIds:
             self.prefetch()
             return None
         taken = self._next
-        self._next = self._next + 1
+        self._next += 1
         if self._next >= self._ask_at and self._ahead is None:
             self.prefetch()
         return taken
 
     def _use(self, block: tuple[int, int]) -> None:
+        """Hand out ids from `block`, which is a first id and a count."""
         start, length = block
-        self._next, self._end = start, start + length
+        self._next = start
+        self._end = start + length
         self._ask_at = start + int(length * FETCH_AHEAD)
 
     def prefetch(self) -> None:
@@ -58,6 +61,7 @@ class ProducerIds:
             self.broker.background.start(self._ask(), "producer ids")
 
     async def _ask(self) -> None:
+        """Ask the controller for the next block of ids, and keep it until it is needed."""
         broker = self.broker
         request = AllocateProducerIdsRequest(broker_id=broker.me, broker_epoch=broker.lifecycle.epoch)
         try:

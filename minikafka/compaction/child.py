@@ -34,6 +34,7 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
         sys.executable, "-P", "-m", __name__, stdin=pipe, stdout=pipe, env=environment
     )
     assert child.stdin is not None and child.stdout is not None
+
     try:
         with suppress(PermissionError):
             os.setpriority(os.PRIO_PROCESS, child.pid, NICENESS)
@@ -46,6 +47,7 @@ async def clean_in_child(job: Job, bytes_per_second: float) -> Cleaned:
             with suppress(ProcessLookupError):
                 child.kill()
             await child.wait()
+
     if exit_code or not output:
         raise ChildProcessError(f"the cleaner's process has ended with the code {exit_code}")
     outcome: Cleaned | Exception = pickle.loads(output)
@@ -59,7 +61,8 @@ async def clean_and_sync(job: Job, bytes_per_second: float) -> Cleaned:
     disk = RealDisk()
     cleaning = asyncio.create_task(clean_in_slices(disk, job, bytes_per_second, SLICE_BYTES))
     while not cleaning.done():
-        if written := [name for name in disk.listdir(job.folder) if name.endswith(LOG + CLEANED)]:
+        written = [name for name in disk.listdir(job.folder) if name.endswith(LOG + CLEANED)]
+        if written:
             with closing(disk.open(f"{job.folder}/{written[-1]}")) as newest:
                 await newest.fsync()
         await asyncio.wait([cleaning], timeout=SYNC_EVERY_S)

@@ -87,13 +87,17 @@ class Cleaning:
             return None
         aborted = self._aborted.get(batch.producer_id, [])
         index = bisect_left(aborted, batch.base_offset, key=lambda each: each.last_offset)
-        return aborted[index] if index < len(aborted) and aborted[index].first_offset <= batch.base_offset else None
+        if index == len(aborted):
+            return None
+        next_to_end = aborted[index]
+        return next_to_end if next_to_end.first_offset <= batch.base_offset else None
 
     def _map_keys(self) -> Iterator[int]:
         """Note the newest offset of each dirty key.  If the map becomes too large, leave the rest to the next cleaning."""
         job = self.job
         map_bytes = 0
-        for batch, data in self._batches([each for each in job.sources if each.end_offset > job.first_dirty_offset]):
+        dirty_sources = [source for source in job.sources if source.end_offset > job.first_dirty_offset]
+        for batch, data in self._batches(dirty_sources):
             if map_bytes > job.map_bytes_max:
                 self.result.end_offset = batch.base_offset
                 return
@@ -114,14 +118,16 @@ class Cleaning:
             self._remember_positions(batch, offsets, starts, ends[-1])
         # A dict keeps its order, so the new keys are its last ones.
         added = len(newest) - known
-        return added * MAP_ENTRY_BYTES + sum(map(len, islice(reversed(newest), added)))
+        new_keys = islice(reversed(newest), added)
+        return added * MAP_ENTRY_BYTES + sum(map(len, new_keys))
 
     def _write_segment(self, groups: deque[list[Source]], files: OpenFiles) -> Iterator[int]:
         """Write a new segment with its indexes.  It takes the first of `groups`, and further ones while it is empty."""
+        first_group = groups[0]
         segment = Segment(
             files,
             self.job.folder,
-            groups[0][0].base_offset,
+            first_group[0].base_offset,
             index_interval_bytes=self.job.settings.index_interval_bytes,
             index_bytes_max=self.job.settings.segment_index_bytes,
             created_ms=self.job.now_ms,
@@ -132,7 +138,10 @@ class Cleaning:
         may_join = True
         while may_join and not segment.size:
             group = groups.popleft()
-            may_join = bool(groups) and groups[0][-1].end_offset - segment.base_offset <= RELATIVE_MAX
+            may_join = False
+            if groups:  # the offsets of the next group must fit into the indexes
+                next_group = groups[0]
+                may_join = next_group[-1].end_offset - segment.base_offset <= RELATIVE_MAX
             yield from self._copy(group, segment, may_join)
             joined += group
         segment.retire()
@@ -146,11 +155,15 @@ class Cleaning:
             kept: Buffer = data
             if batch.base_offset < self.result.end_offset:
                 ends_segment = not unread and (segment.size > 0 or not may_join)
-                kept = (self._filter_marker if batch.is_control else self._filter_records)(batch, data, ends_segment)
+                if batch.is_control:
+                    kept = self._filter_marker(batch, data, ends_segment)
+                else:
+                    kept = self._filter_records(batch, data, ends_segment)
             if kept:
                 segment.note(segment.size, len(kept), batch.last_offset, read_header(kept).max_timestamp)
                 segment.append(kept)
-                if batch.is_control and (aborted := self._aborted_with(batch)):
+                aborted = self._aborted_with(batch) if batch.is_control else None
+                if aborted:
                     segment.transactions.append(aborted)
             yield batch.size + len(kept)
 
@@ -158,6 +171,7 @@ class Cleaning:
         """Return the bytes that stay of a batch of data, which may be none."""
         if batch.is_transactional:
             self._need_marker.add(batch.producer_id)
+
         kept: list[Span] = []
         payload = b""
         has_tombstone = False
@@ -167,8 +181,12 @@ class Cleaning:
         elif not self._aborted_with(batch):
             payload = payload_of(batch, data)
             kept, has_tombstone = self._records_that_stay(batch, payload)
-        if not (kept or ends_segment or self.job.last_batches.get(batch.producer_id) == batch.last_offset):
+
+        # An empty batch goes, unless it is the last of its segment or of its producer.
+        is_last_of_producer = self.job.last_batches.get(batch.producer_id) == batch.last_offset
+        if not (kept or ends_segment or is_last_of_producer):
             return b""
+
         horizon_ms = self._horizon_for(batch) if has_tombstone else horizon_of(batch)
         if len(kept) == batch.record_count and horizon_ms == horizon_of(batch):
             return data
@@ -187,7 +205,8 @@ class Cleaning:
             if offset >= newest.get(key, -1) and not (is_tombstone and expired):
                 kept.append((start, end))
                 # A tombstone may only expire after a cleaning has removed the older records of its key.
-                has_tombstone |= is_tombstone and (key in newest or horizon_of(batch) is not None)
+                if is_tombstone and (key in newest or horizon_of(batch) is not None):
+                    has_tombstone = True
         return kept, has_tombstone
 
     def _filter_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
@@ -203,6 +222,7 @@ class Cleaning:
         return rebuilt(batch, payload, spans, self._horizon_for(batch))
 
     def _has_expired(self, batch: Batch) -> bool:
+        """Return whether the batch's delete horizon has passed, and this cleaning may act on that."""
         horizon_ms = horizon_of(batch)
         return self.job.may_expire and horizon_ms is not None and horizon_ms <= self.job.now_ms
 
@@ -224,7 +244,8 @@ class Cleaning:
         is_whole = len(offsets) == batch.record_count == batch.last_offset_delta + 1
         is_plain = is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1))
         if is_plain and self._positions_bytes < BORDERS_BYTES_MAX:
-            positions = self._positions[batch.base_offset] = array("I", (*starts, end))
+            positions = array("I", (*starts, end))
+            self._positions[batch.base_offset] = positions
             self._positions_bytes += MAP_ENTRY_BYTES + len(positions) * positions.itemsize
 
     def _newest_spans(self, batch: Batch) -> list[Span]:

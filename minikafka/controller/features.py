@@ -30,7 +30,10 @@ from minikafka.records.metadata import ClusterIdRecord, ConfigRecord, FeatureLev
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
 
-UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE = 1, 2, 3  # upgrade_type
+# The values of `upgrade_type`.
+UPGRADE = 1
+SAFE_DOWNGRADE = 2
+UNSAFE_DOWNGRADE = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +72,7 @@ def require_feature(image: MetadataImage, feature: str, purpose: str) -> None:
 
 
 def bootstrap_records(settings: ControllerSettings, cluster_id: str) -> list[MetadataRecord]:
+    """Return the first entry of a new cluster's metadata log."""
     return [
         ClusterIdRecord(cluster_id=cluster_id),
         *(FeatureLevelRecord(name=name, feature_level=levels.initial) for name, levels in FEATURES.items()),

@@ -46,7 +46,11 @@ from minikafka.records.metadata import (
 from minikafka.topic_names import folded
 
 NO_LEADER = -1
-NO_LEADER_CHANGE, NO_RECOVERY_CHANGE = -2, -1  # in a PartitionChangeRecord
+
+# In a PartitionChangeRecord, these values leave a field as it is.
+NO_LEADER_CHANGE = -2
+NO_RECOVERY_CHANGE = -1
+
 EPOCH_OF_THIS_RECORD = -1  # in a RegisterBrokerRecord
 
 UNASSIGNED_DIRECTORY = bytes(16)  # Kafka's DirectoryId for a replica whose broker has not reported one
@@ -59,7 +63,9 @@ FULL_DISK = "minikafka.full."
 Kafka's registration has no field for that, and nodes of every version store a feature that they do not know.
 """
 
-RECOVERED, RECOVERING = 0, 1  # leader_recovery_state: RECOVERING after an election that may have lost records
+# The values of `leader_recovery_state`.  It is RECOVERING after an election that may have lost records.
+RECOVERED = 0
+RECOVERING = 1
 
 
 class ResourceType(IntEnum):
@@ -265,14 +271,18 @@ class MetadataImage:
         return topic.partitions[index]
 
     def partitions(self) -> Iterator[tuple[Topic, int, PartitionRegistration]]:
+        """Yield (topic, index, registration) for every partition of the cluster."""
         for topic in self.topics.values():
             for index, partition in enumerate(topic.partitions):
                 yield topic, index, partition
 
     def full_replicas(self, partition: PartitionRegistration) -> tuple[int, ...]:
         """Return the replicas of `partition` whose disks are full."""
-        placed = zip(partition.replicas, partition.directories, strict=True)
-        return tuple(id for id, directory in placed if id in self.brokers and self.brokers[id].is_full(directory))
+        full = []
+        for broker_id, directory in zip(partition.replicas, partition.directories, strict=True):
+            if broker_id in self.brokers and self.brokers[broker_id].is_full(directory):
+                full.append(broker_id)
+        return tuple(full)
 
     def copy(self) -> "MetadataImage":
         """Return a copy that can change without affecting this image."""
@@ -431,7 +441,8 @@ def unfence_broker(image: MetadataImage, record: UnfenceBrokerRecord, offset: in
 
 
 def unregister_broker(image: MetadataImage, record: UnregisterBrokerRecord, offset: int, delta: Delta) -> None:
-    delta.brokers.setdefault(record.broker_id, image.brokers.pop(record.broker_id))
+    before = image.brokers.pop(record.broker_id)
+    delta.brokers.setdefault(record.broker_id, before)
 
 
 def _set_broker(image: MetadataImage, broker: Broker, delta: Delta) -> None:
@@ -492,12 +503,15 @@ def clear_elr(image: MetadataImage, record: ClearElrRecord, offset: int, delta: 
 def remove_topic(image: MetadataImage, record: RemoveTopicRecord, offset: int, delta: Delta) -> None:
     topic = image.topics.pop(record.topic_id)
     del image.topic_ids[topic.name]
-    if others := tuple(name for name in image.similar_names.pop(folded(topic.name), ()) if name != topic.name):
+    similar = image.similar_names.pop(folded(topic.name), ())
+    others = tuple(name for name in similar if name != topic.name)
+    if others:
         image.similar_names[folded(topic.name)] = others
     image.configs.pop((ResourceType.TOPIC, topic.name), None)
+
     for index in range(len(topic.partitions)):
         delta.partitions.pop((topic.id, index), None)
-    if topic.id in delta.created:
+    if topic.id in delta.created:  # it was created in this same batch, so no broker has acted on it
         delta.created.remove(topic.id)
     else:
         delta.deleted[topic.id] = topic

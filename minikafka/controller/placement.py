@@ -47,12 +47,14 @@ def place(
     if not usable:
         raise CannotPlace("All brokers are currently fenced.")
     reserve = in_turns_of_racks(broker for broker in registered if broker not in usable)
+
     start = random.randrange(len(usable))
     shift = random.randrange(len(usable))
     placed = []
     for turn in range(start + first, start + first + count):
         leader, *others = _rotated(usable, turn)
-        followers = _rotated(others, shift + turn // len(usable))
+        round_number = turn // len(usable)
+        followers = _rotated(others, shift + round_number)
         replicas = _spread([leader], followers, replication_factor)
         if len(replicas) < replication_factor:
             replicas = _spread(replicas, _rotated(reserve, turn), replication_factor)
@@ -78,7 +80,8 @@ def in_turns_of_racks(brokers: Iterable[Broker]) -> list[Broker]:
 def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> list[Broker]:
     """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate."""
     if all(broker.rack is None for broker in candidates):
-        return [*replicas, *candidates[: max(0, wanted - len(replicas))]]
+        missing = max(0, wanted - len(replicas))
+        return [*replicas, *candidates[:missing]]
     chosen = list(replicas)
     left = list(candidates)
     used = Counter(broker.rack for broker in chosen)

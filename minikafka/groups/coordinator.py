@@ -215,13 +215,15 @@ class GroupCoordinator:
         self.membership.now = now
 
         def respond(group: FetchedGroup) -> None:
+            """Reply, with NOT_COORDINATOR in place of COORDINATOR_NOT_AVAILABLE."""
             if group.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE:
                 group.error_code = ErrorCode.NOT_COORDINATOR
             reply(group)
 
         try:
             self.check()
-            if isinstance(group := self.groups.get(asked.group_id), ConsumerGroup):
+            group = self.groups.get(asked.group_id)
+            if isinstance(group, ConsumerGroup):
                 group.check_fetch(asked.member_id, asked.member_epoch)
         except KafkaError as error:
             reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
@@ -336,6 +338,8 @@ class GroupCoordinator:
             self.membership.timers.tick(now.now_ms)
 
     def _schedule_retention(self) -> None:
+        """Look for expired offsets after each offsets.retention.check.interval.ms."""
+
         def check() -> None:
             self._queue_housekeeping(self.offsets.expire())
             self._schedule_retention()
@@ -350,7 +354,9 @@ class GroupCoordinator:
 
     def _run_housekeeping(self) -> None:
         """Run one slice of housekeeping, and schedule the next."""
-        if next(self._housekeeping[0], self) is self:
+        try:
+            next(self._housekeeping[0])
+        except StopIteration:
             self._housekeeping.popleft()
         if self._housekeeping:
             at_ms = self.membership.now.now_ms + HOUSEKEEPING_PAUSE_MS
@@ -374,12 +380,14 @@ class GroupCoordinator:
                 yield
             else:
                 membership.groups[group.group_id] = group
-        self.offsets.by_group, self.offsets.pending = self.loading.offsets, self.loading.pending
+        self.offsets.by_group = self.loading.offsets
+        self.offsets.pending = self.loading.pending
         for group_id in self.offsets.pending.by_group:  # its first commit may be in a transaction that is still open
             membership.groups.setdefault(group_id, Group(group_id, now.wall_ms))
         self.loading = Loading()
         if self.phase is Phase.RESIGNED:
             return
+
         self.phase = Phase.ACTIVE
         for group in list(membership.groups.values()):
             if isinstance(group, ConsumerGroup):
@@ -407,7 +415,7 @@ class GroupCoordinator:
         self.membership.timers.clear()
         self._housekeeping.clear()
         self.membership.writes.fail(ErrorCode.NOT_COORDINATOR)
-        self.membership.timers.clear()
+        self.membership.timers.clear()  # a failed write may have begun a rebalance, which sets timers
 
 
 MEMBER_NOT_NAMED = (ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.UNKNOWN_SERVER_ERROR)

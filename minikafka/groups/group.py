@@ -51,7 +51,9 @@ class State(StrEnum):
     DEAD = "Dead"
 
 
-EMPTY, DEAD, STABLE = State.EMPTY, State.DEAD, State.STABLE
+EMPTY = State.EMPTY
+DEAD = State.DEAD
+STABLE = State.STABLE
 PREPARING = State.PREPARING_REBALANCE
 COMPLETING = State.COMPLETING_REBALANCE
 
@@ -156,7 +158,8 @@ class Group:
 
     def __init__(self, group_id: str, state_since_ms: int) -> None:
         self.group_id = group_id
-        self.state = self.previous_state = EMPTY
+        self.state = EMPTY
+        self.previous_state = EMPTY
         self.state_since_ms = state_since_ms
         self.generation = 0
         self.protocol_type: str | None = None
@@ -165,7 +168,7 @@ class Group:
         self.members: dict[str, Member] = {}
         self.supporters: Counter[str] = Counter()
         self.awaiting_join = 0
-        self.static_members: dict[str, str] = {}
+        self.static_members: dict[str, str] = {}  # instance id -> member id
         self.pending_members: dict[str, None] = {}
         self.pending_sync: dict[str, None] = {}
         self.storing = False
@@ -202,7 +205,8 @@ class Group:
         member = self.members.pop(member_id, None)
         if member is not None:
             self._forget_protocols(member)
-            self.awaiting_join -= member.join_reply is not None
+            if member.join_reply is not None:
+                self.awaiting_join -= 1
             if member.group_instance_id is not None and self.static_members.get(member.group_instance_id) == member_id:
                 del self.static_members[member.group_instance_id]
         if self.leader == member_id:
@@ -261,6 +265,7 @@ class Group:
 
     @property
     def all_joined(self) -> bool:
+        """Whether every member has a waiting JoinGroup, and no new member is expected."""
         return self.awaiting_join == len(self.members) and not self.pending_members
 
     @property
@@ -287,11 +292,13 @@ class Group:
         return {name for name, count in self.supporters.items() if count == len(self.members)}
 
     def change_protocols(self, member: Member, protocols: Protocols) -> None:
+        """Replace the assignment strategies that a member supports."""
         self._forget_protocols(member)
         member.protocols = protocols
         self.supporters.update(member.protocol_names)
 
     def _forget_protocols(self, member: Member) -> None:
+        """Stop counting a member among the supporters of its protocols."""
         for name in member.protocol_names:
             self.supporters[name] -= 1
             if not self.supporters[name]:
@@ -304,13 +311,15 @@ class Group:
         """
         if self.state is EMPTY:
             return bool(protocol_type) and any(True for _ in names)
-        return self.protocol_type == protocol_type and any(self.supporters[name] == len(self.members) for name in names)
+        if self.protocol_type != protocol_type:
+            return False
+        return any(self.supporters[name] == len(self.members) for name in names)
 
     def select_protocol(self) -> str:
         """Return the protocol with the most votes.  Each member votes for one that all members support."""
         candidates = self.candidates()
         votes = Counter(member.vote(candidates) for member in self.members.values())
-        return max(votes, key=votes.__getitem__)
+        return max(votes, key=lambda name: votes[name])
 
     def begin_generation(self, wall_ms: int) -> None:
         """Begin the next generation with the current members."""
@@ -328,7 +337,8 @@ class Group:
         topics: set[str] = set()
         try:
             for member in self.members.values():
-                subscription, _ = decode(ConsumerProtocolSubscription, 0, member.metadata(self.protocol_name), 2)
+                metadata = member.metadata(self.protocol_name)
+                subscription, _ = decode(ConsumerProtocolSubscription, 0, metadata, 2)  # skip the version's two bytes
                 topics.update(subscription.topics)
         except WireError:
             return
@@ -364,7 +374,8 @@ class Group:
 
         Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID or ILLEGAL_GENERATION.
         """
-        if generation < 0 and (self.state is EMPTY or (not member_id and group_instance_id is None)):
+        names_no_member = not member_id and group_instance_id is None
+        if generation < 0 and (self.state is EMPTY or names_no_member):
             return
         self.validated(member_id, group_instance_id)
         if generation != self.generation:

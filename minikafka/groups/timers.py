@@ -13,7 +13,7 @@ import heapq
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
-COMPACT_FROM = 1000
+COMPACT_FROM = 1000  # a smaller heap may keep its cancelled entries
 
 
 class Moment(NamedTuple):
@@ -47,7 +47,7 @@ class Timers:
 
     def __init__(self) -> None:
         self._timers: dict[Hashable, Timer] = {}
-        self._heap: list[tuple[int, int, Hashable, Timer]] = []
+        self._heap: list[tuple[int, int, Hashable, Timer]] = []  # (time, number, name, timer)
         self._number = 0  # equal times keep their order
 
     def __len__(self) -> int:
@@ -59,13 +59,14 @@ class Timers:
     def set(self, name: Hashable, at_ms: int, due: Callable[[], None]) -> None:
         """Call `due()` at `at_ms`.  This replaces any timer with the same name."""
         timer = self._timers.get(name)
-        if timer is not None and timer.queued_ms <= at_ms:
+        if timer is not None and timer.queued_ms <= at_ms:  # it is postponed, so its heap entry can stay
             timer.at_ms = at_ms
             timer.due = due
             return
         if timer is not None:
             timer.at_ms = None
-        timer = self._timers[name] = Timer(at_ms, due)
+        timer = Timer(at_ms, due)
+        self._timers[name] = timer
         self._push(name, timer)
 
     def cancel(self, name: Hashable) -> None:
@@ -73,8 +74,10 @@ class Timers:
         timer = self._timers.pop(name, None)
         if timer is not None:
             timer.at_ms = None
-            if len(self._heap) > COMPACT_FROM and len(self._heap) > 2 * len(self._timers):
-                self._heap = [entry for entry in self._heap if entry[3].at_ms is not None]
+            if len(self._heap) > max(COMPACT_FROM, 2 * len(self._timers)):  # most entries are cancelled
+                self._heap = [
+                    (at_ms, number, key, each) for at_ms, number, key, each in self._heap if each.at_ms is not None
+                ]
                 heapq.heapify(self._heap)
 
     def clear(self) -> None:
@@ -84,20 +87,27 @@ class Timers:
     @property
     def next_ms(self) -> int | None:
         """The time when `tick` must be called, which may be before any timer is due."""
-        while self._heap and self._heap[0][3].at_ms is None:
+        while self._heap:
+            queued_ms, _, _, timer = self._heap[0]
+            if timer.at_ms is not None:
+                return queued_ms
             heapq.heappop(self._heap)
-        return self._heap[0][0] if self._heap else None
+        return None
 
     def tick(self, now_ms: int) -> None:
         """Fire all due timers in order of time.  A timer that they set for now or earlier fires in the next tick."""
-        up: list[tuple[Hashable, Timer]] = []
-        while self._heap and self._heap[0][0] <= now_ms:
-            _, _, name, timer = heapq.heappop(self._heap)
-            up.append((name, timer))
-        for name, timer in up:  # each may cancel or extend one of the others
+        popped: list[tuple[Hashable, Timer]] = []
+        while self._heap:
+            queued_ms, _, name, timer = self._heap[0]
+            if queued_ms > now_ms:
+                break
+            heapq.heappop(self._heap)
+            popped.append((name, timer))
+
+        for name, timer in popped:  # each may cancel or extend one of the others
             if timer.at_ms is None:
                 continue
-            if timer.at_ms > now_ms:
+            if timer.at_ms > now_ms:  # it was postponed
                 timer.queued_ms = timer.at_ms
                 self._push(name, timer)
                 continue
@@ -105,5 +115,6 @@ class Timers:
             timer.due()
 
     def _push(self, name: Hashable, timer: Timer) -> None:
+        """Put `timer` on the heap.  The number keeps timers with equal times in order."""
         self._number += 1
         heapq.heappush(self._heap, (timer.queued_ms, self._number, name, timer))

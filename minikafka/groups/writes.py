@@ -68,10 +68,12 @@ class Write:
         self.size = sum(RECORD_OVERHEAD + len(key or b"") + len(value or b"") for key, value, *_ in records)
 
     def end(self, error: ErrorCode) -> None:
+        """Report whether the records were committed, then answer the request."""
         self.ended(error is ErrorCode.NONE)
         self.answer(error)
 
     def answer(self, error: ErrorCode) -> None:
+        """Answer the request that waits for this write, unless it has its answer already."""
         settled = self.settled
         self.settled = None
         if settled is not None:
@@ -181,7 +183,9 @@ class Writes:
 
     def expire(self, now_ms: int) -> None:
         """Answer the changes that have waited too long with REQUEST_TIMED_OUT."""
-        while (next_ms := self.next_ms) is not None and next_ms <= now_ms:
+        while (next_ms := self.next_ms) is not None:
+            if next_ms > now_ms:
+                break
             self._by_deadline.popleft().answer(ErrorCode.REQUEST_TIMED_OUT)
 
     def fail(self, error: ErrorCode) -> None:

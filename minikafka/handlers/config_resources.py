@@ -36,11 +36,12 @@ def list_config_resources(
     if types - {*LISTED, BROKER_LOGGER, CLIENT_METRICS}:
         reply(ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[]))
         return
+
     image = broker.image
     names = {
         ResourceType.TOPIC: sorted(image.topic_ids),
         ResourceType.BROKER: [str(each.id) for each in image.brokers.values() if not each.fenced],
-        ResourceType.GROUP: sorted(name for kind, name in image.configs if kind is ResourceType.GROUP),
+        ResourceType.GROUP: sorted(name for kind, name in image.configs if kind == ResourceType.GROUP),
     }
     reply(
         ListConfigResourcesResponse(

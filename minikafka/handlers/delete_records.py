@@ -43,7 +43,7 @@ def delete_records(
 ) -> None:
     """Move the start of each log, and answer when every replica that is alive has done so."""
     response = DeleteRecordsResponse(topics=[])
-    waiting: list[tuple[Partition, Answer, int]] = []
+    waiting: list[tuple[Partition, Answer, int]] = []  # each with the log start that its replicas must reach
     for asked in request.topics:
         topic = Topic(name=asked.name, partitions=[])
         response.topics.append(topic)
@@ -100,7 +100,8 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
     done = True
     for partition, response, start in waiting:
         if not partition.leading:
-            response.low_watermark, response.error_code = -1, ErrorCode.NOT_LEADER_OR_FOLLOWER
+            response.low_watermark = -1
+            response.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             continue
         response.low_watermark = low_watermark(broker, partition)
         late = response.low_watermark < start
@@ -112,8 +113,8 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
 def low_watermark(broker: Broker, partition: Partition) -> int:
     """Return the smallest log start among the live replicas, or -1 if one has not reported its start yet."""
     starts = [partition.log.log_start_offset]
-    for id, follower in partition.followers.items():
-        registered = broker.image.brokers.get(id)
+    for replica, follower in partition.followers.items():
+        registered = broker.image.brokers.get(replica)
         if registered is not None and not registered.fenced:
             starts.append(follower.log_start_offset)
     return min(starts)

@@ -31,13 +31,15 @@ def envelope(
     """Handle the request inside the Envelope.  Answer NOT_CONTROLLER if this controller is not the active one."""
 
     def answered(response: Any) -> None:
+        """Send the controller's response back in an envelope."""
         wrapped = wrap_answer(response)
         if response is None and isinstance(inside, DescribeQuorumRequest):  # `mini kafka status` shows this text
             wrapped.response_data = quorum.waits_for().encode() or None
         reply(wrapped)
 
     try:
-        if not isinstance(inside := unwrap(request), FOR_CONTROLLERS):
+        inside = unwrap(request)
+        if not isinstance(inside, FOR_CONTROLLERS):
             raise WireError(f"{type(inside).__name__} is not for a controller")
     except WireError as error:
         logger.info("Closing the connection of %s: in an Envelope: %s", context.client_host, error)

@@ -75,14 +75,16 @@ def list_transactions(
     """Answer with the ids that this broker coordinates and that pass all filters of the request."""
     known: dict[str, Transaction] = {}
     try:
-        for held in broker.transactions.led.values():
-            if held.coordinator.phase is not Phase.RESIGNED:
-                held.coordinator.check()
-                known |= held.coordinator.transactions
+        for log in broker.transactions.led.values():
+            if log.coordinator.phase is not Phase.RESIGNED:
+                log.coordinator.check()
+                known |= log.coordinator.transactions
         names = matching(request.transactional_id_pattern, list(known))
     except KafkaError as error:
         reply(ListTransactionsResponse(error_code=error.code))
         return
+
+    # A filter that is empty or negative lets everything pass.
     states = set(request.state_filters)
     producer_ids = set(request.producer_id_filters)
     wall_ms = broker.wall_ms()
@@ -111,11 +113,14 @@ def matching(pattern: str | None, names: list[str]) -> set[str]:
     if all(name.isascii() and name.isprintable() for name in names):
         with suppress(ValueError, re.error, RecursionError):  # a pattern that only Python knows keeps its meaning
             pattern = re.compile(translated(pattern)).pattern
-    if re.search(r"\)[*+{]|\(\?[a-zA-Z]*x", pattern):
+    if re.search(r"\)[*+{]|\(\?[a-zA-Z]*x", pattern):  # a repeated group, or the flag x
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
+
+    # Estimate the ways to match: a repeat may end at any character, and a choice has two branches.
     repeats = sum(map(pattern.count, "*+,"))
     choices = sum(map(pattern.count, "?|"))
-    if max(map(len, names), default=0) ** repeats * 2**choices > MATCH_STEPS_MAX:
+    longest = max(map(len, names), default=0)
+    if longest**repeats * 2**choices > MATCH_STEPS_MAX:
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
     try:
         return set(filter(re.compile(pattern).fullmatch, names))

@@ -68,11 +68,13 @@ class SegmentedLog:
         self.name = basename(folder)  # "topic-0"
         self.segments: list[Segment] = []
         self.active: Segment
-        self.log_end_offset = self.recovery_point = 0
+        self.log_end_offset = 0
+        self.recovery_point = 0
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.name_changes = self._durable_name_changes = 0  # how often the names in the directory have changed
+        self.name_changes = 0  # how often the names in the directory have changed
+        self._durable_name_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
@@ -181,7 +183,8 @@ class SegmentedLog:
         active = self.active
         segments = self.segments
         if offset < active.base_offset:
-            first = max(bisect_right(segments, offset, key=lambda segment: segment.base_offset) - 1, 0)
+            first_above = bisect_right(segments, offset, key=lambda segment: segment.base_offset)
+            first = max(first_above - 1, 0)
             for index in range(first, len(segments) - 1):
                 yield segments[index], segments[index + 1].base_offset
         yield active, self.log_end_offset
@@ -230,7 +233,8 @@ class SegmentedLog:
         if offset < end:
             for segment, segment_end in self.segments_from(offset):
                 stop = segment.size if end >= segment_end else self._position(segment, end)
-                total += stop - (self._position(segment, offset) if offset > segment.base_offset else 0)
+                start = self._position(segment, offset) if offset > segment.base_offset else 0
+                total += stop - start
                 if end <= segment_end:
                     break
         return total
@@ -273,11 +277,14 @@ class SegmentedLog:
 
     def facts(self, count_max: int = FOREVER) -> list[SegmentFacts]:
         """Return what retention needs to know of the oldest `count_max` segments."""
-        ends = [*(segment.base_offset for segment in self.segments[1:][:count_max]), self.log_end_offset]
-        return [
-            SegmentFacts(segment.size, segment.newest_ms, end, segment is self.active, segment.unchecked_from is None)
-            for segment, end in zip(self.segments[:count_max], ends, strict=False)
-        ]
+        successors = self.segments[1:][:count_max]  # a segment ends where the next one begins
+        ends = [segment.base_offset for segment in successors] + [self.log_end_offset]
+        facts = []
+        for segment, end in zip(self.segments[:count_max], ends, strict=False):
+            is_active = segment is self.active
+            is_checked = segment.unchecked_from is None
+            facts.append(SegmentFacts(segment.size, segment.newest_ms, end, is_active, is_checked))
+        return facts
 
     def delete_oldest(self, count: int, when_ms: int) -> None:
         """Rename the files of the `count` oldest segments; they are removed at `when_ms`.
@@ -301,6 +308,7 @@ class SegmentedLog:
         self.segments[first : first + count] = [cleaned]
 
     def _schedule_deletion(self, segment: Segment, when_ms: int) -> None:
+        """Rename a segment's files now, and note them for removal at `when_ms`."""
         renamed = []
         paths = segment.names()
         snapshot = self.snapshot_path(segment.base_offset)
@@ -326,13 +334,21 @@ class SegmentedLog:
 
     def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
         """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
-        count = 0
+        if not self._to_remove:
+            return 0
+        first_due_ms, _, _ = self._to_remove[0]
         latest_ms = now_ms + self.settings.file_delete_delay_ms
-        if self._to_remove and self._to_remove[0][0] > latest_ms:  # the clock was set back
+        if first_due_ms > latest_ms:  # the clock was set back
             self._to_remove = [(min(when_ms, latest_ms), paths, size) for when_ms, paths, size in self._to_remove]
-        while count < count_max and self._to_remove and self._to_remove[0][0] <= now_ms:
+
+        count = 0
+        while count < count_max and self._to_remove:
+            due_ms, paths, _ = self._to_remove[0]
+            if due_ms > now_ms:
+                break
+            del self._to_remove[0]
             count += 1
-            for path in self._to_remove.pop(0)[1]:
+            for path in paths:
                 with suppress(FileNotFoundError):
                     self.disk.unlink(path)
         return count
@@ -351,6 +367,8 @@ class SegmentedLog:
         target, active, truncations = mark
         if self.names_changed:
             await self._fsync_folder_soon()
+
+        # Sync the full segments.
         for segment in list(self.unsynced):
             for path in segment.names():
                 if segment in self.segments and truncations == self._truncations:
@@ -360,6 +378,8 @@ class SegmentedLog:
             if segment in self.unsynced:
                 self.unsynced.remove(segment)
                 segment.flushed()
+
+        # Sync the active segment.  After a truncation, the mark no longer says what has been synced.
         if truncations != self._truncations:
             return
         if target > max(self.recovery_point, active.base_offset) and active in self.segments:

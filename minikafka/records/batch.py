@@ -196,12 +196,19 @@ def build_batch(
 
     # Compress them, put the header in front, and compute the checksum last.
     packed = payload if codec == 0 else pack(codec, payload)
-    attributes = codec | (TRANSACTIONAL if transactional else 0) | (CONTROL if control else 0)
+    attributes = codec
+    if transactional:
+        attributes |= TRANSACTIONAL
+    if control:
+        attributes |= CONTROL
+    leader_epoch = -1  # the leader sets it
+    crc = 0
+    last_offset_delta = max(count - 1, 0)
     batch = bytearray(HEADER_SIZE)
     HEADER.pack_into(
         batch, 0,
-        base_offset, LENGTH_MIN + len(packed), -1, MAGIC, 0, attributes, max(count - 1, 0), base_timestamp, max_timestamp,
-        producer_id, producer_epoch, base_sequence, count,
+        base_offset, LENGTH_MIN + len(packed), leader_epoch, MAGIC, crc, attributes, last_offset_delta,
+        base_timestamp, max_timestamp, producer_id, producer_epoch, base_sequence, count,
     )  # fmt: skip
     batch += packed
     seal(batch)
@@ -219,11 +226,12 @@ def recompress(data: Buffer, batch: Batch, codec: int) -> bytearray:
         packed = pack(codec, unpack(batch.codec, memoryview(data)[HEADER_SIZE : batch.size]))
     except CompressionError as error:
         raise BadBatch(str(error)) from None
-    attributes = batch.attributes & ~CODEC_MASK | codec
-    again = bytearray(HEADER.pack(*batch._replace(length=LENGTH_MIN + len(packed), attributes=attributes)))
-    again += packed
-    seal(again)
-    return again
+    attributes = (batch.attributes & ~CODEC_MASK) | codec
+    header = batch._replace(length=LENGTH_MIN + len(packed), attributes=attributes)
+    rebuilt = bytearray(HEADER.pack(*header))
+    rebuilt += packed
+    seal(rebuilt)
+    return rebuilt
 
 
 def stamp_time(data: bytearray | memoryview, batch: Batch, append_time_ms: int | None) -> Batch:

@@ -67,7 +67,8 @@ def aborted_in(log: PartitionLog, fetch_offset: int, up_to: int, records: Buffer
 
 def last_base_offset(records: Buffer) -> int:
     """Return the base offset of the last batch in `records`.  That batch may be cut."""
-    position = base_offset = 0
+    position = 0
+    base_offset = 0
     while position + PREFIX_SIZE <= len(records):
         base_offset, length = PREFIX.unpack_from(records, position)
         position += PREFIX_SIZE + length
@@ -77,7 +78,10 @@ def last_base_offset(records: Buffer) -> int:
 def begins_with_empty_batch(log: PartitionLog, records: Buffer) -> bool:
     """Return whether compaction has removed all records of the first batch.  Other logs' bytes are not touched."""
     is_compacted = log.settings.compact or log.first_dirty_offset > 0
-    return is_compacted and bool(records) and PREFIX.unpack_from(records)[1] == LENGTH_MIN
+    if not is_compacted or not records:
+        return False
+    _, length = PREFIX.unpack_from(records)
+    return bool(length == LENGTH_MIN)
 
 
 def read(
@@ -102,6 +106,7 @@ def read(
     log = partition.log
     try:
         partition.check_leader(current_leader_epoch, or_follower=not leader_only)
+
         # If the reader's log diverges from ours, answer with the divergence instead of records.
         if last_fetched_epoch >= 0:
             divergence = find_divergence(partition, fetch_offset, last_fetched_epoch)
@@ -111,8 +116,10 @@ def read(
                 response = failed(partition.index, ErrorCode.NONE, log_start_offset=log.log_start_offset)
                 response.high_watermark = log.high_watermark
                 response.last_stable_offset = log.last_stable_offset
-                response.diverging_epoch = Answer.DivergingEpoch(epoch=divergence[0], end_offset=divergence[1])
+                epoch, end_offset = divergence
+                response.diverging_epoch = Answer.DivergingEpoch(epoch=epoch, end_offset=end_offset)
                 return response
+
         # Read as far as this kind of reader may.
         stable = log.last_stable_offset
         up_to = rules.readable_end(
@@ -124,6 +131,7 @@ def read(
         if not follower and begins_with_empty_batch(log, records):
             fetch_offset = log.first_with_records(fetch_offset, up_to)
             records = log.read(fetch_offset, max_bytes, up_to, at_least_one).records
+
         # If records exist but none were read, the first batch did not fit into `max_bytes`.
         too_large = not records and max_bytes > 0 and fetch_offset < up_to
         aborted = aborted_in(log, fetch_offset, up_to, records) if committed_only and not too_large else None

@@ -22,7 +22,7 @@ from minikafka.wire.errors import ErrorCode
 if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
 
-COMPACT_FROM = 1000
+COMPACT_FROM = 1000  # so many cancelled entries may always stay in the heap
 
 
 class Deadline:
@@ -66,21 +66,23 @@ class Deadlines:
         deadline.done = True
         self._cancelled += 1
         if self._cancelled > COMPACT_FROM and self._cancelled * 2 > len(self._heap):
-            self._heap = [entry for entry in self._heap if not entry[2].done]
+            self._heap = [(at_ms, number, each) for at_ms, number, each in self._heap if not each.done]
             heapq.heapify(self._heap)
             self._cancelled = 0
 
     def expire(self, now_ms: int) -> None:
         """Run the callbacks that are due.  Call this at the time last given to `wake_at`."""
-        while self._heap and (self._heap[0][2].done or self._heap[0][0] <= now_ms):
-            deadline = heapq.heappop(self._heap)[2]
+        while self._heap:
+            at_ms, _, deadline = self._heap[0]
+            if at_ms > now_ms and not deadline.done:
+                self._wake_at(at_ms)
+                return
+            heapq.heappop(self._heap)
             if deadline.done:
                 self._cancelled -= 1
                 continue
             deadline.done = True
             deadline.due()
-        if self._heap:
-            self._wake_at(self._heap[0][0])
 
 
 class WaitingProduce:

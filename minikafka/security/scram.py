@@ -84,7 +84,8 @@ def xor(one: bytes, other: bytes) -> bytes:
 
 def parts(pattern: re.Pattern[bytes], token: bytes) -> tuple[bytes, ...]:
     """Return the groups of `pattern` in `token`.  Raises LoginFailed if the token has another form."""
-    if len(token) > TOKEN_BYTES_MAX or (match := pattern.fullmatch(token)) is None:
+    match = pattern.fullmatch(token) if len(token) <= TOKEN_BYTES_MAX else None
+    if match is None:
         raise LoginFailed("Invalid SCRAM message")
     return match.groups(b"")
 
@@ -104,20 +105,25 @@ class ScramServer:
         return self._challenge(token) if self._credential is None else self._verify(token, self._credential)
 
     def _challenge(self, token: bytes) -> bytes:
+        """Answer the client's first message with the joint nonce, the user's salt and the iteration count."""
         acts_for, message, name, nonce = parts(CLIENT_FIRST, token)
-        self._credential = self.find(name.replace(b"=2C", b",").replace(b"=3D", b"=").decode(errors="replace"))
+        user = name.replace(b"=2C", b",").replace(b"=3D", b"=")  # SCRAM escapes its two separators
+        self._credential = self.find(user.decode(errors="replace"))
         is_delegation_token = b",tokenauth=true" in message.lower()  # minikafka issues none
         if self._credential is None or acts_for not in (b"", name) or is_delegation_token:
             raise LoginFailed(WRONG_LOGIN)
+
         self.nonce = nonce + self.nonce
         challenge = b"r=%s,s=%s,i=%d" % (self.nonce, b64encode(self._credential.salt), self._credential.iterations)
         self._messages = message + b"," + challenge
         return challenge
 
     def _verify(self, token: bytes, credential: Credential) -> bytes:
+        """Check the client's proof, and return the server's signature.  Raises LoginFailed."""
         message, nonce, proof = parts(CLIENT_FINAL, token)
         if nonce != self.nonce and nonce.endswith(self.nonce):
             raise LoginFailed("The client repeats its nonce, as librdkafka does before 2.6.1: upgrade it, or use PLAIN")
+
         messages = self._messages + b"," + message
         client_key = xor(b64decode(proof), self.scram.sign(credential.stored_key, messages))
         if nonce != self.nonce or not hmac.compare_digest(self.scram.digest(client_key), credential.stored_key):
@@ -135,11 +141,14 @@ class ScramClient:
         self.password = password
         self.nonce = nonce
         self.done = False
-        self._first = self._signature = b""
+        self._first = b""
+        self._signature = b""
 
     def step(self, token: bytes) -> bytes:
+        """Take the next of three steps: name the user, prove the password, check the server's signature."""
         if not self._first:
-            self._first = b"n=%s,r=%s" % (self.user.encode().replace(b"=", b"=3D").replace(b",", b"=2C"), self.nonce)
+            name = self.user.encode().replace(b"=", b"=3D").replace(b",", b"=2C")
+            self._first = b"n=%s,r=%s" % (name, self.nonce)
             return b"n,," + self._first
         if not self._signature:
             return self._prove(token)
@@ -149,12 +158,18 @@ class ScramClient:
         return b""
 
     def _prove(self, challenge: bytes) -> bytes:
+        """Return the client's final message, with its proof.  Note the signature that the server must answer with."""
         nonce, salt, iterations = parts(SERVER_FIRST, challenge)
         if not nonce.startswith(self.nonce) or int(iterations) not in ITERATIONS:
             raise LoginFailed("The server sent a wrong nonce, or too few or too many iterations")
-        scram, message = self.scram, b"c=biws,r=" + nonce  # biws is "n,," in base64
+
+        scram = self.scram
+        message = b"c=biws,r=" + nonce  # biws is "n,," in base64
         messages = b",".join([self._first, challenge, message])
         salted = scram.salted(self.password, b64decode(salt), int(iterations))
         client_key = scram.sign(salted, b"Client Key")
-        self._signature = b"v=" + b64encode(scram.sign(scram.sign(salted, b"Server Key"), messages))
-        return message + b",p=" + b64encode(xor(client_key, scram.sign(scram.digest(client_key), messages)))
+        server_key = scram.sign(salted, b"Server Key")
+        self._signature = b"v=" + b64encode(scram.sign(server_key, messages))
+        stored_key = scram.digest(client_key)
+        proof = xor(client_key, scram.sign(stored_key, messages))
+        return message + b",p=" + b64encode(proof)

@@ -23,13 +23,14 @@ logger = logging.getLogger("minikafka")
 
 DEFAULT = "a default of Bitnami's image"
 BITNAMI_LOGINS = re.compile(r"client\.(users|passwords)|(inter\.broker|controller)\.(user|password)")
-CLIENT_AUTH = re.compile(r"tls\.(.+\.)?client\.auth")
+CLIENT_AUTH = re.compile(r"tls\.(?P<listener>.+\.)?client\.auth")
 READ_HERE = re.compile(rf"{BITNAMI_LOGINS.pattern}|{CLIENT_AUTH.pattern}|mounted\.conf\.dir")
 MECHANISMS = "sasl.enabled.mechanisms"
 ALL_MECHANISMS = ",".join([PLAIN, *SCRAMS])
 
 
 def is_for_bitnami(variables: list[Given]) -> bool:
+    """Return whether any of the variables is one that only Bitnami's image has."""
     return any(each.where.startswith("KAFKA_CFG_") or READ_HERE.fullmatch(each.name) for each in variables)
 
 
@@ -43,7 +44,7 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
     settings = [Given("ssl.client.auth", ["required"], DEFAULT)] if "SSL" in block.protocols.values() else []
     for each in variables:
         if match := CLIENT_AUTH.fullmatch(each.name):
-            prefix = f"listener.name.{match[1]}" if match[1] else ""
+            prefix = f"listener.name.{match['listener']}" if match["listener"] else ""
             settings.append(each._replace(name=f"{prefix}ssl.client.auth"))
 
     # The image always has a trust store.  Without one, every authority that this machine trusts could admit clients.
@@ -51,7 +52,8 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
     for name in block.having("SSL"):
         general = block.get("ssl.client.auth") if block.protocols[name] == "SSL" else "none"
         has_store = any(block.of_listener(name, f"ssl.truststore.{form}") for form in ("location", "certificates"))
-        if block.get(f"listener.name.{name}.ssl.client.auth", general) != "none" and not has_store:
+        client_auth = block.get(f"listener.name.{name}.ssl.client.auth", general)
+        if client_auth != "none" and not has_store:
             reason = (
                 f"the listener {name} asks for clients' certificates, and minikafka does not look for the image's trust "
                 "store: set KAFKA_CFG_SSL_TRUSTSTORE_LOCATION, or KAFKA_TLS_CLIENT_AUTH=none"
@@ -63,13 +65,17 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
 def login_settings(block: Block, variables: list[Given], exists: Callable[[str], bool]) -> list[Given]:
     """Return the settings that say who may log in, and how.  Raises SettingError."""
     settings = [Given(MECHANISMS, [ALL_MECHANISMS], DEFAULT)] if block.having("SASL") else []
+    mechanism = block.get("sasl.mechanism.controller.protocol")
     for name in block.having("SASL"):
-        if name in block.controllers and (mechanism := block.get("sasl.mechanism.controller.protocol")):
+        if name in block.controllers and mechanism:
             settings.append(Given(f"listener.name.{name}.{MECHANISMS}", [mechanism], DEFAULT))
+
     paths = mounted(block, "kafka_jaas.conf"), "/opt/bitnami/kafka/config/kafka_jaas.conf"
     if file := next(filter(exists, paths), ""):
         settings.append(Given(JAAS_FILE, [file], DEFAULT))
-    if where := next((each.where for each in variables if BITNAMI_LOGINS.fullmatch(each.name)), ""):
+
+    where = next((each.where for each in variables if BITNAMI_LOGINS.fullmatch(each.name)), "")
+    if where:
         logins = bitnami_logins({each.name: each.words[0] for each in settings} | block.values, where)
         settings += [each for each in logins if not (file and each.name.endswith("sasl.jaas.config"))]
         if file:
@@ -97,7 +103,8 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
             accepted = of_controllers
         else:
             own = of_brokers
-            accepted = clients | of_brokers if block.inter_broker in (name, "") else clients
+            serves_brokers = block.inter_broker in (name, "")
+            accepted = (clients | of_brokers) if serves_brokers else clients
             for_clients.update(mechanisms)
         options = [f'username="{user}" password="{password}"' for user, password in own.items()]
         options += [f'"user_{user}"="{password}"' for user, password in accepted.items()]
@@ -107,7 +114,8 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
     # SCRAM gets its users when the cluster is bootstrapped.
     scram = []
     for kind in sorted(for_clients & SCRAMS.keys()):
-        users = clients | of_brokers if block.get("sasl.mechanism.inter.broker.protocol", kind) == kind else clients
+        serves_brokers = block.get("sasl.mechanism.inter.broker.protocol", kind) == kind
+        users = (clients | of_brokers) if serves_brokers else clients
         scram += [f'{kind}=[name="{user}",password="{password}"]' for user, password in users.items()]
     yield Given("mini.add.scram", [" ".join(scram)], where)
 
@@ -121,14 +129,18 @@ def _users(block: Block, where: str) -> tuple[dict[str, str], dict[str, str], di
 
     def login(name: str, default_user: str) -> dict[str, str]:
         password = block.get(f"{name}.password")
-        return {block.get(f"{name}.user", default_user): password} if password else dict(clients[:1])
+        if not password:
+            return dict(clients[:1])
+        return {block.get(f"{name}.user", default_user): password}
 
     passwords = block.listed("client.passwords")
-    if len(names := block.listed("client.users", "user" if passwords else "")) != len(passwords):
+    names = block.listed("client.users", "user" if passwords else "")
+    if len(names) != len(passwords):
         raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
     clients = list(zip(names, passwords, strict=True))
     of_brokers = login("inter.broker", "user")
     of_controllers = login("controller", "controller_user")
+
     users = [*clients, *of_brokers.items()]
     if len(dict(users)) != len(set(users)):
         raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")

@@ -92,6 +92,7 @@ class BrokerOptions:
         return option is not None and not option.mutable
 
     def _check(self, name: str, text: str) -> None:
+        """Raise KafkaError if `text` is no valid value for the setting `name`."""
         option = base_option(self.table, name)
         try:
             if name in FOLLOWED:
@@ -130,7 +131,8 @@ def check_change(effective: Effective, broker: str, after: Mapping[str, str]) ->
             "These security configs can be dynamically updated only per-listener using the listener prefix: "
             f"Set({', '.join(secured)})"
         )
-    if not broker and (own := list(settings_of_each(table, after))):
+    own = [] if broker else list(settings_of_each(table, after))
+    if own:
         raise invalid(
             f"Cannot update these configs at default cluster level, broker id must be specified: Set({', '.join(own)})"
         )

@@ -55,7 +55,8 @@ def one_of(*choices: str) -> Check:
     """Return a check that the value is one of `choices`.  For a list, each element is checked."""
 
     def check(name: str, value: Any) -> None:
-        for word in value if isinstance(value, list) else [value]:
+        words = value if isinstance(value, list) else [value]
+        for word in words:
             if word not in choices:
                 raise invalid(name, word, "String must be one of: " + ", ".join(choices))
 
@@ -334,7 +335,8 @@ def as_of_topics(name: str) -> Callable[[Any], None] | None:
                 within(name, list(value) if isinstance(value, tuple) else value)
         except KafkaError as error:
             reason = str(error)
-            raise ValueError(reason.partition(f" for configuration {name}: ")[2] or reason) from None
+            _, _, detail = reason.partition(f" for configuration {name}: ")
+            raise ValueError(detail or reason) from None
 
     return check
 

@@ -93,6 +93,7 @@ class TransactionCoordinator:
         return transactional_id in self._writing or (current is not None and current.state in PREPARED)
 
     def _decide(self, transactional_id: str, rule: Rule, respond: Answer) -> None:
+        """Apply `rule` to the transaction.  If that changes it, respond only when the write has an outcome."""
         current = self.transactions.get(transactional_id)
         try:
             changed = rule(current)
@@ -105,7 +106,9 @@ class TransactionCoordinator:
             self._write(transactional_id, changed, lambda error: respond(answer_for(error) if error else changed))
 
     def _serve_waiting(self, transactional_id: str) -> None:
-        while (waiting := self._waiting.get(transactional_id)) and not self._is_busy(transactional_id):
+        """Decide the requests that wait for a transactional id, until one of them makes it busy again."""
+        while self._waiting.get(transactional_id) and not self._is_busy(transactional_id):
+            waiting = self._waiting[transactional_id]
             rule, response = waiting.popleft()
             if not waiting:
                 del self._waiting[transactional_id]

@@ -102,6 +102,7 @@ class Verification:
         return AddPartitionsToTxnRequest(transactions=[asked])
 
     def _decided(self, guard: Guard, errors: Errors) -> None:
+        """Pass on the coordinator's verdict.  Ask again if a marker has ended the transaction in the meantime."""
         for partition in self.partitions:
             partition.log.producers.guards.remove(guard)
         refused = {
@@ -117,7 +118,9 @@ class Verification:
 def errors_in(response: AddPartitionsToTxnResponse | None, places: list[TopicPartition]) -> Errors:
     """Return the coordinator's response for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
     errors = dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    for transaction in response.results_by_transaction if response is not None else ():
+    if response is None:
+        return errors
+    for transaction in response.results_by_transaction:
         for topic in transaction.topic_results:
             for each in topic.results_by_partition:
                 errors[topic.name, each.partition_index] = error_named(each.partition_error_code)
