@@ -7,7 +7,7 @@
 `exchange` is this descent, and merkle.py draws the tree.  If the two nodes agree, it costs one hash.
 
 The same exchange fills a node that joins, and a node that has lost data.  The latter is *refilling* until it has compared
-with all members, and meanwhile its "not found" does not count for a read.  Source: Dynamo §4.7.
+with all members, and meanwhile its "not found" counts for a read only if all owners have answered.  Source: Dynamo §4.7.
 """
 
 import asyncio

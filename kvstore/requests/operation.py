@@ -32,7 +32,7 @@ class Operation:
     reply             the callback that answers the client; it is None once the client has its reply
     version           the version of the ring, which each request carries
     tally             which nodes are still awaited, and which were given up
-    agreed            the nodes whose replies count as votes
+    agreed            the nodes that have stored a write; for a read, the owners that have answered and lost nothing
     votes_needed      R or W
     primary_needed    PR or PW
     is_over           whether further replies are ignored

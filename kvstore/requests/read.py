@@ -24,7 +24,7 @@ NO_DIGEST = 0
 class Read(Operation):
     """One read.  The client's reply gets the encoded merge, which is empty if the key is not found.
 
-    _own       this node's copy; like all copies here, it is encoded, and empty if there is none
+    _own       this node's copy, if it is an owner; like all copies here, it is encoded, and empty if there is none
     _copies    the copy of each node that has answered
     _merged    the merge of all copies so far
     _hinted    the copy that was sent to empty fallbacks, if any was

@@ -172,7 +172,7 @@ class Bitcask:
             size = self._appender.append(encoded) - position
         except OSError:
             new_digest = 0 if kind == DROPPED else digest
-            is_moved = new_digest == old_digest  # a record that changes nothing comes from the merge
+            is_moved = new_digest == old_digest  # only the merge and `discard` write records that change nothing
             if kind == VALUE and not is_moved:  # only deletes and the merge may use the reserve
                 raise
             size = self._append_with_reserve(encoded, for_merge=is_moved) - position
