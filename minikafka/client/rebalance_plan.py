@@ -108,7 +108,8 @@ class Chain(NamedTuple):
     target: int
     cost: int  # it is negative if an earlier step is taken back
     steps: tuple[Step, ...]
-    touched: frozenset[int]  # the numbers of its partitions or groups; chains that share one cannot be joined
+    touched: frozenset[int]
+    """The numbers of the partitions, or of the topics, that it changes.  Chains that share one cannot be joined."""
 
 
 def cheapest_chains(parts: Iterable[Chain], brokers: Sequence[int]) -> Collection[Chain]:
@@ -143,8 +144,8 @@ class Spread:
     """Which brokers have each partition, either as its replicas or as its preferred leader."""
 
     brokers: Sequence[int]
-    before: Assignment
-    now: dict[TopicPartition, set[int]]
+    before: Assignment  # as it is in the cluster
+    now: dict[TopicPartition, set[int]]  # as it is in the plan so far
     allows: Callable[[TopicPartition, int, int], bool]  # whether a partition may pass from one broker to another
 
     def balance(self) -> None:
@@ -157,8 +158,12 @@ class Spread:
         self._even_out(list(by_topic.values()))
 
     def _even_out(self, groups: Sequence[Sequence[TopicPartition]]) -> None:
-        """Even out the sum of the groups over the brokers.  No group becomes less even."""
-        # The offers are filed by their ends and their cost, so that finding the cheapest does not go through all groups.
+        """Give the brokers equally many of all these partitions, without making any one group less even.
+
+        A *group* is a single partition while one topic is balanced, and a whole topic while all are.  Each group *offers*
+        the chains that do it no harm.  Each round joins offers of different groups into one chain, and carries that out.
+        """
+        # (source, target, cost) -> number of a group -> its offer.  So a round need only look at one of equal offers.
         offers: dict[tuple[int, int, int], dict[int, Chain]] = defaultdict(dict)
         load = self._load(partition for group in groups for partition in group)
         changed: Collection[int] = range(len(groups))
@@ -199,6 +204,7 @@ class Spread:
         for number, partition in enumerate(group):
             holders = self.now[partition]
             old = self.before[partition]
+            # Taking the partition from a broker that had it before has a cost, and giving it back refunds that.
             worth = dict.fromkeys(old, COPY)
             preferred_leader = old[0]
             worth[preferred_leader] += 1

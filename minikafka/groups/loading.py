@@ -35,7 +35,7 @@ SLICE = 500
 # The types of keys.
 LEGACY_OFFSET = 0
 OFFSET = 1
-GROUP = 2
+GROUP = 2  # a group of the classic protocol; the types for the consumer protocol are the keys of NAMED_BY
 
 TYPE_AND_LENGTH = Struct(">hh")
 LENGTH = Struct(">h")
@@ -43,7 +43,7 @@ PARTITION = Struct(">i")
 VERSIONS = {
     kind: tuple(map(LENGTH.pack, VALUES[kind].__versions__)) for kind in (LEGACY_OFFSET, OFFSET, GROUP, *NAMED_BY)
 }
-"""For each known type of key, the first two bytes that its value may have."""
+"""For each known type of key, the known versions of its value.  Each is packed as the two bytes that begin a value."""
 
 
 class Loading:
@@ -54,7 +54,7 @@ class Loading:
         self.groups: dict[str, bytes] = {}
         self.consumer_groups: dict[str, dict[bytes, bytes]] = {}  # group id -> key -> value
         self.pending = PendingOffsets()
-        self.unknown: dict[bytes, str] = {}  # key -> what this broker does not know about its last record
+        self.unknown: dict[bytes, str] = {}  # key -> an error text, if its last value has an unknown version
         self.records = 0
         self.skipped = 0
 
@@ -111,7 +111,7 @@ class Loading:
                 self.groups.pop(group_id, None)
             else:
                 self.groups[group_id] = value
-        elif kind in NAMED_BY:
+        elif kind in NAMED_BY:  # one of the records of a group of the consumer protocol
             records = self.consumer_groups.setdefault(group_id, {})
             if value is not None:
                 records[key] = value
@@ -119,7 +119,7 @@ class Loading:
                 records.pop(key, None)
             if not records:
                 del self.consumer_groups[group_id]
-        elif producer_id is not None:
+        elif producer_id is not None:  # from here on, the record is an offset
             self.pending.add(producer_id, group_id, partition, value)
         elif value is not None:
             self.pending.supersede(group_id, partition)

@@ -4,7 +4,9 @@
 
 An offset stays encoded, because a consumer reads it back only once, and a million short byte strings are cheap.  An
 offset is added or removed only when its record or its tombstone, a record without a value, is committed.  So each change
-is passed to writes.py with two callbacks: `ended` changes the memory, and `on_outcome` answers the request.
+is passed to writes.py with two callbacks: `ended` changes the memory, and `settled` answers the request.
+
+An offset that was committed in a transaction is *pending* until that transaction ends (pending_offsets.py).
 
 A long job is a generator that yields after each slice of its work, so that the broker can serve requests in between.
 
@@ -33,14 +35,15 @@ SLICE = 500
 class Deletion:
     """A deleted topic whose offsets are still being removed.
 
-    again   (group, partition) of commits since the deletion; they belong to a new topic with the same name, and are kept
+    again           the (group, partition) pairs whose offset was committed again after the deletion.  These offsets
+                    belong to a new topic with the same name, so they stay.
+    earlier_ended   whether all commits that were in flight at the deletion have succeeded or failed by now
     """
 
     def __init__(self, topic: str) -> None:
         self.topic = topic
         self.again: set[tuple[str, TopicPartition]] = set()
         self.earlier_ended = False
-        """Whether every commit that was in flight at the deletion has been committed or has failed."""
 
 
 def read_value(value: bytes) -> OffsetCommitValue:
@@ -59,7 +62,10 @@ class OffsetStore:
         self.deletions: list[Deletion] = []  # those in progress; nearly always none
 
     def keep(self, group_id: str, offsets: Iterable[tuple[TopicPartition, bytes | None]]) -> None:
-        """Apply committed offsets; a value of None deletes one.  An unknown group is created without members."""
+        """Apply committed records to the memory.  A value sets an offset, and None, a tombstone, removes it.
+
+        Either wins over the partition's pending offsets, whose records are older.  An unknown group is created.
+        """
         stored = self.by_group.setdefault(group_id, {})
         for partition, value in offsets:
             if value is None:
@@ -75,9 +81,9 @@ class OffsetStore:
 
     def _partitions(self, group_id: str) -> list[TopicPartition]:
         """Return the partitions for which a group has an offset, committed or pending."""
-        committed = self.by_group.get(group_id, ())
-        pending = self.pending.places(group_id)
-        return list(dict.fromkeys((*committed, *pending)))
+        committed_partitions = self.by_group.get(group_id, ())
+        pending_partitions = self.pending.places(group_id)
+        return list(dict.fromkeys((*committed_partitions, *pending_partitions)))
 
     def _in_use(self, group_id: str) -> bool:
         """Return whether a commit of the group is being written, or waits for the end of its transaction."""
@@ -88,7 +94,9 @@ class OffsetStore:
         if group_id not in self.membership.groups:
             self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
 
-    def _forget(self, group_id: str, partitions: list[TopicPartition], on_outcome: Callable[[ErrorCode], None]) -> None:
+    def _write_tombstones(
+        self, group_id: str, partitions: list[TopicPartition], settled: Callable[[ErrorCode], None]
+    ) -> None:
         """Write the tombstones for some offsets of a group, and remove the offsets when those are committed."""
 
         def ended(committed: bool) -> None:
@@ -96,7 +104,7 @@ class OffsetStore:
                 self.drop(group_id, partitions)
 
         records = [offset_tombstone(group_id, *partition) for partition in partitions]
-        self.membership.writes.add(records, self.membership.now.now_ms, on_outcome, ended)
+        self.membership.writes.add(records, self.membership.now.now_ms, settled, ended)
 
     def tombstones(self, group_id: str) -> list[Record]:
         """Return the tombstones for all offsets of a group, and for the group itself."""
@@ -105,7 +113,7 @@ class OffsetStore:
         return records
 
     def drop(self, group_id: str, offsets: Iterable[TopicPartition]) -> None:
-        """Remove offsets whose tombstones are committed."""
+        """Remove offsets from the memory, now that their tombstones are committed."""
         self.keep(group_id, ((partition, None) for partition in offsets))
 
     # -- deleted topics ------------------------------------------------------------------------------------------------
@@ -119,26 +127,30 @@ class OffsetStore:
         deletion = Deletion(topic)
         self.deletions.append(deletion)
 
-        def earlier_ended(committed: bool) -> None:
+        def ended(committed: bool) -> None:
             deletion.earlier_ended = True
 
         # A write without records ends when all earlier writes have ended.
-        self.membership.writes.add([], self.membership.now.now_ms, lambda error: None, earlier_ended)
-        return self._forget_topic(deletion)
+        self.membership.writes.add([], self.membership.now.now_ms, lambda error: None, ended)
+        return self._delete_topic_offsets(deletion)
 
-    def _forget_topic(self, deletion: Deletion) -> Iterator[None]:
+    def _delete_topic_offsets(self, deletion: Deletion) -> Iterator[None]:
         """Delete the topic's offsets, in two passes if earlier commits are still in flight."""
         had_commits_in_flight = not deletion.earlier_ended
-        yield from self._forget_offsets_in(deletion)
+        yield from self._deletion_pass(deletion)
         if had_commits_in_flight:
             # Their offsets were not in memory yet, so the first pass may have missed them.
             while not deletion.earlier_ended:
                 yield
-            yield from self._forget_offsets_in(deletion)
+            yield from self._deletion_pass(deletion)
         self.deletions.remove(deletion)
 
-    def _forget_offsets_in(self, deletion: Deletion) -> Iterator[None]:
-        """Write a topic's tombstones in few, large writes: after a failover, the remaining offsets would stay."""
+    def _deletion_pass(self, deletion: Deletion) -> Iterator[None]:
+        """Go through all groups once, and write the tombstones for their offsets in the deleted topic.
+
+        A coordinator that takes over does not resume this job, so offsets without a tombstone by then would stay.
+        To finish soon, we put many groups into one write.
+        """
         to_delete: list[tuple[str, TopicPartition]] = []
         group_ids = list(self.by_group | self.pending.by_group)  # a copy, because both may change between slices
         for count, group_id in enumerate(group_ids, 1):
@@ -147,13 +159,13 @@ class OffsetStore:
                 if topic == deletion.topic and (group_id, partition) not in deletion.again:
                     to_delete.append((group_id, partition))
             if count % SLICE == 0 or len(to_delete) >= SLICE:
-                self._forget_all(to_delete)
+                self._write_tombstones_of_groups(to_delete)
                 to_delete = []
                 yield
-        self._forget_all(to_delete)
+        self._write_tombstones_of_groups(to_delete)
         yield
 
-    def _forget_all(self, to_delete: list[tuple[str, TopicPartition]]) -> None:
+    def _write_tombstones_of_groups(self, to_delete: list[tuple[str, TopicPartition]]) -> None:
         """Write the tombstones for offsets of several groups."""
         if not to_delete:
             return
@@ -204,7 +216,7 @@ class OffsetStore:
         if len(partitions) == len(stored) and group.is_unused:
             self.delete_group(group, lambda error: None)
         elif partitions:
-            self._forget(group_id, partitions, lambda error: None)
+            self._write_tombstones(group_id, partitions, lambda error: None)
 
     def _has_expired(self, group: Group | ConsumerGroup, value: bytes, wall_ms: int) -> bool:
         offset = read_value(value)
@@ -220,6 +232,8 @@ class OffsetStore:
 
         If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
         """
+        # A group of the consumer protocol has records of several kinds.  `make_classic` deletes these, and leaves an
+        # empty group of the older, "classic" protocol.  So the steps below serve both protocols.
         classic = make_classic(self.membership, group) if isinstance(group, ConsumerGroup) else group
         group_id = group.group_id
         partitions = self._partitions(group.group_id)

@@ -121,6 +121,7 @@ class Offsets(OffsetStore):
 
         def ended(committed: bool) -> None:
             if committed:
+                # `keep` would not do: it also overrules the pending offsets whose records are later in the log.
                 for group_id, partition, value in self.pending.end(producer_id, marker.kind == COMMIT):
                     self.by_group.setdefault(group_id, {})[partition] = value
                     self._ensure_group(group_id)
@@ -253,6 +254,7 @@ class Offsets(OffsetStore):
                     response.error_code = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
                 elif (topic.name, partition.partition_index) in stored or self._in_use(group_id):
                     to_delete.append((topic.name, partition.partition_index))
+            # Kafka lists the unknown partitions first, too.
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
 
         # Write the tombstones.
@@ -262,7 +264,7 @@ class Offsets(OffsetStore):
             else:
                 reply(OffsetDeleteResponse(error_code=answer_for(error)))
 
-        self._forget(group_id, to_delete, on_outcome)
+        self._write_tombstones(group_id, to_delete, on_outcome)
 
 
 def fetched_partition(index: int, value: bytes | None) -> FetchedPartition:

@@ -27,6 +27,7 @@ class PendingOffsets:
         self.by_group: dict[str, dict[TopicPartition, dict[int, bytes | None]]] = {}
         """Group -> partition -> producer id -> value, the oldest first.  A value is None if a later record has won."""
         self._by_producer: dict[int, dict[tuple[str, TopicPartition], None]] = {}
+        """Producer id -> the (group, partition) pairs in which it has a pending offset, as an ordered set."""
 
     def places(self, group_id: str) -> Collection[TopicPartition]:
         """Return the partitions for which a group has a pending offset."""
@@ -42,7 +43,7 @@ class PendingOffsets:
     def supersede(self, group_id: str, place: TopicPartition) -> None:
         """Let a commit outside of any transaction win over the offsets that are pending now."""
         if place in self.places(group_id):
-            self.by_group[group_id][place] = dict.fromkeys(self.by_group[group_id][place])
+            self.by_group[group_id][place] = dict.fromkeys(self.by_group[group_id][place])  # all values become None
 
     def delete(self, group_id: str, place: TopicPartition) -> None:
         """Forget the pending offsets of a partition whose offset is deleted, so that no OffsetFetch waits for them."""
@@ -57,11 +58,11 @@ class PendingOffsets:
         winners = []
         for group_id, partition in self._by_producer.pop(producer_id, ()):
             values = self.by_group[group_id][partition]
-            older = list(values)[: list(values).index(producer_id)]
+            earlier_producers = list(values)[: list(values).index(producer_id)]
             value = values.pop(producer_id)
             if commit and value is not None:
                 winners.append((group_id, partition, value))
-                values.update(dict.fromkeys(older))
+                values.update(dict.fromkeys(earlier_producers))  # their records have lost to this one
             if not values:
                 del self.by_group[group_id][partition]
             if not self.by_group[group_id]:

@@ -30,7 +30,8 @@ class Moment(NamedTuple):
 class Timer:
     """A deadline.
 
-    at_ms      when the timer is due; None if it was cancelled
+    at_ms      when the timer fires; None if it was cancelled
+    due        the function that it calls then
     queued_ms  its time in the heap, which is never after `at_ms`
     """
 
@@ -47,7 +48,7 @@ class Timers:
 
     def __init__(self) -> None:
         self._timers: dict[Hashable, Timer] = {}
-        self._heap: list[tuple[int, int, Hashable, Timer]] = []  # (time, number, name, timer)
+        self._heap: list[tuple[int, int, Hashable, Timer]] = []  # (queued_ms, number, name, timer)
         self._number = 0  # equal times keep their order
 
     def __len__(self) -> int:
@@ -76,7 +77,9 @@ class Timers:
             timer.at_ms = None
             if len(self._heap) > max(COMPACT_FROM, 2 * len(self._timers)):  # most entries are cancelled
                 self._heap = [
-                    (at_ms, number, key, each) for at_ms, number, key, each in self._heap if each.at_ms is not None
+                    (queued_ms, number, key, each)
+                    for queued_ms, number, key, each in self._heap
+                    if each.at_ms is not None
                 ]
                 heapq.heapify(self._heap)
 

@@ -4,6 +4,9 @@ Every broker can answer for topics and groups.  For a broker's own settings the 
 other knows its file.  A change of these settings also goes to that broker, which checks it and forwards it to the
 controller.
 
+A setting is *dynamic* if a client has set it, so that it is in the cluster's metadata.  The *synonyms* of a setting are the
+values that its sources give it, in order of precedence: see settings/effective.py.
+
 Source: Kafka `ConfigHelper.describeConfigs`, `ConfigAdminManager`; KIP-226, KIP-569.
 """
 
@@ -119,7 +122,7 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
     table = broker.settings.table
     dynamic = effective.set_while_running(asked.resource_name)
     names = dict.fromkeys(dynamic)
-    if asked.resource_name:
+    if asked.resource_name:  # add the settings that Kafka lists, so none that only minikafka has
         names |= dict.fromkeys(option.name for option in table.options if not option.ours and not option.hidden)
 
     for name in wanted(asked, names):
@@ -130,7 +133,7 @@ def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest
         synonyms = effective.told_of_broker(name)
         if not asked.resource_name:
             synonyms = [each for each in synonyms if each.source is Source.ALL_BROKERS]
-        if asked.resource_name and name == option.name:
+        if asked.resource_name and name == option.name:  # the two differ if `name` has a listener's prefix
             value = effective.of_broker(name)
         else:
             value = synonyms[0].value
@@ -160,7 +163,7 @@ def config(
     *,
     read_only: bool = False,
 ) -> Config:
-    """Describe one setting with the details that the client asked for.  The value of a password is left out."""
+    """Describe one setting, whose synonyms are `told`, in the detail that the client asked for.  Passwords are left out."""
     secret = kind is Type.PASSWORD
     synonyms = told if request.include_synonyms else ()
     return Config(
@@ -199,7 +202,10 @@ def incremental_alter_configs(
 
 
 def change(broker: Broker, request: Any, response: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
-    """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller."""
+    """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller.
+
+    response   the class of the response
+    """
     refused = []
     accepted = []
     for resource in request.resources:

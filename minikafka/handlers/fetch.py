@@ -4,6 +4,10 @@
                 since version 11 it may read from any replica
     follower    reads up to the log end; its offsets acknowledge what it has; uses a session (replication/sessions.py)
 
+In a *session*, the broker remembers the partitions, so requests and responses name only those that have changed.
+A *divergence* means that the sender has records which this log does not have; the response says where the two logs part.
+The replica id of a request is the follower's broker id, or negative for a consumer.
+
 Records are never decoded.  They go from the page cache to the socket as a view of the file, and to a consumer with zero
 copy (network/zero_copy.py).  A follower's records may yet be truncated, which is expensive after zero copy (log/segment.py).
 
@@ -38,10 +42,10 @@ ISOLATION_LEVELS = (0, READ_COMMITTED)
 # The first versions of Fetch that have these abilities.
 FROM_ANY_REPLICA = 11
 WITH_TOPIC_IDS = 13
-TOLD_WHO_LEADS = 16
+TOLD_WHO_LEADS = 16  # a response can name the partition's current leader
 
 UNKNOWN = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
-"""Kafka refuses these before the log is asked, with an empty list of aborted transactions; all later errors have null."""
+"""The errors for a partition that does not exist.  As in Kafka, `aborted_transactions` is [] with them, null with others."""
 ANOTHER_LEADS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 
 
@@ -325,10 +329,10 @@ class FollowerFetch:
         if self.attempt(must_not_wait):
             return
 
-        self.session.attempt = self.attempt
+        self.session.attempt = self.attempt  # the session calls it when one of its partitions changes
         now_ms = self.broker.now_ms()
         wait_ms = self.request.max_wait_ms
-        if self.session.withheld:
+        if self.session.withheld:  # the replication throttle has held records back, so wait only until it allows more
             wait_ms = min(wait_ms, self.session.throttle.wait_ms(now_ms, self.session.broker))
         self.deadline = self.broker.deadlines.add(now_ms + wait_ms, self.last_chance)
 
@@ -344,10 +348,10 @@ class FollowerFetch:
         last = last or throttle.total > throttled_before  # records that have used up the throttle must be sent
         has_enough = total >= min(self.request.min_bytes, self.request.max_bytes)
         if not (last or has_enough or _is_urgent(responses)):
-            self.session.keep(responses)
+            self.session.keep(responses)  # the next attempt reads these partitions again
             return False
 
-        if self.session.attempt is not None:
+        if self.session.attempt is not None:  # this fetch has been waiting
             self.session.attempt = None
             self.broker.deadlines.cancel(self.deadline)
         self.session.told(responses)

@@ -28,13 +28,16 @@ if TYPE_CHECKING:
 Topic = MetadataResponse.Topic
 Partition = MetadataResponse.Topic.Partition
 
-NOT_ASKED = -(2**31)  # the authorized operations of a client that has not asked for them
 LISTENER_NOT_FOUND_SINCE = 6
 BY_ID_SINCE = 12
 """Versions 10 and 11 have the field for a topic id, but Kafka does not support it in them."""
+
+# A client may ask which operations it is allowed.  Each has one bit, and all are allowed, because there are no ACLs.
 TOPIC_OPERATIONS = 0b1101_1111_1000
-"""READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: all are allowed, because there are no ACLs."""
+"""READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS, from the lowest bit that is set."""
 CLUSTER_OPERATIONS = 0b1_1111_1010_0000
+"""CREATE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE."""
+NOT_ASKED = -(2**31)  # in place of these bits, if the client has not asked for them
 
 
 def metadata(
@@ -68,7 +71,7 @@ def metadata(
         reply(response)
         return
 
-    # The refusal of a whole request lists no brokers, as in Kafka.
+    # An ill-formed request is refused as a whole.  That response lists no brokers, as in Kafka.
     refusal = ill_asked(asked, context.api_version)
     if refusal is not None:
         reply(
@@ -113,7 +116,7 @@ def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | N
         return ErrorCode.INVALID_REQUEST if uses_ids else None
     lacks_a_name = any(each.name is None for each in asked)
     if lacks_a_name and all(each.topic_id == ZERO_UUID for each in asked):
-        return ErrorCode.UNKNOWN_SERVER_ERROR
+        return ErrorCode.UNKNOWN_SERVER_ERROR  # the mistake is the client's, but this is what Kafka answers
     return None
 
 

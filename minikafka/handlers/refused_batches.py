@@ -41,7 +41,7 @@ BEFORE_THE_FORM = {
     ErrorCode.UNKNOWN_TOPIC_ID,
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
 }
-"""Errors that Kafka answers before it looks at the records."""
+"""Errors that Kafka finds before it checks the form of the records, which is reason 2 above."""
 SENT_AGAIN = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.KAFKA_STORAGE_ERROR)
 """Errors whose cause may be gone when the next batch arrives.  The producer repeats the refused batch."""
 
@@ -54,11 +54,14 @@ def refuse(
     version: int,
     wall_ms: int,
 ) -> Answer:
-    """Return the response for a batch that was refused.  Tell the broker of a failed log, and the log of the retry."""
+    """Return the response for a batch that was refused.
+
+    Also report a storage error to the broker, and let the log expect the batch again if the producer will retry it.
+    """
     records = asked.records or b""
     error = first_reason(refused, records, version)
     if partition is None:
-        return failed(asked.index, error, -1)
+        return failed(asked.index, error, log_start_offset=-1)
     if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
         broker.log_failed(partition, error)
     if error.code in SENT_AGAIN:
@@ -87,6 +90,7 @@ def first_reason(refused: KafkaError, records: Buffer, version: int) -> KafkaErr
     if refused.code not in BEFORE_THE_FORM:
         try:
             refuse_zstd(records, version)
+            # Only the form matters here, so the log's name and settings are placeholders.
             examine(records, "", LogSettings(), Origin.CLIENT)
         except KafkaError as error:
             if isinstance(error, NoBatch) or error.code is ErrorCode.UNSUPPORTED_COMPRESSION_TYPE:

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
     from minikafka.broker import Broker
     from minikafka.network.client_connection import RequestContext
 
-ABORTABLE_SINCE = 11
-ADDS_PARTITIONS_SINCE = 12
+# Versions of Produce.
+ABORTABLE_SINCE = 11  # the client knows the error TRANSACTION_ABORTABLE
+ADDS_PARTITIONS_SINCE = 12  # the second transaction protocol: a Produce itself adds its partitions to the transaction
 
 
 def verify(broker: Broker, request: ProduceRequest, context: RequestContext, then: Callable[[Errors], None]) -> None:
@@ -38,6 +39,9 @@ def verify(broker: Broker, request: ProduceRequest, context: RequestContext, the
     if len(producers) != 1:
         then(dict.fromkeys(partitions, ErrorCode.INVALID_PRODUCER_ID_MAPPING))
         return
+
+    # If a producer's first batch is refused, a later one must not be appended before its retry.  So tell each log
+    # with which sequence number the producer begins.
     add = context.api_version >= ADDS_PARTITIONS_SINCE
     for partition, batch in batches.items():
         sequence = 0 if add else batch.base_sequence  # in the second protocol, each transaction counts from 0
@@ -71,6 +75,8 @@ def check_verified(verdicts: Errors | None, partition: Partition, records: Buffe
     """Raise KafkaError unless the transactional batch `records` has passed its verification.
 
     The error is one that a client of this version knows how to handle.
+
+    verdicts   the result of `verify`; None if the request may not write in a transaction
     """
     if verdicts is None:
         raise KafkaError(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
@@ -80,6 +86,7 @@ def check_verified(verdicts: Errors | None, partition: Partition, records: Buffe
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     busy = error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDS_PARTITIONS_SINCE
     if busy or error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
+        # No replica is missing, but producers retry after this error.
         raise NotVerified(ErrorCode.NOT_ENOUGH_REPLICAS, f"The transaction could not be verified: {error.name}")
     if error is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_SINCE:
         raise NotVerified(ErrorCode.INVALID_TXN_STATE, "Partition was not added to the transaction")

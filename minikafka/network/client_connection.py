@@ -4,6 +4,8 @@
                                                                      ... now, or when it may ...
     one write for all that one turn of the loop has answered  <- slot, in request order  <- response
 
+A *slot* is the place of a response in that order.  To *hold* a connection means to begin none of its further requests.
+
 A request that must wait (a fetch without records, a produce with acks=all) keeps its slot; later requests of the same
 connection are worked on in the meantime, unless they look at what it changes (request_order.py).  Their responses wait for
 it, because the protocol guarantees the order.  When too many requests wait, the connection is read no further.
@@ -48,7 +50,8 @@ STARTING = "the broker is starting"
 CONTEXTS_MAX = 100
 WAITING_MAX = 1000  # requests of one connection without a response
 WAITING_BYTES_MAX = 64 * 1024 * 1024  # responses of one connection that wait for an earlier one
-SMALLEST_HEADER = 8
+SMALLEST_HEADER = 8  # the bytes of API key, version and correlation id
+# The APIs whose requests may contain a password, and so are logged only by name.
 WITH_SECRETS = ("SaslAuthenticate", "AlterUserScramCredentials", "AlterConfigs", "IncrementalAlterConfigs", "Envelope")
 # The memory for large requests while they are read, unless queued.max.request.bytes is set.
 QUEUED_BYTES_MAX = 512 * 1024 * 1024
@@ -68,12 +71,12 @@ class Client(PacedConnection):
         self.replies = ReplyOrder(self.send)
         self.served = listener.served
         self.contexts: dict[tuple[int, str | None], RequestContext] = {}
-        self.reserved = 0  # see request_memory.py
+        self.reserved = 0  # the bytes of memory that the current large request was granted: see request_memory.py
         self.unfinished: dict[int, int] = {}
         """API key -> number of requests that are not answered yet and may still change something."""
         self.kept: Frame | None = None
         """The request that waits for an earlier one (see request_order.py), if there is one."""
-        self.kept_for: frozenset[int] = frozenset()
+        self.kept_for: frozenset[int] = frozenset()  # the keys of the APIs for whose requests it waits
         self.verifying = False  # a produce waits for its transaction coordinator, and keeps its memory
         self.ended = False  # the client sends no more
 
@@ -131,7 +134,7 @@ class Client(PacedConnection):
         slot = self.replies.reserve()
         version = header.api_version
         correlation_id = header.correlation_id
-        unfinished = False
+        unfinished = False  # becomes True below if the request is counted in `self.unfinished`
 
         def reply(response: Any) -> None:
             """Send `response`.  None means that the request gets no response (acks=0)."""
@@ -140,7 +143,8 @@ class Client(PacedConnection):
             elif served.carries_records:
                 self.sends_views = True
                 parts = response_parts(response, version, correlation_id, served.tagged[version])
-                # A response may wait for an earlier one for days, and a view would keep its file on the disk so long.
+                # The records are views of segment files, and a view keeps even a deleted file on the disk.  So copy
+                # them if the response may have to wait for an earlier one, which can take days.
                 slot.fill(b"".join(parts) if len(self.replies) > 1 else parts)
             else:
                 slot.fill(response_frame(response, version, correlation_id, served.tagged[version]))
@@ -156,7 +160,7 @@ class Client(PacedConnection):
             self.abort("a request failed")
             return
 
-        # Later requests may have to wait for this one.  Stop reading if too many responses are waiting.
+        # If it is not answered yet, later requests may have to wait for it.  Stop reading if too many responses wait.
         if slot.data is None and served.changes_something:
             unfinished = True
             key = served.api.key
@@ -197,7 +201,7 @@ class Client(PacedConnection):
         """
         self.ended = True
         if self.kept is None:
-            self.hand_over()
+            self.hand_over()  # the transport is about to close, so it gets all remaining output
         return self.kept is not None
 
     def _context(self, version: int, client_id: str | None) -> RequestContext:
@@ -293,6 +297,7 @@ class Served:
         self.changes_something = bool(rule_of(api.name).changes)
         self.decoders: dict[int, Callable[..., Any] | None] = dict.fromkeys(api.served)
         self.tagged = {version: bool(api.response_header_version(version)) for version in api.served}
+        """Version -> whether the header of the response has tagged fields."""
 
     def decode(self, version: int) -> Callable[..., Any]:
         """Return the function that decodes a request's body in `version`."""
@@ -320,6 +325,7 @@ class ListenerName:
     """One named listener.
 
     serves   the broker or the controller, which its requests are for
+    served   its APIs, by their keys
     held     its requests wait until the broker is ready
     counted  its connections count for max.connections
     """

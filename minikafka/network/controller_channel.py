@@ -1,9 +1,11 @@
 """How a broker asks the active controller, wherever it is at the moment.
 
-Only the leader of the metadata quorum answers.  The other voters, the *standbys*, say NOT_CONTROLLER, and the next one
-is tried.  Every request (a heartbeat, an ISR change, a client's CreateTopics) travels in an Envelope (KIP-590).  The
-Envelope has its own error code, so NOT_CONTROLLER does not depend on the request inside.  A node that is also a
-controller passes the same request to itself, without a socket.
+The controllers are the *voters* of a Raft group.  Only its leader, the active controller, answers.  The others, the
+*standbys*, say NOT_CONTROLLER, and the next one is tried.
+
+Every request (a heartbeat, an ISR change, a client's CreateTopics) travels in an Envelope (KIP-590).  The Envelope has its
+own error code, so NOT_CONTROLLER does not depend on the request inside.  A node that is also a controller passes the same
+request to itself, without a socket.
 
 Heartbeats are sent to the standbys too (`tell_standbys`).  So the next active controller already knows which brokers
 are alive.
@@ -33,7 +35,7 @@ SIZE_BYTES = 4
 RETRY_S = 0.05
 """The pause before the next voter is tried.  An election takes longer than a request."""
 DOUBT_S = 1.0
-"""After this much silence, a request checks whether it waits for a frozen voter that is not the active controller."""
+"""After this much silence from a voter, a request checks whether another voter has become the active controller."""
 UNANSWERED_MAX = 10
 """The number of unanswered heartbeats at which the connection to a standby is aborted."""
 
@@ -53,13 +55,13 @@ class LocalController(Protocol):
 
 def wrap(request: Any) -> EnvelopeRequest:
     """Return an Envelope that holds `request` with its header, as it would be on the wire."""
-    frame = request_frame(request, APIS[request.__api_key__].newest, 0)
+    frame = request_frame(request, APIS[request.__api_key__].newest, correlation_id=0)
     return EnvelopeRequest(request_data=frame[SIZE_BYTES:], client_host_address=b"")
 
 
 def unwrap(envelope: EnvelopeRequest) -> Any:
     """Return the request inside `envelope`.  Raises WireError."""
-    header = request_header(envelope.request_data, 0)
+    header = request_header(envelope.request_data, position=0)
     request, _ = decode(APIS[header.api_key].request, header.api_version, envelope.request_data, header.position)
     return request
 
@@ -78,9 +80,10 @@ def ignore(response: Any) -> None:
 async def unless_silent(
     link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None, waits_on: Callable[[], bool] = lambda: False
 ) -> Any:
-    """Return `answer`.  Raises TimeoutError if no byte of it arrives for `patience_s`, unless `waits_on` says yes.
+    """Return `answer`.  Raises TimeoutError if no byte of it arrives for `patience_s`, unless `waits_on()` is true.
 
-    The whole response may take longer, for example a snapshot over a slow link.
+    The whole response may take longer, for example a snapshot over a slow link.  `waits_on` is called after each such
+    silence, and returns whether to keep waiting all the same.
     """
     received_bytes = 0
     while True:
@@ -115,9 +118,9 @@ class ControllerChannel:
         self.active: int | None = None
         """The id of the controller that answered last."""
         self.informed: ControllerChannel | None = None
-        """A channel that is always in use, and so knows the active controller.
+        """The broker's channel for heartbeats, which is always in use and so knows the active controller.
 
-        A request without `try_s` leaves a silent voter once that channel has found another one to be active.
+        A request without a time limit per voter gives up on a silent voter once that channel has found another one active.
         """
         self.on_no_majority: Callable[[], None] = lambda: None
         self._refusing: set[int] = set()  # the voters that have refused the last connection

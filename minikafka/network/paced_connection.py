@@ -3,8 +3,9 @@
     responses --> withheld --> the socket, as much as it takes (zero_copy.py)
                       \\------> the transport: a copy of the next few bytes, which tell us when there is room again
 
-A view keeps its whole file, and a transport never gives back what it was handed.  So the views wait here.  If the file of
-a waiting view is deleted, a copy in memory takes the view's place, and the peer still gets its whole response.
+A *view* is a memoryview of a mapped segment file.  While it exists, the whole file stays on the disk, even if it is deleted.
+We cannot take a view back from asyncio's transport, so the views wait here: they are *withheld*.  If the file of a withheld
+view is deleted, a copy in memory takes the view's place, and the peer still gets its whole response.
 
 TLS needs none of this, because it encrypts all output at once.
 """
@@ -26,7 +27,7 @@ LOOK_SECONDS = 1.0  # how often the files of waiting views are checked
 
 
 class PacedConnection(FrameConnection):
-    """All output must go through `send`.
+    """A connection that withholds views.  All output must go through `send`, which collects it in `_queued` for `flush`.
 
     sends_views   set this before the first view is sent
     zero_copy     whether views may be sent with sendfile
@@ -55,6 +56,7 @@ class PacedConnection(FrameConnection):
         while self._withheld and not (transport.is_closing() or transport.get_write_buffer_size()):
             self._withheld = send_directly(transport, self._withheld, self.zero_copy)
             if self._withheld:
+                # The socket is full.  Only the transport learns when it has room again, so give it a little to send.
                 next_bytes = self._copy(memoryview(self._withheld[0])[:NEXT_BYTES])
                 self._withheld = after(len(next_bytes), self._withheld)
                 self.write(next_bytes)
@@ -67,6 +69,7 @@ class PacedConnection(FrameConnection):
             return False
         if self._withheld:
             return True
+        # `mapping_of` returns the file behind a view.  `plain_fd` is negative if we cannot write to the socket directly.
         return any(map(mapping_of, self._queued)) and plain_fd(self.transport) >= 0
 
     def _withhold_queued(self) -> None:
@@ -102,7 +105,7 @@ class PacedConnection(FrameConnection):
             self.resume(UNREAD)
 
     def _begin_waiting(self) -> None:
-        """Let backpressure pause writing at one buffered byte.  Writing then resumes when the transport is empty."""
+        """Lower the limit for backpressure to one byte, so that `relieved` is called when the transport is empty."""
         self._check_timer = self.loop.call_later(LOOK_SECONDS, self._release_deleted_files)
         pause_at_one_byte = replace(self._usual_limits, crowded_bytes=1)
         self.use_limits(pause_at_one_byte)

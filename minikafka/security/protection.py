@@ -7,6 +7,9 @@
 All files are read, and all settings are checked, before the node listens.  A setting that asks a protected listener for
 something that minikafka lacks refuses the start.
 
+In this file, `own` is the settings as one listener sees them.  `own.get(name)` returns the value in effect, and
+`own.own(name)` finds only a setting with that listener's prefix.  A client's settings are those of a listener without a name.
+
 Source: Kafka `ChannelBuilders`, `JaasContext`; KIP-684 (client certificates beside SASL).
 """
 
@@ -38,12 +41,14 @@ logger = logging.getLogger("minikafka.security")
 
 MECHANISMS = (PLAIN, *SCRAMS)
 ONLY_THESE = f"minikafka has the mechanisms {', '.join(MECHANISMS)}"
+# The settings that name Java classes, which minikafka cannot run.
 OF_JAVA = (
     "sasl.client.callback.handler.class",
     "sasl.login.callback.handler.class",
     "sasl.login.class",
     "sasl.server.callback.handler.class",
 )
+# The settings that a listener with SASL refuses, each with its reason.
 NOT_WITH_LOGINS = {
     "connections.max.reauth.ms": "a login lasts as long as its connection here; leave the setting out",
     "delegation.token.secret.key": "minikafka issues no delegation tokens; leave the setting out",
@@ -98,7 +103,7 @@ class Security:
 
     def __init__(self, settings: KafkaSettings, listeners: Iterable[Listener]) -> None:
         self.settings = settings
-        self._used = set[str]()
+        self._used = set[str]()  # the names of the settings that some listener has read
         self._refusals = Refusals(without_value)
         self.protections: dict[str, Protection] = {}
         self.to_brokers = UNPROTECTED
@@ -262,7 +267,8 @@ def options_of(own: ListenerSettings, mechanism: str) -> dict[str, str]:
         raise own.refusal(setting, f"minikafka has only {jaas.PLAIN_MODULE} and {jaas.SCRAM_MODULE}", mechanism)
 
     # Java takes a name and a password from either module.  If an option occurs in several, the first module of the
-    # mechanism's own class counts, so that one comes last here.
+    # mechanism's own class counts.  It is sorted to the end, so that it overwrites the others in the result.
+    # The options user_NAME, which list the accepted users, count only in a module of PLAIN.
     modules = sorted(reversed(modules), key=lambda module: module.name == module_for(mechanism))
     return {
         name: value

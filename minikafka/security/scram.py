@@ -13,7 +13,8 @@
     SIGNATURE    = HMAC(server key, messages)
 
 The server undoes the XOR, and checks that the result has the stored key as its hash.  So what the server keeps is not
-enough to log in.  The messages contain a nonce of each side, so a recorded login cannot be repeated.
+enough to log in.  `messages` is the exchange up to the proof.  It contains a *nonce*, a fresh random text, from each side,
+so a recorded login cannot be repeated.
 
 Like Kafka, this has no channel binding, and takes a password as UTF-8 without normalizing it.
 
@@ -38,9 +39,14 @@ TOKEN_BYTES_MAX = 8192
 NAME = rb"(?:[^\0=,]|=2C|=3D)+"  # a comma and an equals sign are escaped
 NONCE = rb"[!-+\--~]++"  # printable, and no comma
 BASE64 = rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{2}==)?"
-EXTENSIONS = rb"(?:,(?!p=)[A-Za-z]++=[^\0,]++)*"
+EXTENSIONS = rb"(?:,(?!p=)[A-Za-z]++=[^\0,]++)*"  # further fields such as ",tokenauth=true", but not the proof
+
+# The first three messages of the picture above.  The comments name the groups.
+# The user to act for; the part of the message that is signed; and within that the user and the client's nonce.
 CLIENT_FIRST = re.compile(rb"n,(?:a=(%s))?,(n=(%s),r=(%s)%s)" % (NAME, NAME, NONCE, EXTENSIONS))
+# The joint nonce, the salt, and the iterations.
 SERVER_FIRST = re.compile(rb"r=(%s),s=(%s),i=([0-9]{1,9})%s" % (NONCE, BASE64, EXTENSIONS))
+# The part that is signed; within that the joint nonce; and the proof.
 CLIENT_FINAL = re.compile(rb"(c=%s,r=(%s)%s),p=(%s)" % (BASE64, NONCE, EXTENSIONS, BASE64))
 
 

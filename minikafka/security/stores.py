@@ -5,7 +5,10 @@
     begin with 30             PKCS12   decrypted in memory, by the library `cryptography`
     begin with FE ED FE ED    JKS      refused, with the command that converts it; the same for JCEKS
 
-`ssl.keystore.type` is not asked.  Its default is JKS, but keytool has written PKCS12 since Java 9.  So many a file named
+A key store holds a private key, its certificate, and the *chain* of authorities that have signed that.  A trust store holds
+the certificates that are trusted to sign those of peers.
+
+`ssl.keystore.type` is ignored.  Its default is JKS, but keytool has written PKCS12 since Java 9.  So many a file named
 keystore.jks is PKCS12, and Java accepts it all the same.
 """
 
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka.security")
 
+# One block of PEM.  The groups are its label, such as CERTIFICATE, and its body, which reaches to the next five dashes.
 BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]++)-----((?:[^-]|-(?!----))*)-----END \1-----")
 JAVA_STORES = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
 DER_SEQUENCE = b"\x30"
@@ -93,7 +97,7 @@ def read_pkcs12(data: bytes, password: str, only_trusted: bool = False) -> Store
 
 
 def _entries_beside(own: PKCS12Certificate, others: list[PKCS12Certificate]) -> list[PKCS12Certificate]:
-    """Return those of `others` that are entries of the store, and not just links in the chain of a key.
+    """Return those of `others` that were added as trusted *entries*, and are not just *links* in the chain of `own`.
 
     Java marks a trusted entry with an attribute that the library does not show.  But an entry has an alias, and keytool
     stores an authority twice if it is both a link and an entry.  In doubt, a certificate counts as a link.
@@ -103,7 +107,7 @@ def _entries_beside(own: PKCS12Certificate, others: list[PKCS12Certificate]) -> 
         # keytool writes aliases in lower case, and calls a link by its subject, such as CN=ca.
         return each.friendly_name is not None and not re.match(rb"[A-Z0-9.]+=", each.friendly_name)
 
-    rest = sorted(others, key=has_alias)
+    rest = sorted(others, key=has_alias)  # of two copies, the one without an alias is then removed as the link
     last = own.certificate
     while last.issuer != last.subject:  # follow the chain up to its root, which has signed itself
         links = [each for each in rest if each.certificate.subject == last.issuer]

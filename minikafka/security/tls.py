@@ -3,6 +3,9 @@
 Python's `ssl` loads a key only from a path.  A key that was decrypted must not be written to a disk, so the path is that
 of a pipe: /dev/fd/N.  Linux and macOS both have these.
 
+A *key store* holds our key and certificate, and a *trust store* the certificates that may sign those of peers.  `own` is the
+settings as one listener sees them.  `with own.refusals:` collects an error and goes on, so that one start reports them all.
+
 Source: Kafka `DefaultSslEngineFactory`, `SslChannelBuilder`; KIP-651 (PEM).
 """
 
@@ -21,6 +24,7 @@ logger = logging.getLogger("minikafka.security")
 VERSIONS = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 CLIENT_AUTH = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
 SUITES_OF_TLS_1_3 = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"}
+# The settings that choose Java code, which minikafka cannot run.
 OF_JAVA = ("ssl.engine.factory.class", "ssl.provider", "ssl.secure.random.implementation", "security.providers")
 FILE_BYTES_MAX = 16 * 1024 * 1024
 NAMES_NO_AUTHORITY = (
@@ -86,7 +90,7 @@ def limit_handshake(context: ssl.SSLContext, own: ListenerSettings, newest: str)
             raise own.refusal("ssl.cipher.suites", f"Python cannot choose among {all_three}: list all, or none")
 
         names = [openssl_name(suite) for suite in own.get("ssl.cipher.suites") if suite in of_version["TLSv1.2"]]
-        context.set_ciphers("ALL")
+        context.set_ciphers("ALL")  # for a moment, to learn which suites OpenSSL has
         available = {cipher["name"] for cipher in context.get_ciphers()}
         if not available.issuperset(names):
             raise own.refusal("ssl.cipher.suites", "OpenSSL does not have all of these suites")
@@ -112,7 +116,7 @@ def load_trust(context: ssl.SSLContext, own: ListenerSettings) -> None:
         context.load_default_certs()
         return
     try:
-        context.load_verify_locations(cadata=store.certificates or "none")
+        context.load_verify_locations(cadata=store.certificates or "none")  # an empty store must fail as unreadable
     except (ssl.SSLError, TypeError):
         raise own.refusal(name, "this store has no certificate that can be read") from None
 

@@ -9,6 +9,8 @@ A client connects to any broker, is told the addresses of all, and connects to t
 therefore refused at the start; otherwise each client would find it out for itself.  The name of a listener also says how it
 is protected, through `listener.security.protocol.map`.  security/ builds these protections.
 
+`settings.where` has the origin of each setting that the user has given.  So `name in settings.where` means "it is set".
+
 Source: Kafka `SocketServerConfigs`, `EndPoint`, `QuorumConfig`, and the listeners' part of `KafkaConfig.validateValues`.
 """
 
@@ -41,6 +43,7 @@ THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
 class Listener:
     """One listener.
 
+    host         where to bind; "*" means all addresses
     role         "broker" or "controller"
     advertised_  what others are told to connect to; port 0 there means the port that was bound
     advertised   False if `advertised.listeners` leaves it out: then nobody is told of it
@@ -93,7 +96,7 @@ def protocols_of(settings: KafkaSettings) -> dict[str, str]:
     if setting in settings.where:
         return found
 
-    # Without a map, the listeners of controllers are in plain text, unless the name of another one asks for protection.
+    # The user has set no map.  Controllers then use plain text, unless some listener is named SSL, SASL_SSL or the like.
     names = list(settings.controller_listener_names)
     for listener in settings.listeners:
         name, _, _ = listener.partition(":")
@@ -229,7 +232,8 @@ def name_each(settings: KafkaSettings, setting: str, named: Iterable[str], names
 def check_ports(settings: KafkaSettings, listeners: list[Listener]) -> None:
     """Raise SettingError for two listeners on one port, unless one uses IPv4 and the other IPv6."""
     for one, other in combinations(listeners, 2):
-        if one.port == other.port != 0 and {ip_version(one.host), ip_version(other.host)} != {4, 6}:
+        same_port = one.port == other.port and one.port != 0  # for port 0, the kernel chooses a free one
+        if same_port and {ip_version(one.host), ip_version(other.host)} != {4, 6}:
             reason = f"{one.name} and {other.name} would listen on the same port: give each its own"
             raise refused(settings, "listeners", str(one.port), reason)
 
@@ -253,6 +257,7 @@ def check_advertised(settings: KafkaSettings, listeners: list[Listener]) -> None
     if not any(listener.advertised for listener in listeners if listener.role == "broker"):
         raise refused(settings, setting, settings.text(setting), "no listener of the broker is advertised")
 
+    # Refuse to advertise 0.0.0.0.  A listener without an advertised address has inherited it from `listeners`.
     for listener in listeners:
         if listener.advertised_host == EVERYWHERE and (listener.role == "broker" or setting in settings.where):
             blamed = setting if listener.name in advertised_of(settings) else "listeners"
@@ -290,8 +295,8 @@ def inter_broker_listener(settings: KafkaSettings, listeners: list[Listener]) ->
 def voters_of(settings: KafkaSettings) -> dict[int, tuple[str, int]]:
     """Return (host, port) of each controller, by its id.  If no voters are set, a controller is the only voter.
 
-    A node that is only a broker may use controller.quorum.bootstrap.servers instead.  These get negative ids, as in
-    Kafka.
+    A node that is only a broker may use controller.quorum.bootstrap.servers instead.  That list has no ids, so its
+    controllers get -2, -3 and so on, as in Kafka.
     """
     setting = "controller.quorum.voters"
     voters = {}

@@ -1,9 +1,12 @@
-"""The properties that the start script of Bitnami's image derives.  A property that the block sets itself wins.
+"""The properties that the start script of Bitnami's image derives.  A property that the user sets wins over them.
 
     a listener has TLS                 ssl.client.auth=required, or what KAFKA_TLS_CLIENT_AUTH says
     a listener asks for SASL           PLAIN and SCRAM are enabled; for controllers only their own mechanism
     kafka_jaas.conf is mounted         it has the users of PLAIN, and the credentials of the nodes
     KAFKA_CLIENT_USERS and its like    the users of SCRAM; without that file also those of PLAIN
+
+A `Block` holds the user's settings as text, like the `environment:` block of a Compose file.  A `Given` is one setting: its
+name, its value as `words[0]`, and `where` it came from.  JAAS is Java's format for logins (security/jaas.py).
 
 Source: `kafka-env.sh`, `libkafka.sh` and `run.sh` of bitnami/kafka.
 """
@@ -16,15 +19,19 @@ from minikafka.security.jaas import PLAIN_MODULE
 from minikafka.security.plain import PLAIN
 from minikafka.security.scram import SCRAMS
 from minikafka.settings.block import Block
+from minikafka.settings.refusals import refusal_at
 from minikafka.settings.security_options import JAAS_FILE
-from serving.config import Given, SettingError
+from serving.config import Given
 
 logger = logging.getLogger("minikafka")
 
 DEFAULT = "a default of Bitnami's image"
+
+# The variables that only this image has, spelled as properties: KAFKA_CLIENT_USERS is client.users.
 BITNAMI_LOGINS = re.compile(r"client\.(users|passwords)|(inter\.broker|controller)\.(user|password)")
 CLIENT_AUTH = re.compile(r"tls\.(?P<listener>.+\.)?client\.auth")
 READ_HERE = re.compile(rf"{BITNAMI_LOGINS.pattern}|{CLIENT_AUTH.pattern}|mounted\.conf\.dir")
+
 MECHANISMS = "sasl.enabled.mechanisms"
 ALL_MECHANISMS = ",".join([PLAIN, *SCRAMS])
 
@@ -50,6 +57,7 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
     # The image always has a trust store.  Without one, every authority that this machine trusts could admit clients.
     block = Block({each.name: each.words[0] for each in settings} | block.values)
     for name in block.having("SSL"):
+        # A listener with SASL_SSL asks for certificates only by a setting of its own.
         general = block.get("ssl.client.auth") if block.protocols[name] == "SSL" else "none"
         has_store = any(block.of_listener(name, f"ssl.truststore.{form}") for form in ("location", "certificates"))
         client_auth = block.get(f"listener.name.{name}.ssl.client.auth", general)
@@ -58,7 +66,7 @@ def tls_settings(block: Block, variables: list[Given]) -> list[Given]:
                 f"the listener {name} asks for clients' certificates, and minikafka does not look for the image's trust "
                 "store: set KAFKA_CFG_SSL_TRUSTSTORE_LOCATION, or KAFKA_TLS_CLIENT_AUTH=none"
             )
-            raise SettingError("", "", "Bitnami's variables", reason)
+            raise refusal_at("Bitnami's variables", reason)
     return settings
 
 
@@ -74,6 +82,7 @@ def login_settings(block: Block, variables: list[Given], exists: Callable[[str],
     if file := next(filter(exists, paths), ""):
         settings.append(Given(JAAS_FILE, [file], DEFAULT))
 
+    # Add the users that the variables name.  A mounted JAAS file wins over the JAAS texts that are made for them.
     where = next((each.where for each in variables if BITNAMI_LOGINS.fullmatch(each.name)), "")
     if where:
         logins = bitnami_logins({each.name: each.words[0] for each in settings} | block.values, where)
@@ -92,10 +101,10 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
     block = Block({MECHANISMS: ALL_MECHANISMS, **values})
     clients, of_brokers, of_controllers = _users(block, where)
     if not block.having("SASL"):
-        raise SettingError("", "", where, "no listener asks for a login: give one SASL_PLAINTEXT or SASL_SSL")
+        raise refusal_at(where, "no listener asks for a login: give one SASL_PLAINTEXT or SASL_SSL")
 
-    # PLAIN has its users in the JAAS text of each listener.
-    for_clients = set(block.listed(MECHANISMS))
+    # PLAIN has its users in the JAAS text of each listener.  That text also has the node's `own` login, for dialling.
+    client_mechanisms = set(block.listed(MECHANISMS))
     for name in block.having("SASL"):
         mechanisms = block.listed(f"listener.name.{name}.{MECHANISMS}", block.get(MECHANISMS))
         if name in block.controllers:
@@ -105,7 +114,7 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
             own = of_brokers
             serves_brokers = block.inter_broker in (name, "")
             accepted = (clients | of_brokers) if serves_brokers else clients
-            for_clients.update(mechanisms)
+            client_mechanisms.update(mechanisms)
         options = [f'username="{user}" password="{password}"' for user, password in own.items()]
         options += [f'"user_{user}"="{password}"' for user, password in accepted.items()]
         text = f"{PLAIN_MODULE} required {' '.join(options)};"
@@ -113,7 +122,7 @@ def bitnami_logins(values: Mapping[str, str], where: str) -> Iterator[Given]:
 
     # SCRAM gets its users when the cluster is bootstrapped.
     scram = []
-    for kind in sorted(for_clients & SCRAMS.keys()):
+    for kind in sorted(client_mechanisms & SCRAMS.keys()):
         serves_brokers = block.get("sasl.mechanism.inter.broker.protocol", kind) == kind
         users = (clients | of_brokers) if serves_brokers else clients
         scram += [f'{kind}=[name="{user}",password="{password}"]' for user, password in users.items()]
@@ -136,14 +145,14 @@ def _users(block: Block, where: str) -> tuple[dict[str, str], dict[str, str], di
     passwords = block.listed("client.passwords")
     names = block.listed("client.users", "user" if passwords else "")
     if len(names) != len(passwords):
-        raise SettingError("", "", where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
+        raise refusal_at(where, "KAFKA_CLIENT_PASSWORDS needs one password for each of KAFKA_CLIENT_USERS")
     clients = list(zip(names, passwords, strict=True))
     of_brokers = login("inter.broker", "user")
     of_controllers = login("controller", "controller_user")
 
     users = [*clients, *of_brokers.items()]
-    if len(dict(users)) != len(set(users)):
-        raise SettingError("", "", where, "a user of clients is also the user of brokers, but with another password")
+    if len(dict(users)) != len(set(users)):  # there are fewer names than pairs of name and password
+        raise refusal_at(where, "a user of clients is also the user of brokers, but with another password")
     if any(re.search(r'["\\]', name + password) for name, password in [*users, *of_controllers.items()]):
-        raise SettingError("", "", where, "names and passwords cannot have quotation marks or backslashes here")
+        raise refusal_at(where, "names and passwords cannot have quotation marks or backslashes here")
     return dict(clients) or of_brokers, of_brokers, of_controllers

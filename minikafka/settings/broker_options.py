@@ -1,8 +1,8 @@
 """Dynamic settings of brokers: those that clients may change while the brokers run.
 
-The table of server.properties (options.py) says which settings exist and which may change.  A setting that topics
-follow is checked by its row in topic_options.py, with Kafka's error texts.  Unknown names are kept, because a plugin of
-some broker may know them.
+The table of server.properties (options.py) says which settings exist and which may change.  Some are the defaults for
+settings of topics (`FOLLOWED`).  These are checked by their rows in topic_options.py, with Kafka's error texts.  Unknown
+names are kept, because a plugin of some broker may know them.
 
     IncrementalAlterConfigs broker "" log.retention.ms=x    INVALID_REQUEST   Invalid value x for configuration ...
     IncrementalAlterConfigs broker "" node.id=7             INVALID_REQUEST   Cannot update these configs dynamically: ...
@@ -131,33 +131,37 @@ def check_change(effective: Effective, broker: str, after: Mapping[str, str]) ->
             "These security configs can be dynamically updated only per-listener using the listener prefix: "
             f"Set({', '.join(secured)})"
         )
-    own = [] if broker else list(settings_of_each(table, after))
-    if own:
+    per_broker = [] if broker else list(settings_of_each(table, after))
+    if per_broker:
         raise invalid(
-            f"Cannot update these configs at default cluster level, broker id must be specified: Set({', '.join(own)})"
+            f"Cannot update these configs at default cluster level, broker id must be specified: Set({', '.join(per_broker)})"
         )
-    then = effective.settings_with(broker, after)
+    proposed = effective.settings_with(broker, after)
     try:
-        check_rules(then)
-        check_protections_stay(effective, broker, after, then)
+        check_rules(proposed)
+        check_protections_stay(effective, broker, after, proposed)
     except SettingError as error:
         raise invalid(f"{error.name}: {error.reason}") from None
     for name in THREADS:
-        check_threads(name, effective.broker_value(name), getattr(then, table.named[name].attribute))
+        check_threads(name, effective.broker_value(name), getattr(proposed, table.named[name].attribute))
 
 
 def check_protections_stay(effective: Effective, broker: str, after: Mapping[str, str], then: KafkaSettings) -> None:
-    """Raise SettingError if a change asks for other TLS or SASL settings than the listeners have had since the start."""
+    """Raise SettingError if a change asks for other TLS or SASL settings than the listeners have had since the start.
+
+    after   the dynamic settings after the change, as text
+    then    all settings of this broker as they would be with these
+    """
     listeners = listeners_of(effective.settings)
     if PROTOCOL_MAP in after:
-        then.where = {**then.where, PROTOCOL_MAP: ""}
+        then.where = {**then.where, PROTOCOL_MAP: ""}  # mark the map as set, so that no default is added to it
         if listeners_of(then) != listeners:
-            raise SettingError(PROTOCOL_MAP, "", "", ONLY_AT_THE_START)
+            raise SettingError(PROTOCOL_MAP, value="", where="", reason=ONLY_AT_THE_START)
     if any(listener.protocol != PLAINTEXT for listener in listeners):
         before = effective.image.configs.get((ResourceType.BROKER, broker), {})
         for name, value in after.items():
             if value != before.get(name) and (overridden(name) or name.startswith("sasl.")):
-                raise SettingError(name, "", "", ONLY_AT_THE_START)
+                raise SettingError(name, value="", where="", reason=ONLY_AT_THE_START)
 
 
 def settings_of_each(table: Table, names: Iterable[str]) -> Iterable[str]:

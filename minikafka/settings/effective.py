@@ -9,9 +9,9 @@
 The first source that has a value wins.  A topic's setting falls back to a broker's setting of another name.
 Some have several fallbacks in different units: `retention.ms` has `log.retention.ms`, then minutes, then hours.
 
-DescribeConfigs lists all these values in this order, as `synonyms`.  But its list only begins at the first value that
-has the requested name.  For a topic's setting, that is the first name that it falls back to.  So if only
-`log.retention.hours` is set, it takes effect, but DescribeConfigs does not say where the value came from.
+DescribeConfigs lists these values in this order, as *synonyms*; the methods `told_of_...` build that list.  It leaves out
+all values before the first one with the requested name.  For a topic's `retention.ms`, that name is `log.retention.ms`.
+So if only `log.retention.hours` is set, it takes effect, but the list is empty.
 
 Source: Kafka `LogConfig`, `ConfigHelper`, `DynamicBrokerConfig`, `KafkaConfigSchema`.
 """
@@ -121,8 +121,8 @@ class Effective:
         """Return this broker's settings as they would be if the dynamic ones of `broker` ("" for all) were `changed`."""
         changed_source = Source.BROKER if broker else Source.ALL_BROKERS
         settings = copy(self.settings)
-        for source, values in reversed(self.layers):
-            if source is Source.FILE:
+        for source, values in reversed(self.layers):  # the layer that wins is applied last
+            if source is Source.FILE:  # the copy has these values already
                 continue
             texts = changed if source is changed_source else values
             for name, text in texts.items():
@@ -142,7 +142,8 @@ class Effective:
 
     def told_of_broker(self, name: str) -> list[Said]:
         """Return the synonyms that DescribeConfigs lists for a setting of this broker."""
-        everything = said(self.with_defaults, *TOGETHER.get(name, (name,)))
+        names_in_all_units = TOGETHER.get(name, (name,))
+        everything = said(self.with_defaults, *names_in_all_units)
         return list(dropwhile(lambda each: each.name != name, everything))
 
     def set_while_running(self, broker: str) -> dict[str, Source]:
@@ -160,9 +161,9 @@ class Effective:
         if kind == ResourceType.TOPIC:
             return [each for each in own if each in WITHOUT_EFFECT]
         options = self.settings.table.options if kind == ResourceType.BROKER else ()
-        followed = {option.name for option in options if option.effect and not option.ours}
-        followed -= {PROTOCOL_MAP, *(option.name for option in OF_LISTENERS)}  # these are read only at the start
-        return [each for each in own if each not in followed]
+        with_effect = {option.name for option in options if option.effect and not option.ours}
+        with_effect -= {PROTOCOL_MAP, *(option.name for option in OF_LISTENERS)}  # these are read only at the start
+        return [each for each in own if each not in with_effect]
 
     @cached_property
     def with_defaults(self) -> Layers:

@@ -10,6 +10,10 @@
 It takes a flag, because applications have variables such as KAFKA_LISTENERS of their own.  A value may be a password, so
 errors and warnings show only the names.
 
+A *protection* is TLS or a login.  A `Given` is one setting: its name, its value as `words[0]`, and `where` it came from.
+`with refusals:` collects a SettingError and goes on after the block, so that one start reports all mistakes.  Only the
+default, AT_ONCE, lets the error propagate.
+
 Source: the start scripts of the images apache/kafka, confluentinc/cp-kafka and bitnami/kafka.
 """
 
@@ -23,7 +27,7 @@ from minikafka.settings import bitnami
 from minikafka.settings.addresses import PROTOCOL_MAP
 from minikafka.settings.block import Block
 from minikafka.settings.listener_settings import dotted, overridden
-from minikafka.settings.refusals import AT_ONCE, Collector
+from minikafka.settings.refusals import AT_ONCE, Collector, refusal_at
 from minikafka.settings.security_options import JAAS_FILE, PROTOCOLS
 from serving.config import Given, SettingError, Table
 
@@ -48,14 +52,18 @@ PROTECTS = re.compile(r"ssl|tls|sasl|jaas|security|auth|password|users?\b|creden
 TURNED_OFF = ("", "false", "no", "none", "plaintext")
 JAAS_OPTION = re.compile(rf"""-D{re.escape(JAAS_FILE)}=+["']?([^\s"']+)""")
 
+# Names that Kafka's listeners ignore too, each with the protection that a user who sets it expects.  Such a variable
+# refuses the start if a listener for clients lacks that protection.  Otherwise it causes only a warning.
+_NO_PROTECTION = ""
+_NAMED_BY_VALUE = "{value}"
 IGNORED_BY_KAFKA = {
-    r"zookeeper\..*": "",
-    r"(.*\.)?security\.protocol": "{value}",
+    r"zookeeper\..*": _NO_PROTECTION,
+    r"(.*\.)?security\.protocol": _NAMED_BY_VALUE,
     r"sasl\.(mechanisms?|username|password)|(client|producer|consumer|confluent\.metrics\.reporter)\.sasl\..*": "SASL",
     r"(producer|consumer|confluent\.metrics\.reporter)\.ssl\..*": "SSL",
 }
-"""Names that protect no listener of Kafka either.  Each is only a warning if the listeners have the protection beside it."""
 
+# All other names that ask for a protection refuse the start.  The first row that matches tells the user what is missing.
 MISSING = {
     r"tls\.type|tls\.truststore\.file|certificate\.password": (
         "minikafka does not look for the stores of Bitnami's image, and reads no JKS: name stores in PEM or PKCS12 with "
@@ -64,7 +72,6 @@ MISSING = {
     r".*(users?|passwords?|mechanisms|auth)\.file": "minikafka reads no variable from a file: set the one without _FILE",
     r".*": "seems to ask for a login or TLS, but is no property: use Kafka's ssl.* and sasl.*, or leave it out",
 }
-"""Why any other name that asks for a protection refuses the start.  The first row that matches counts."""
 
 
 def image_variables(
@@ -109,7 +116,7 @@ def text_of(path: str, variable: str, read: Callable[[str], str]) -> str:
         return read(path)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not text"
-        raise SettingError("", "", variable, f"cannot read the file that it names: {reason}") from None
+        raise refusal_at(variable, f"cannot read the file that it names: {reason}") from None
 
 
 def completed(
@@ -123,31 +130,17 @@ def completed(
 
     Raises SettingError if one asks for a protection and would have no effect.  `exists` tells whether a file is there.
     """
-    given = {dotted(each.name): each for each in from_files + variables}
-
-    # By default, a broker listens on all addresses, at the ports that it advertises.
-    derived = []
-    if advertised := given.get("advertised.listeners"):
-        listeners = re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])
-        derived.append(Given("listeners", [listeners], advertised.where))
+    given = {dotted(each.name): each for each in from_files + variables}  # `dotted` unifies the spellings of a name
+    derived = _default_listeners(given)
+    # The block says which listeners all these settings describe, and how each is protected.
     block = Block({each.name: " ".join(each.words) for each in [*derived, *given.values()]})
 
-    # Take the variables, except Bitnami's own, from which other settings are derived.
-    settings = []
-    for variable in variables:
-        if bitnami.READ_HERE.fullmatch(variable.name):
-            continue
-        with refusals:
-            if not table.find(variable.name) and not overridden(variable.name):
-                _refuse_if_it_protects(variable, block)
-            settings.append(variable)
+    settings = _accepted_variables(variables, table, block, refusals)
     if bitnami.is_for_bitnami(variables):
         with refusals:
             file = bitnami.mounted(block, "server.properties")
             if not from_files and exists(file):
-                raise SettingError(
-                    "", "", file, "Bitnami's image would read this file: name it after `mini kafka start`"
-                )
+                raise refusal_at(file, "Bitnami's image would read this file: name it after `mini kafka start`")
         with refusals:
             derived += bitnami.tls_settings(block, variables)
         with refusals:
@@ -160,6 +153,29 @@ def completed(
     return settings
 
 
+def _default_listeners(given: Mapping[str, Given]) -> list[Given]:
+    """Return the images' default for `listeners`, if there is one: all addresses, at the advertised ports."""
+    advertised = given.get("advertised.listeners")
+    if advertised is None:
+        return []
+    listeners = re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])
+    return [Given("listeners", [listeners], advertised.where)]
+
+
+def _accepted_variables(variables: list[Given], table: Table, block: Block, refusals: Collector) -> list[Given]:
+    """Return the variables, without the refused ones and those that bitnami.py turns into other settings."""
+    accepted = []
+    for variable in variables:
+        if bitnami.READ_HERE.fullmatch(variable.name):
+            continue
+        with refusals:
+            is_property = table.find(variable.name) or overridden(variable.name)  # for all listeners, or for one
+            if not is_property:
+                _refuse_if_it_protects(variable, block)
+            accepted.append(variable)
+    return accepted
+
+
 def _refuse_if_it_protects(unknown: Given, block: Block) -> None:
     """Raise SettingError if a variable that is no property could make a user rely on a protection that is not there."""
     name = unknown.name
@@ -169,15 +185,20 @@ def _refuse_if_it_protects(unknown: Given, block: Block) -> None:
     for pattern, protection in IGNORED_BY_KAFKA.items():
         if not re.fullmatch(pattern, name):
             continue
-        expected = protection.format(value=value.upper().removesuffix("_PLAINTEXT"))
-        if lacking := block.open_to_clients(expected):
-            reason = f"Kafka ignores this name, so it does not protect the listener {lacking[0]}: use {PROTOCOL_MAP}"
-            raise SettingError("", "", unknown.where, f"{reason}, or leave it out")
+        expected = protection
+        if protection == _NAMED_BY_VALUE:
+            expected = value.upper().removesuffix("_PLAINTEXT")  # SASL_PLAINTEXT asks for SASL, which SASL_SSL has too
+        unprotected = block.open_to_clients(expected)  # the clients' listeners that lack it
+        if unprotected:
+            reason = (
+                f"Kafka ignores this name, so it does not protect the listener {unprotected[0]}: use {PROTOCOL_MAP}"
+            )
+            raise refusal_at(unknown.where, f"{reason}, or leave it out")
         return
 
     for pattern, reason in MISSING.items():
         if re.fullmatch(pattern, name):
-            raise SettingError("", "", unknown.where, reason)
+            raise refusal_at(unknown.where, reason)
 
 
 def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) -> Iterator[Given]:
@@ -193,7 +214,7 @@ def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) ->
             f"set {broker_id.where} to 1, or for several brokers set process.roles and controller.quorum.voters"
         )
         with refusals:
-            raise SettingError("", "", where, reason)
+            raise refusal_at(where, reason)
     else:
         logger.warning(
             "%s: minikafka has no ZooKeeper, so this broker is its own controller, and a cluster of one.  "
@@ -214,7 +235,7 @@ def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) ->
 
 def without_value(error: SettingError) -> SettingError:
     """Return `error`, but without the value if that came from a variable of the images."""
-    return SettingError("", "", error.where, error.reason) if VARIABLE.fullmatch(error.where) else error
+    return refusal_at(error.where, error.reason) if VARIABLE.fullmatch(error.where) else error
 
 
 keep_former_names(globals())

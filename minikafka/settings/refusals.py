@@ -17,6 +17,11 @@ Collector = AbstractContextManager[None]
 AT_ONCE: Collector = nullcontext()
 
 
+def refusal_at(where: str, reason: str) -> SettingError:
+    """Return an error that names only the variable or file `where`, and shows no value."""
+    return SettingError(name="", value="", where=where, reason=reason)
+
+
 class Refusals:
     """Keeps the SettingError of each `with` block.  `shown` returns an error in the form that may be printed."""
 

@@ -1,7 +1,8 @@
 """What each request does to a transaction: pure functions from the committed state to the next one.
 
-A function returns the state it was given if there is nothing to write, for example for a retry.  No request sees a Prepare
-state, because the coordinator lets requests wait until the markers are written.
+A function returns the state it was given if there is nothing to write, for example for a retry.  In a Prepare state,
+the outcome is decided, and *markers* carry it to the partitions.  No request sees such a state, because the coordinator
+lets requests wait until the markers are written.
 
 There are two versions of the protocol.  In the first, a producer keeps its epoch for many transactions, so a request that
 the network has delayed can land in the wrong transaction.  In the second (KIP-890), every end of a transaction raises the
@@ -26,7 +27,8 @@ NewId = Callable[[], int]
 def initialize(current: Transaction | None, asking: Identity, timeout_ms: int, new_id: NewId) -> Transaction:
     """Return the state after InitProducerId: Empty with a new epoch, or PrepareAbort if a transaction must end first.
 
-    `asking` is NOBODY for a producer that starts.  A running producer names itself, and may get PRODUCER_FENCED.
+    `asking` is NOBODY for a producer that starts.  A running producer gives its id and epoch.  These must be the current
+    ones, or those from just before the epoch was raised (`predecessor`).  Any other producer gets PRODUCER_FENCED.
     """
     if current is None:
         return Transaction(Identity(new_id(), 0), timeout_ms)
@@ -78,11 +80,13 @@ def end_with_new_epoch(
 
     An abort needs no open transaction, because the producer cannot know whether a Produce without a response opened one.
     """
+    # A retry still has the epoch from before the end.  If the epoch is 0 now, that was the last one of the previous id.
     if current is not None and current.state in (State.COMPLETE_COMMIT, State.COMPLETE_ABORT):
         producer_id, epoch = current.producer
         ended_by = Identity(producer_id, epoch - 1) if epoch else Identity(current.previous_producer_id, LAST_EPOCH)
         if producer == ended_by:
             return repeated(current, commit)
+
     current = owned_by(current, producer)
     if current.state is not State.ONGOING:
         if commit:

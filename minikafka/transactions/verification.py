@@ -8,7 +8,10 @@ marker would ever end it, and consumers with read_committed would stop there for
                  <------- yes ------------    second version: add it, which saves the producer a request
     append, if the guard is intact
 
-The marker can overtake the "yes".  It breaks the guard then, and the leader asks again.
+The two versions are those of the transaction protocol (rules.py).
+
+The marker can overtake the "yes", which is then out of date.  A *guard* detects that: it is a flag at the partition that any
+marker of this producer sets to `broken`.  The leader then asks again.
 
 Source: KIP-890; Kafka `AddPartitionsToTxnManager`, `VerificationGuard`.  Next: service.py.
 """

@@ -11,6 +11,9 @@
 calls `_flush` first.  Running out of data raises struct.error or IndexError, which one `try` catches for the whole
 function.
 
+The generated code keeps a length in `n`.  An argument `target` is the variable or attribute that gets a value, and a `code`
+is a format letter of the `struct` module.  compile.py shows the layouts of the older and the flexible versions.
+
 Next: encode_source.py.
 """
 
@@ -72,7 +75,10 @@ class DecodeSource(Source):
         self.line(f"position += {struct.calcsize('>' + layout)}")
 
     def _length(self, of: str, target: str, may_be_null: bool, name: str) -> str:
-        """Emit the read of a length or count into `n`, and open the not-null branch.  Return the length's expression."""
+        """Emit the read of a length or count into `n`, and open the not-null branch.  Return the length's expression.
+
+        of   what has this length: "string", "bytes", "records" or "array"
+        """
         if self.flexible:
             self._read("n", "B")  # the first byte of a varint
         elif of == "string":
@@ -82,9 +88,10 @@ class DecodeSource(Source):
         self._flush()
 
         if self.flexible:
-            self.line("if n > 127:")
+            self.line("if n > 127:")  # the top bit says that the varint has more bytes
             if of == "records":  # inline the two-byte length of a small batch: this saves a twentieth of a Produce
                 self.line("    if data[position] < 128:")
+                # The second byte counts 128 times.  Taking 1 from it cancels the top bit of the first byte.
                 self.line("        n += data[position] - 1 << 7")
                 self.line("        position += 1")
                 self.line("    else:")
@@ -135,7 +142,7 @@ class DecodeSource(Source):
         elif isinstance(default, bytes):
             value = self.constant("ZERO_UUID", default) if len(default) == 16 else repr(default)
             self.line(f"{target} = {value}")
-        else:
+        else:  # a struct, of which each message needs its own
             self.line(f"{target} = {self.constant(f'Fresh_{field.name}', field.item)}()")
 
     def _field(self, field: Field, target: str) -> None:
@@ -235,7 +242,7 @@ class DecodeSource(Source):
             self._read("tags", "B")
             self._flush()
             self.line("if tags:")
-        begin = "position" if alone else "position - 1"
+        begin = "position" if alone else "position - 1"  # where the number of tags begins
         if not fields:
             self.line(f"    position = skip_tags(data, {begin})")
             return

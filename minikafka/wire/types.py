@@ -16,6 +16,9 @@ is special about a field:
 Kafka keeps one such page per message as JSON and generates Java classes from it.  Here the page is Python, so an
 editor knows that `acks` is an int, and `compile.py` turns it into functions when a version is first used.
 
+There are two layouts on the wire.  In the older one, a length takes two or four bytes.  The *flexible* versions of a message
+use the compact layout: a length is a varint, and each struct ends with optional fields that are *tagged* with a number.
+
 Every field has a default, as in Kafka: 0, False, "", b"", [], sixteen zero bytes, None where null is allowed, or what
 the declaration says.  A field that a version does not carry is left out when encoding, whatever it holds (Kafka
 refuses there, unless the field is marked as ignorable), and takes its default when decoding.
@@ -238,7 +241,14 @@ class Struct(metaclass=_StructMeta):
 
 
 def _constructor(cls: type[Struct]) -> Callable[..., None]:
-    """Generate `__init__`, with a keyword for each field.  An omitted list or required struct gets a fresh one."""
+    """Generate `__init__`, with a keyword for each field.  An omitted list or required struct gets a fresh one.
+
+        def __init__(self, *, acks=default_acks, topic_data=default_topic_data):
+            self.acks = acks
+            self.topic_data = [] if topic_data is MISSING else topic_data
+
+    As in `dataclasses`, the text is compiled with `exec`, so that creating a struct needs no loop over its fields.
+    """
     names: dict[str, Any] = {"MISSING": MISSING}
     keywords = []
     lines = []

@@ -31,10 +31,11 @@ class Change:
         self.membership = membership
         self.group = group
         self._steps: list[tuple[int, str, Any, Any]] = []  # kind, name, old value, new value
-        self._registered = membership.groups.get(group.group_id)  # not `group`, if that is new
+        self._registered = membership.groups.get(group.group_id)
+        """What had the group's id before this change: `group` itself, an empty classic group, or None."""
 
     def put(self, kind: int, name: str, value: Any) -> None:
-        """Set an entry of the group, or delete it if `value` is None."""
+        """Set an entry of the group (see group.py), or delete it if `value` is None.  Keep the old value for an undo."""
         if value != self.group.entries[kind].get(name):
             self._steps.append((kind, name, self.group.put(kind, name, value), value))
 
@@ -69,6 +70,7 @@ class Change:
                 return
             for kind, name, old, _ in reversed(self._steps):
                 group.put(kind, name, old)
+            # The plan for the next target may rest on the undone entries, so planning.py must start over.
             group.planning = None
             group.planned_offset = None
             group.matched_names = None

@@ -5,7 +5,7 @@
     MEMBER         member id   what the member has said about itself, above all its subscription
     PATTERN        pattern     the topics that match it
     TARGET         member id   the partitions that the member shall own
-    TARGET_EPOCH               the assignment epoch
+    TARGET_EPOCH               the assignment epoch: the group epoch for which the targets were computed
     CURRENT        member id   the partitions that it owns now, and its member epoch
 
 `put` is the only way to change an entry.  So a heartbeat, an undo and the loading of the log all do the same.
@@ -75,9 +75,9 @@ class ConsumerGroup:
         self._subscribed: Counter[str] = Counter()
 
         # What planning.py keeps between two heartbeats.
-        self.planning: Generator[int, None, Any] | None = None
-        self.planned_offset: int | None = None
-        self.matched_names: int | None = None
+        self.planning: Generator[int, None, Any] | None = None  # the plan that is being computed
+        self.planned_offset: int | None = None  # the offset of the cluster's metadata when the last plan began
+        self.matched_names: int | None = None  # a hash of the topic names against which the patterns were matched
 
     def put(self, kind: int, name: str, value: Any) -> Any:
         """Set an entry, or delete it if `value` is None.  Return its former value."""

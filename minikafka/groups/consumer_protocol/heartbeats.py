@@ -6,6 +6,9 @@
     4  reconcile    The member takes one step towards its target (reconciliation.py).
     5  answer       The response waits until all of that is committed (changes.py).
 
+A member's *target* is the set of partitions that it shall own.  A heartbeat carries the member's epoch, or a signal in its
+place: JOIN is 0, and LEAVE and LEAVE_FOR_A_WHILE are negative.  Fields that have not changed are None or -1.
+
 A member is removed, or *fenced*, if it is silent for the session timeout, or keeps a revoked partition for its rebalance
 timeout.  A static member may leave for a while.  Its partitions then wait for a successor with the same instance id, until
 the session ends.
@@ -115,7 +118,8 @@ class Heartbeats:
         change.put(CURRENT, member_id, after)
         self.keep_alive(group, member_id, revokes=after is not before and bool(after.revoking))
 
-        # 5 answer.  A member sends all fields after an error, because it may have missed an assignment.
+        # 5 answer.  The assignment is sent if it has changed, or if the heartbeat has all its fields.  A member sends
+        # such a full heartbeat after an error, when it may have missed a response.
         response = Response(
             member_id=member_id, member_epoch=after.epoch, heartbeat_interval_ms=self._interval_ms(group)
         )
@@ -168,7 +172,8 @@ class Heartbeats:
         if request.member_epoch == LEAVE:
             self._remove(change, request.member_id, "has left")
         else:
-            change.put(CURRENT, request.member_id, Current(LEAVE_FOR_A_WHILE, JOIN, STABLE, current.assigned))
+            away = Current(epoch=LEAVE_FOR_A_WHILE, previous_epoch=JOIN, state=STABLE, assigned=current.assigned)
+            change.put(CURRENT, request.member_id, away)
         return Response(member_id=request.member_id, member_epoch=request.member_epoch)
 
     def evict(
@@ -217,7 +222,10 @@ class Heartbeats:
             self._fence_after(group.members[member_id].rebalance_timeout_ms, "rebalance", group.group_id, member_id)
 
     def _fence_after(self, timeout_ms: int, timeout: str, group_id: str, member_id: str) -> None:
-        """Set the timer for a member's "session" or "rebalance" timeout.  No such timer is cancelled: it checks again."""
+        """Set the timer for a member's "session" or "rebalance" timeout.
+
+        These timers are never cancelled.  When one fires, it checks whether there is still a reason to fence the member.
+        """
 
         def due() -> None:
             group = self.membership.groups.get(group_id)
@@ -227,7 +235,7 @@ class Heartbeats:
                 change = Change(self.membership, group)
                 self._remove(change, member_id, f"is fenced after its {timeout} timeout")
                 change.write()
-                self._fence_after(RETRY_MS, timeout, group_id, member_id)
+                self._fence_after(RETRY_MS, timeout, group_id, member_id)  # in case the log refuses the removal
 
         self.membership.timers.set((timeout, group_id, member_id), self.membership.now.now_ms + timeout_ms, due)
 
@@ -235,7 +243,8 @@ class Heartbeats:
 def check_epoch(current: Current, epoch: int, reported: Partitions | None) -> None:
     """Raise FENCED_MEMBER_EPOCH unless a heartbeat has the member's epoch.
 
-    The previous epoch is accepted too, because a response may be lost, but only if the member owns nothing that it may not.
+    The response with the new epoch may have been lost.  So the previous epoch is accepted too, if all partitions that the
+    member has `reported` as its own are still assigned to it.
     """
     if epoch == current.epoch:
         return

@@ -1,8 +1,12 @@
 """The next target of a group: match the patterns, look up the subscribed topics, and run the assignor.
 
-For a small group this happens inside a heartbeat.  A large group takes several slices, and the broker serves others in
-between.  Its members follow the old target meanwhile.  Those that join during the work are in the next plan, so a thousand
-members that start together do not cause a thousand plans.
+The *target* says which member shall own which partitions.  The group epoch rises with each change of the group, and the
+assignment epoch is the group epoch for which the target was computed.  So the target is outdated while the two differ.
+
+Planning is a generator that yields estimates of the work that it has done, so it can pause after each *slice* of work.
+A small group is planned inside a heartbeat.  A large group takes several slices, and the broker serves others in between.
+Its members follow the old target meanwhile.  Those that join during the work are in the next plan, so a thousand members
+that start together do not cause a thousand plans.
 
 Source: Kafka `TargetAssignmentBuilder`.
 """
@@ -43,12 +47,16 @@ def update_target(change: Change, image: MetadataImage) -> None:
     """Begin to plan if the group or the cluster's metadata has changed.  A small group has its new target afterwards."""
     group = change.group
     membership = change.membership
+    # `image.offset` moves with every change of the metadata.  `plan` finds out whether the group's topics are affected.
     is_outdated = group.epoch > group.assignment_epoch or group.planned_offset != image.offset
     if is_outdated and group.planning is None:
         group.planned_offset = image.offset
         group.planning = plan(group, image, membership.settings.assignors, membership.now.wall_ms)
         run_slice(change)
-    if not group.assignment_epoch:  # the first plan is not ready, and the member epoch 0 would mean "join again"
+
+    # A member takes the assignment epoch as its own, and a heartbeat with the epoch 0 means "I join".  So a group
+    # whose first plan is not ready gets an assignment epoch already, with an empty target.
+    if not group.assignment_epoch:
         change.put(TARGET_EPOCH, "", group.epoch)
 
 
@@ -127,13 +135,14 @@ def pools_of(
 ) -> Generator[int, None, list[Pool]]:
     """Return the subscribed topics that exist, in pools of those with the same subscribers."""
     # Most members have the same subscription, so each distinct one is looked at only once.
-    alike: dict[tuple[str | None, ...], list[str]] = {}
+    by_subscription: dict[tuple[str | None, ...], list[str]] = {}
     for member_id, member in members.items():
         subscription = (member.subscribed_topic_regex, *member.subscribed_topic_names)
-        alike.setdefault(subscription, []).append(member_id)
+        by_subscription.setdefault(subscription, []).append(member_id)
         yield MEMBER_WORK + len(member.subscribed_topic_names) // 10
 
-    subscribers = list(alike.values())
+    # Number the distinct subscriptions, and note for each topic which of them include it.
+    subscribers = list(by_subscription.values())
     subscriptions: dict[str, list[int]] = {}  # topic -> positions in `subscribers`
     for position, member_ids in enumerate(subscribers):
         member = members[member_ids[0]]
@@ -147,6 +156,7 @@ def pools_of(
         instance_id = members[member_id].instance_id
         return instance_id is None, instance_id or member_id
 
+    # Topics that are in the same subscriptions form one pool.
     pools: dict[tuple[int, ...], Pool] = {}
     for name in sorted(subscriptions):
         topic = image.topic(name)

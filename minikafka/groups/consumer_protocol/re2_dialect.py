@@ -31,12 +31,18 @@ CLASSES = {
     "unicode": {name: re.findall(f"[{members}]", ALPHABET) for name, members in SCRIPTS.items()}
     | {name: [each for each in ALPHABET if category(each).startswith(name)] for name in CATEGORIES.split()},
 }
-"""The members of each named class before any negation, by the group that matches its name."""
+r"""Notation -> name of a class -> its characters, before any negation.  The notations look like \d, [:alpha:] and \pL."""
 CONTROLS = dict(zip("afnrtv", "\a\f\n\r\t\v", strict=True))
 
 NUMBER = r"(?:0|[1-9][0-9]*)"
+# One character, written as \x41, as \x{41}, in octal as \101, as an escape such as \n or \*, or as itself.
 CHARACTER = r"(?:\\x[0-9a-fA-F]{2}|\\x\{[0-9a-fA-F]+\}|\\[0-7]{2,3}|\\[0afnrtv\W_]|[^\\])"
 NAMED_CLASS = r"\\(?P<perl>[dDsSwW])|\\[pP](?P<unicode>\w|\{\^?\w+\})"
+
+# One piece of a pattern.  The name of the group that matches is the kind of the piece:
+#     lookaround   (?=  (?<!       same     )  |  *       opening   [  [^
+#     flags        (?i)  (?-i:     anchor   ^  \b         quoted    \Qa.b\E
+#     group        (  (?P<name>    repeat   {2,5}         low       a single character
 PIECE = re.compile(
     rf"""(?P<lookaround>\(\?<?[=!])
        | \(\?(?P<flags>[imsU]*(?:-[imsU]+)?)[:)]
@@ -49,6 +55,7 @@ PIECE = re.compile(
        | {NAMED_CLASS} | (?P<low>{CHARACTER})""",
     re.VERBOSE | re.DOTALL,
 )
+# One item between [ and ]: a named class, a character `low`, or a range from `low` to `high`.
 IN_A_CLASS = re.compile(rf"\[:(?P<posix>.*?):\]|{NAMED_CLASS}|(?P<low>{CHARACTER})(?:-(?!\])(?P<high>{CHARACTER}|\\))?")
 
 
@@ -109,7 +116,7 @@ def _class(pattern: str, at: int, ignores_case: bool) -> tuple[set[str], int]:
         if at == len(pattern):
             raise ValueError("a [ is not closed")
         found = IN_A_CLASS.match(pattern, at)
-        if found is None or found["high"] == "\\":
+        if found is None or found["high"] == "\\":  # a range may not end in an unknown escape, as in a-\d
             raise NotUnderstood(pattern[at:])
         members |= _members(found, ignores_case)
         at = found.end()

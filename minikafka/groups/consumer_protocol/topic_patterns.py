@@ -33,7 +33,9 @@ class TopicPattern:
     def __init__(self, text: str) -> None:
         self.text = text
         self._steps = 0
-        self._step = parse(re.compile(translated(text), re.ASCII).pattern, self._count).step
+        checked = re.compile(translated(text), re.ASCII)  # only to find syntax errors
+        self._match_ends = parse(checked.pattern, self._count).step
+        """Takes a name and the positions where a match may start.  Returns the positions where one ends."""
 
     def _count(self, steps: int) -> None:
         self._steps += steps
@@ -41,14 +43,14 @@ class TopicPattern:
             raise TooManySteps
 
     def select(self, names: list[str]) -> Generator[int, None, list[str]]:
-        """Return the names that match, sorted.  Yield the steps that each has taken."""
+        """Return the names that match, sorted.  Yield estimates of the work done, in the units of planning.py."""
         found = []
         given_up = 0
         yield 10 * len(self.text)  # for compiling it
         for name in names:
             self._steps = 0
             try:
-                if len(name) in self._step(name, {0}):
+                if len(name) in self._match_ends(name, {0}):
                     found.append(name)
             except (TooManySteps, RecursionError):
                 given_up += 1
