@@ -47,6 +47,7 @@ Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
 Hit = tuple[Ask, tuple[Policy, Decision]]
+"""An ask that the store has counted, with the policy that made it and the store's decision."""
 
 SCOPE_KEY = "mini.ratelimit"
 """The key of the Verdict in the scope."""
@@ -93,7 +94,7 @@ class RateLimitMiddleware:
         self._denied = denied
         self._now_ms = now_ms
         self._limited = frozenset({"http", "websocket"} if websockets else {"http"})
-        self._mistake: Exception | None = None
+        self._mistake: Exception | None = None  # an error in the setup, which is reported when the server starts
         try:
             check_functions(app=app, user=user, cost=cost, charge=charge, denied=denied, now_ms=now_ms)
             warn_if_async(now_ms=now_ms)
@@ -133,7 +134,7 @@ class RateLimitMiddleware:
         began_ms = 0 if self._charge is None else self._now_ms()
         try:
             asked = rules.asks(request, cost)
-            if LEDGER_KEY in scope:
+            if LEDGER_KEY in scope:  # an outer limiter has seen this request, and nothing is counted twice
                 asked = unpaid_rules(scope, self, self.store, asked)
             if self._awaits:
                 verdict = await rules.decide_async(asked, cast(AsyncStore, self.store))
@@ -160,12 +161,12 @@ class RateLimitMiddleware:
             await asyncio.sleep(verdict.delay_ms / 1000)
         fields = rules.fields(verdict, self._now_ms)
         record(scope, self, self.store, asked.asks, verdict.decision, fields)
-        answer_to = with_fields(send, fields) if fields else send
+        send_response = with_fields(send, fields) if fields else send
         hits = None if self._charge is None else _counted_hits(asked, verdict)
         if hits:
-            await self._run_and_charge(scope, receive, answer_to, hits, cost, began_ms)
+            await self._run_and_charge(scope, receive, send_response, hits, cost, began_ms)
         else:
-            await self.app(scope, receive, answer_to)
+            await self.app(scope, receive, send_response)
 
     async def _run_and_charge(
         self, scope: Scope, receive: Receive, send: Send, hits: list[Hit], cost: int, began_ms: int
@@ -175,6 +176,7 @@ class RateLimitMiddleware:
 
         def send_and_record_status(message: Message) -> Awaitable[None]:
             nonlocal status
+            # An accepted handshake is a 101.  A message without a status, such as a body, changes nothing.
             status = 101 if message["type"] == "websocket.accept" else message.get("status", status)
             return send(message)
 
@@ -198,6 +200,7 @@ class RateLimitMiddleware:
         """Consume `cost`, or all that is left if that is less."""
         while cost > 0:
             [decision] = await hit(self.store, [Ask(policy.limit, key, cost)], policy.rule.on_failure)
+            # After a denial, try what is left.  The cost falls each time, so the loop ends.
             cost = 0 if decision.allowed else min(cost - 1, decision.remaining)
 
     async def _start_up(self, receive: Receive, send: Send) -> bool:
@@ -214,6 +217,8 @@ def _counted_hits(asked: Asked, verdict: Verdict) -> list[Hit]:
     """Return the hits that a store has counted for an admitted request, including those of shadow rules."""
     asks = [*asked.asks, *(ask for _, shadow_asks in asked.shadows for ask in shadow_asks)]
     parts = [*verdict.parts, *verdict.shadows]
+
+    # A rule has counted nothing if one of its policies denied, or decided without the store (Blind).
     uncounted = {policy.rule for policy, decision in parts if not decision.allowed or isinstance(decision, Blind)}
     hits = zip(asks, parts, strict=True)
     return [(ask, (policy, decision)) for ask, (policy, decision) in hits if policy.rule not in uncounted]
@@ -254,6 +259,7 @@ def request_of(rules: RuleSet, scope: Scope, user: str | None = None) -> Request
     root = scope.get("root_path", "")
     path = scope["path"]
     raw_path = scope.get("raw_path")
+    # The path as it was sent is needed only if servers disagree about its escapes (matching/paths.py).
     target = if_ambiguous(raw_path.decode("utf-8", "replace")) if raw_path and PERCENT in raw_path else ""
     reads = rules.reads_raw
     if not reads:

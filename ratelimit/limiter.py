@@ -29,6 +29,7 @@ from .limit import Limit
 from .stores.memory import MemoryStore
 
 VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD, inspect.Parameter.POSITIONAL_ONLY)
+"""The kinds of parameter that cannot be passed by their name."""
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -114,7 +115,7 @@ def check_for_threads(store: object) -> None:
 
 
 def check_for_loops(store: object) -> None:
-    """Raise TypeError for a store whose results cannot be awaited."""
+    """Raise TypeError for a store that does not suit an event loop, because its results cannot be awaited."""
     if not awaits(store) and getattr(store, "answers_at_once", False):
         raise TypeError(f"{type(store).__name__} answers at once, which would block the event loop: take a RedisStore")
 

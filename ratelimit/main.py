@@ -52,6 +52,8 @@ def build(process: Process[ServiceSettings]) -> Server:
         raise StartError(str(error)) from None
     warn_of_new_options(rules)
     random = Random(SystemRandom().getrandbits(128))
+
+    # A test may move the server's clock ahead.  Only then `jumps` has an item (serving/advancing.py).
     now_ms = (lambda: steady_ms() + jumps[0].ahead_ms()) if jumps else steady_ms
     server = Server(process.settings, rules, store_of(process.settings, random, now_ms), process.background, now_ms)
     if jumps:

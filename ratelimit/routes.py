@@ -56,6 +56,7 @@ RESPONSE_KEY = "mini.ratelimit.response"
 
 logger = logging.getLogger("ratelimit")
 _named_without_store: "WeakValueDictionary[str, RouteLimit]" = WeakValueDictionary()
+"""The first limit of each name that has a store of its own.  A second one gets a warning."""
 _limited_streams: "WeakSet[object]" = WeakSet()
 """The generators that `around` has decorated.  They no longer look like generators to a second decorator."""
 
@@ -142,7 +143,8 @@ class RouteLimit:
                 )
         if on_failure not in (None, *get_args(OnFailure)):
             logger.warning("RouteLimit: on_failure is open, closed or local, so %r has no effect", on_failure)
-            if store is None or isinstance(store, Guard) or not awaits(store):  # a new GuardedStore raises ValueError
+            # The wrong value is dropped, unless the store gets a new GuardedStore below.  That raises ValueError for it.
+            if store is None or isinstance(store, Guard) or not awaits(store):
                 on_failure = None
 
         self._key = key
@@ -190,7 +192,7 @@ class RouteLimit:
             for (limit, _, _), decision in zip(asks, decisions, strict=True)
         ]
         strictest = min(policies, key=lambda one: strictness(one.decision))
-        is_blind = isinstance(strictest.decision, Blind)
+        is_blind = isinstance(strictest.decision, Blind)  # decided without the store
         if is_blind and strictest.decision.allowed:
             return {}  # the store is down, so the remaining quota is unknown
         raw_fields = self._headers.fields(policies, strictest)
@@ -217,7 +219,8 @@ class RouteLimit:
     def around(self, endpoint: Callable[..., Any]) -> Callable[..., Any]:
         """Decorate an endpoint that is given the request.  Raises TypeError for one that is not.
 
-        An endpoint of FastAPI may yield, and its `request` may be the body.  It then gets this limit as a dependency.
+        Usually the wrapper counts the request.  It cannot do so for an endpoint of FastAPI that yields, or whose parameter
+        `request` is the parsed body.  Such an endpoint gets one more parameter, which makes this limit a dependency.
         """
         name = getattr(endpoint, "__qualname__", endpoint)
         signature = inspect.signature(endpoint)
@@ -264,7 +267,7 @@ class RouteLimit:
     async def _count_beside_dependencies(self, request: Request) -> dict[str, str]:
         """Count the request unless its route also depends on this limit, and update the fields of all dependencies."""
         scope = request.scope
-        if RESPONSE_KEY not in scope:
+        if RESPONSE_KEY not in scope:  # no RouteLimit has run as a dependency
             return await self.count(request)
         is_counted = self in scope.get(LEDGER_KEY, ())
         fields = _as_text(all_policies(scope)) if is_counted else await self.count(request)
@@ -324,7 +327,8 @@ def route_of(request: Request) -> str:
     if included is not None and getattr(included, "original_route", None) is route:
         route = getattr(included, "starlette_route", None) or included
 
-    # Mounts are known only by the text that they matched, so they are left out if they have parameters.
+    # A mount serves an application below a prefix.  The scope has only the matched text, such as /acme for /{tenant}.
+    # So the prefix is left out if it has parameters.
     mounts = ""
     route_parameters = getattr(route, "param_convertors", ())
     if "app_root_path" in scope and set(request.path_params) <= set(route_parameters):

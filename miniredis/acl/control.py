@@ -75,11 +75,11 @@ class AccessControl:
         if user.name not in self._tables:
             is_master = self.engine.replication.is_master
             table = {}
-            for name, row in self.engine.commands.items():
-                if not is_master and (row.writes or row.runs_program or row.flags & Flag.NO_ASYNC_LOADING):
+            for name, command in self.engine.commands.items():
+                if not is_master and (command.writes or command.runs_program or command.flags & Flag.NO_ASYNC_LOADING):
                     continue
-                if any(selector.always_allows(row) for selector in user.selectors):
-                    table[name] = row
+                if any(selector.always_allows(command) for selector in user.selectors):
+                    table[name] = command
             self._tables[user.name] = table
         return self._tables[user.name]
 
@@ -150,7 +150,7 @@ class AccessControl:
     def save_file(self) -> None:
         """Write all users to `aclfile`.  Raises OSError, or ValueError if the next start would refuse the file."""
         content = b"".join(line + b"\n" for line in self.lines(for_file=True))
-        users_of_file(content, self.engine.settings)
+        users_of_file(content, self.engine.settings)  # only to check it
         self.engine.host.write_acl_file(content)
 
     def update_settings(self) -> None:
@@ -160,7 +160,7 @@ class AccessControl:
             settings.requirepass = ""
         if not settings.aclfile and self.users != users_of_settings(settings):
             lines = [line.decode(errors="surrogateescape") for line in self.lines(for_file=True)]
-            settings.user = tuple(tuple(line.split(" ")[1:]) for line in lines)
+            settings.user = tuple(tuple(line.split(" ")[1:]) for line in lines)  # without the word `user`
 
     def _apply_requirepass(self, settings: RedisSettings) -> None:
         self.set_user(DEFAULT, password_rules(settings))

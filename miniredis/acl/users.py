@@ -2,6 +2,8 @@
 
     user worker on >secret ~jobs:* +@stream (%R~config:* +get)
 
+This user has the password `secret`.  It may run the stream commands on the keys `jobs:*`, and read `config:*` with GET.
+
 The rules outside parentheses make the first selector, and each pair of parentheses makes another.  A request is allowed
 if one selector allows all of it.  Passwords are kept as their SHA-256 only.  That hash is fast to compute, so a password
 must be long and random, as those of ACL GENPASS are.
@@ -167,7 +169,7 @@ def _rules_of(selector: Selector, for_file: bool) -> list[bytes]:
     """Return the rules that describe `selector`: for keys, for channels, and for commands."""
     described = selector.describe()
     rules = described["keys"].split()
-    if for_file:  # no pattern may follow `~*`
+    if for_file:  # a pattern after `~*` is refused, but not after `%RW~*`, which grants the same
         rules[:-1] = [b"%RW~*" if rule == b"~*" else rule for rule in rules[:-1]]
     if not selector.all_channels:
         rules.append(b"resetchannels")  # whatever the reader's acl-pubsub-default is

@@ -96,6 +96,7 @@ def client_trackinginfo(session: Session) -> dict[bytes, Any]:
 @command("CLIENT REPLY <ON | OFF | SKIP>", ANY_TIME, since="3.2.0", group="connection")
 def client_reply(session: Session, mode: bytes) -> Any:
     """Switch replies on or off, or skip the reply to the next command.  O(1)."""
+    # The mode "skip" drops the reply to this request, "skip next" that to the next one, and "skip both" drops both.
     word = mode.upper()
     if word == b"ON":
         announced = session.reply_mode in ("skip next", "skip both")  # by a SKIP within the same EXEC

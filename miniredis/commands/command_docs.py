@@ -3,6 +3,9 @@
 Each fact has one source.  Arity, flags and keys come from the declarations and introspection/facts.py.  Arguments come from
 the usage line, and summary and complexity from the docstring.
 
+A `row` is one command of the table.  A *container*, such as CONFIG, has subcommands but no handler.  The *arity* is the
+number of words in a request, and -2 means at least two.  A *key specification* says which of these words are keys.
+
 Source: Redis 7.2 `server.c`; documentation, COMMAND, COMMAND DOCS.
 """
 
@@ -88,6 +91,7 @@ def key_range(row: Command) -> tuple[int, int, int]:
     step = specs[0].step
     for spec in specs:
         assert spec.index is not None
+        # A negative `last` counts from the end of the request, and any other from the first key.
         last = spec.last if spec.last < 0 else max(last, spec.index + spec.last)
     return first, last, step
 

@@ -40,10 +40,13 @@ def flushall(db: Database, *how: bytes) -> Status:
     engine = db.engine
     dirty = db.engine.dirty
     _flush(engine, engine.databases, how)
-    if engine.replicate_to is not None:  # the snapshot that is saved next must not claim the offset before this command
+
+    # `everything_removed` may save a snapshot, which records its offset in the replication stream.  That offset must lie
+    # after this command, so the command is passed on first.
+    if engine.replicate_to is not None:
         engine.propagate_instead(db.index, (b"FLUSHALL", *how))
     engine.persistence.everything_removed()
-    if not engine.replaced:
+    if not engine.replaced:  # it was not passed on above
         _force_propagation(db, (b"FLUSHALL", *how), dirty)
     return OK
 

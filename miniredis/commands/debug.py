@@ -1,6 +1,6 @@
 """DEBUG: tools for test suites and for study.  Applications should not use them.
 
-DEBUG is not a container in Redis's sense.  It is one command that looks at its first argument itself, and it is refused
+Unlike CONFIG, DEBUG has no subcommands in the command table.  It looks at its first argument itself, and it is refused
 unless `enable-debug-command` allows it.  Each subcommand is a function in the table below.  The subcommands that crash
 a server on purpose (SEGFAULT, PANIC, OOM) are left out.
 
@@ -58,7 +58,10 @@ COMMANDS[b"DEBUG"].most = 0
 
 
 def subcommand(name: str, fewest: int = 0, most: int | None = 0) -> Callable[[Subcommand], Subcommand]:
-    """Enter the decorated function into SUBCOMMANDS.  The subcommand takes from `fewest` to `most` arguments."""
+    """Enter the decorated function into SUBCOMMANDS.
+
+    The subcommand takes from `fewest` to `most` arguments.  Without `most` it takes exactly `fewest`, and None is no limit.
+    """
 
     def enter(function: Subcommand) -> Subcommand:
         limit = None if most is None else max(fewest, most)
@@ -259,7 +262,7 @@ def change_repl_id(session: Session) -> Status:
     """Take another replication id, as after a failover."""
     history = session.engine.replication.history
     history.id = history.new_id()
-    history.second_id = NO_ID
+    history.second_id = NO_ID  # the id from before the last failover is forgotten too
     history.second_until = -1
     return OK
 

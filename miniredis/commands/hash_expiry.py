@@ -49,25 +49,25 @@ READS = READONLY | FAST
 @command(f"HEXPIRE key seconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hexpire(db: Database, key: bytes, seconds: bytes, *words: bytes) -> list[int]:
     """Make fields expire after a number of seconds.  O(log N) for each."""
-    return _expire(db, key, words, lambda: parse_deadline("hexpire", seconds, 1000, db.now_ms))
+    return _expire(db, key, words, lambda: parse_deadline("hexpire", seconds, unit_ms=1000, since_ms=db.now_ms))
 
 
 @command(f"HPEXPIRE key milliseconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hpexpire(db: Database, key: bytes, milliseconds: bytes, *words: bytes) -> list[int]:
     """Make fields expire after a number of milliseconds.  O(log N) for each."""
-    return _expire(db, key, words, lambda: parse_deadline("hpexpire", milliseconds, 1, db.now_ms))
+    return _expire(db, key, words, lambda: parse_deadline("hpexpire", milliseconds, unit_ms=1, since_ms=db.now_ms))
 
 
 @command(f"HEXPIREAT key unix-time-seconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hexpireat(db: Database, key: bytes, at: bytes, *words: bytes) -> list[int]:
     """Make fields expire at a time given in seconds since 1970.  O(log N) for each."""
-    return _expire(db, key, words, lambda: parse_deadline("hexpireat", at, 1000, 0))
+    return _expire(db, key, words, lambda: parse_deadline("hexpireat", at, unit_ms=1000, since_ms=0))
 
 
 @command(f"HPEXPIREAT key unix-time-milliseconds {IF_FIELDS}", SETS, since="7.4.0", group="hashes")
 def hpexpireat(db: Database, key: bytes, at: bytes, *words: bytes) -> list[int]:
     """Make fields expire at a time given in milliseconds since 1970.  O(log N) for each."""
-    return _expire(db, key, words, lambda: parse_deadline("hpexpireat", at, 1, 0))
+    return _expire(db, key, words, lambda: parse_deadline("hpexpireat", at, unit_ms=1, since_ms=0))
 
 
 def parse_deadline(name: str, text: bytes, unit_ms: int, since_ms: int) -> int:
@@ -93,7 +93,7 @@ def _expire(db: Database, key: bytes, words: Sequence[bytes], moment: Callable[[
         return [NO_FIELD] * len(fields)
 
     # Change the fields.
-    is_over = at_ms <= engine.now_ms and not engine.replaying
+    is_over = at_ms <= engine.now_ms and not engine.replaying  # nothing expires while the log is replayed
     stored.make_room_for_deadlines()
     results = []
     changed = []
@@ -154,25 +154,25 @@ def hpersist(db: Database, key: bytes, *words: bytes) -> list[int]:
 @command(f"HTTL key {FIELDS}", READS, since="7.4.0", group="hashes")
 def httl(db: Database, key: bytes, *words: bytes) -> list[int]:
     """Return the seconds that fields have left, rounded up: -1 if one never expires, -2 if it is missing.  O(1) for each."""
-    return _field_deadlines(db, key, words, 1000, db.now_ms)
+    return _field_deadlines(db, key, words, unit_ms=1000, since_ms=db.now_ms)
 
 
 @command(f"HPTTL key {FIELDS}", READS, since="7.4.0", group="hashes")
 def hpttl(db: Database, key: bytes, *words: bytes) -> list[int]:
     """Return the milliseconds that fields have left: -1 if one never expires, -2 if it is missing.  O(1) for each."""
-    return _field_deadlines(db, key, words, 1, db.now_ms)
+    return _field_deadlines(db, key, words, unit_ms=1, since_ms=db.now_ms)
 
 
 @command(f"HEXPIRETIME key {FIELDS}", READS, since="7.4.0", group="hashes")
 def hexpiretime(db: Database, key: bytes, *words: bytes) -> list[int]:
     """Return when fields expire, in seconds since 1970, rounded up: -1 if never, -2 if one is missing.  O(1) for each."""
-    return _field_deadlines(db, key, words, 1000, 0)
+    return _field_deadlines(db, key, words, unit_ms=1000, since_ms=0)
 
 
 @command(f"HPEXPIRETIME key {FIELDS}", READS, since="7.4.0", group="hashes")
 def hpexpiretime(db: Database, key: bytes, *words: bytes) -> list[int]:
     """Return when fields expire, in milliseconds since 1970: -1 if never, -2 if one is missing.  O(1) for each."""
-    return _field_deadlines(db, key, words, 1, 0)
+    return _field_deadlines(db, key, words, unit_ms=1, since_ms=0)
 
 
 def _field_deadlines(db: Database, key: bytes, words: Sequence[bytes], unit_ms: int, since_ms: int) -> list[int]:

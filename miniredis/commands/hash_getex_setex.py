@@ -31,7 +31,7 @@ class Options:
     """What the words after the key ask for."""
 
     items: Sequence[bytes] = ()  # the fields; for HSETEX each is followed by its value
-    condition: bytes = b""  # FNX or FXX
+    condition: bytes = b""  # FNX: only if none of the fields exists;  FXX: only if all do
     expiry: bytes = b""  # the option that concerns the time to live
     at_ms: int | None = None
 
@@ -141,13 +141,13 @@ def hsetex(db: Database, key: bytes, *words: bytes) -> int:
 
     if at_ms is not None and _is_over(db, at_ms):
         stored.make_room_for_deadlines()
-        _remove(db, key, stored, fields, 0)
+        _remove(db, key, stored, fields, changes=0)  # they were counted with `hset`
         return 1
 
     db.engine.propagate_instead(db.index, (b"HSET", key, *options.items))
     if at_ms is not None:
         _let_expire(db, key, stored, fields, at_ms)
-        db.changed(key, "hexpire", 0)
+        db.changed(key, "hexpire", 0)  # a second event, but no further change
     elif stored.deadlines:  # the logged HSET would end the times to live that KEEPTTL has kept
         for field in fields:
             kept_ms = stored.deadline(field)
@@ -174,6 +174,7 @@ def _all_fields(db: Database, key: bytes, fields: Sequence[bytes], *, exist: boo
 
 
 def _is_over(db: Database, at_ms: int) -> bool:
+    """Return whether a new deadline has passed already.  Nothing expires while the log is replayed."""
     return at_ms <= db.now_ms and not db.engine.replaying
 
 

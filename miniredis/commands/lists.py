@@ -167,10 +167,10 @@ def _first_list(db: Database, keys: Sequence[bytes]) -> tuple[bytes, List] | Non
 def _pop_or_wait(db: Database, arguments: tuple[bytes, ...], where: bytes) -> Any:
     """Run BLPOP or BRPOP: pop from the first list that exists, or return a Wait for all the keys."""
     *keys, timeout = arguments
-    until_ms = timeout_ms(timeout, db.now_ms)
+    wait_ms = timeout_ms(timeout, db.now_ms)
     found = _first_list(db, keys)
     if found is None:
-        return Wait(keys, until_ms, List)
+        return Wait(keys, wait_ms, List)
     key, stored = found
     (element,) = take(db, key, stored, where, 1)
     db.engine.propagate_instead(db.index, (b"LPOP" if where is LEFT else b"RPOP", key))
@@ -234,10 +234,10 @@ def lmpop(db: Database, *words: bytes) -> Any:
 )
 def blmpop(db: Database, timeout: bytes, *words: bytes) -> Any:
     """Take elements like LMPOP, but wait if none of the lists exists.  O(N+M) in keys and elements."""
-    until_ms = timeout_ms(timeout, db.now_ms)
+    wait_ms = timeout_ms(timeout, db.now_ms)
     keys, where, count = _parse_mpop(words)
     reply = _mpop(db, keys, where, count)
-    return Wait(list(keys), until_ms, List) if reply is None else reply
+    return Wait(list(keys), wait_ms, List) if reply is None else reply
 
 
 # -- moving -------------------------------------------------------------------------------------------------------
@@ -283,10 +283,10 @@ def rpoplpush(db: Database, source: bytes, destination: bytes) -> bytes | None:
 def _move_or_wait(
     db: Database, source: bytes, destination: bytes, take_from: bytes, put_to: bytes, timeout: bytes
 ) -> Any:
-    until_ms = timeout_ms(timeout, db.now_ms)
+    wait_ms = timeout_ms(timeout, db.now_ms)
     element = _move(db, source, destination, take_from, put_to)
     if element is None:
-        return Wait((source,), until_ms, List, refused_reply=None)
+        return Wait((source,), wait_ms, List, refused_reply=None)
     db.engine.propagate_instead(db.index, (b"LMOVE", source, destination, take_from, put_to))
     return element
 
@@ -304,10 +304,10 @@ def blmove(db: Database, source: bytes, destination: bytes, take_from: bytes, pu
 @command("BRPOPLPUSH source destination timeout", WRITE | DENYOOM | BLOCKING, since="2.2.0")
 def brpoplpush(db: Database, source: bytes, destination: bytes, timeout: bytes) -> Any:
     """Move an element like RPOPLPUSH, but wait if the source is empty.  O(1)."""
-    until_ms = timeout_ms(timeout, db.now_ms)
+    wait_ms = timeout_ms(timeout, db.now_ms)
     element = _move(db, source, destination, RIGHT, LEFT)
     if element is None:
-        return Wait((source,), until_ms, List, refused_reply=None)
+        return Wait((source,), wait_ms, List, refused_reply=None)
     db.engine.propagate_instead(db.index, (b"RPOPLPUSH", source, destination))
     return element
 

@@ -63,13 +63,13 @@ def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) 
 @command("SYNC", COPYING, group="server")
 def sync(session: Session) -> Any:
     """Become a replica that gets a full resync and then the stream, but no offsets.  O(N) in all keys."""
-    return _attach(session, "?", -1, old_sync=True)
+    return _attach(session, "?", -1, old_sync=True)  # no history has this id, so the resync is a full one
 
 
 def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) -> Any:
     """Turn this client into a replica, for PSYNC or SYNC.  The stream of changes takes the place of a reply."""
     replication = session.engine.replication
-    if session.peer or session.monitoring:
+    if session.peer or session.monitoring:  # it is a replica, the master or a monitor already
         return NO_REPLY
     if replication.replica is not None and replication.replica.state != CONNECTED:
         raise RedisError("NOMASTERLINK Can't SYNC while not connected with my master")

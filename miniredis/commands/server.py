@@ -181,6 +181,8 @@ def shutdown(session: Session, *words: bytes) -> Any:
     failure = RedisError("ERR Errors trying to SHUTDOWN. Check logs.")
     if not engine.host.shut_down(ShutdownOptions(save=must_save, now=b"NOW" in given, force=b"FORCE" in given)):
         raise failure
+
+    # While the server waits for its replicas, the client waits too.  It gets a reply only if the shutdown does not happen.
     return Wait((), 0, timeout_reply=failure) if engine.shutdown.is_waiting else NO_REPLY
 
 
@@ -229,17 +231,19 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
         raise RedisError("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
     persistence = engine.persistence
 
-    # A reply that is still in `out` means that the client has run commands in this very turn.
+    # The client's writes end at `log_offset`, which was noted when its last reply left.  If a reply is still in `out`, or
+    # replies are switched off, it may have written since.  Then it waits for the whole log.
     offset = None if session.out or session.reply_mode != "on" else session.log_offset
     if offset is None:
         offset = persistence.written_offset
     master = engine.replication.master
-    streamed = master.last_write
+    replication_offset = master.last_write
 
     def reached() -> list[int]:
-        # A write from before the log was switched on has no offset of its own: it is durable only with the log's base.
+        # A write from before the log was switched on has no offset.  It is durable only when the log is whole, which
+        # means that the snapshot at its beginning is on the disk.
         durable = bool(engine.settings.appendonly) and persistence.log_is_whole and persistence.durable_offset >= offset
-        durable_replicas = sum(1 for replica in master.online() if replica.fsynced >= streamed)
+        durable_replicas = sum(1 for replica in master.online() if replica.fsynced >= replication_offset)
         return [1 if durable else 0, durable_replicas]
 
     def is_over() -> bool:

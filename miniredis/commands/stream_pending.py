@@ -3,6 +3,8 @@
 The server never redelivers by itself.  A consumer asks for entries that have been idle for some time, and a claim sets
 the idle time back to zero.  So if two consumers claim the same entry at once, only the first gets it.
 
+XCLAIM has a second use.  XREADGROUP is logged as an XCLAIM of each entry, whose LASTID moves the group to that entry.
+
 Source: Redis 7.2 `t_stream.c`.  Next: stream_info.py.
 """
 
@@ -178,10 +180,11 @@ def xclaim(db: Database, key: bytes, name: bytes, consumer_name: bytes, min_idle
     for entry_id in ids:
         claim.attempt(db, key, stream, group, consumer, entry_id)
 
-    if moves_group and not claim.claimed and not claim.deleted:
+    if moves_group and not claim.claimed and not claim.deleted:  # no logged claim carries the new position
         log_position(db, key, group)
         db.metadata_changed(key, None, 1, group)
-    elif moves_group and claim.last_id in ids:  # in the log this claim looks like a read, which a replay would count
+    elif moves_group and claim.last_id in ids:
+        # A replay would take this claim for an XREADGROUP, and count its entry as read.  The position corrects that.
         log_position(db, key, group)
     return claim.claimed
 

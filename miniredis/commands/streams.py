@@ -1,5 +1,7 @@
 """Streams: adding entries, reading a range of them, and removing them.
 
+An *approximate* trim (`~`) removes only whole blocks of entries, so it may leave more than was asked for.
+
 The log must repeat exactly what a command did, also on a server with another clock and other block sizes.  So it gets the id
 that was chosen, and an approximate trim becomes the exact one with the same result:
 
@@ -138,7 +140,7 @@ def _not_negative(text: bytes, option: str) -> int:
 )
 def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     """Append an entry to a stream and return its id.  O(1), and O(N) in the entries that are trimmed."""
-    if words[0] != b"*" or not len(words) % 2:
+    if words[0] != b"*" or not len(words) % 2:  # an id and pairs make an odd number of words
         return _add_with_options(db, key, words)
 
     # This is the fast path for the usual request, which has no options and lets the server choose the id.
@@ -151,7 +153,7 @@ def xadd(db: Database, key: bytes, *words: bytes) -> bytes | None:
     if stream is None or stream.last_id == ID_MAX:
         return _add_with_options(db, key, words)
 
-    lowest = engine.now_ms << SEQUENCE_BITS
+    lowest = engine.now_ms << SEQUENCE_BITS  # the first id of this millisecond
     entry_id = lowest if lowest > stream.last_id else stream.last_id + 1
     id_text = stream.append(entry_id, fields, size, engine.settings)
     db.changed(key, "xadd")
@@ -170,7 +172,7 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
     id_at = options.end
     requested_id = words[id_at] if id_at < len(words) else b"*"  # a missing id fails below, with the fields
     lowest, highest = _allowed_ids(requested_id, engine.now_ms)
-    if id_at:
+    if id_at:  # there are options before the id
         options.check(db, required=False)
     fields = words[id_at + 1 :]
     if not fields or len(fields) % 2:
@@ -195,7 +197,7 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
     id_text = stream.append(entry_id, fields, size, engine.settings)
     db.changed(key, "xadd")
     if options.strategy and options.apply(db, stream):
-        db.changed(key, "xtrim", 0)
+        db.changed(key, "xtrim", 0)  # a second event, but no further change
     if engine.propagating:
         logged = options.for_the_log(words, stream)
         if lowest != highest:  # the server has chosen the id

@@ -4,7 +4,8 @@ Clients and proxies read these facts, for example to find the keys of a request 
 facts follow from the declaration: a WRITE command in lists.py is in @write and @list.  The others are in the tables
 here.  The tables map each fact to its commands, because up to forty commands share a fact.
 
-Access control reads the categories and the keys too.  So a command without a row in `KEY_SPECS` gets a strict default.
+Access control reads the categories and the keys too.  So a command that is not in `KEY_SPECS` gets a strict default.
+An argument `row` is a command, as a row of the server's command table.
 
 Source: Redis 7.2, `src/commands/*.json`; documentation, "Key specifications", "Command tips".
 """
@@ -141,10 +142,12 @@ def tips(row: Command) -> list[str]:
 # Each row says where the keys are and what is done to them, and then lists the commands that do so.
 #
 #   1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
+#   1..1         from there to one word later: an end that is not negative counts from the first key
 #   2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
 #   STREAMS>1/2  the first half of the words after STREAMS; /0 is all of them
 #   ?            the position cannot be described in this way
 #   RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
+#   not_key      the words are channels        ;        separates the specifications of one command
 #   !            a remark                      ""       the command reads or writes, but names no key
 KEY_SPECS = {
     "1 RO access":
@@ -287,7 +290,7 @@ def default_key_spec(row: Command) -> str:
 
     If the command uses data, but its declaration names no key, then each of its arguments counts as a key.
     """
-    first = 1 if row.parent is None else 2
+    first = 1 if row.parent is None else 2  # the name of a subcommand has two words
     positions = ["?"] if row.find_keys else _key_positions(arguments_of(row.usage, first), first)
     if not positions and (row.reads or row.writes):
         positions = [f"{first}..-1"]
@@ -358,7 +361,8 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     if len(specs) == 1 and first_spec.is_first_argument and row.name not in VARIABLE:  # the fast path of most commands
         return [(request[1], first_spec.flags)]
     last_spec = specs[-1]
-    if last_spec.keyword and last_spec.last:  # a keyword such as STREAMS may also be a name, so ask the command
+    # Several keys may follow a keyword such as STREAMS.  A group may have that name too, so only the command can tell.
+    if last_spec.keyword and last_spec.last:
         return [(key, first_spec.flags) for key in row.keys(request)]
 
     try:

@@ -30,7 +30,7 @@ class BusyScript:
         server.rescuing = engine.interrupted = True
         try:
             self._reply_to_earlier_clients(engine.scripts.caller.connection)
-            server.rescue.look(engine.scripts.caller.connection)
+            server.rescue.look(engine.scripts.caller.connection)  # serves every connection but this one
             server.flush_sessions()
         finally:
             server.rescuing = engine.interrupted = False
@@ -48,16 +48,16 @@ class BusyScript:
                 client.transport.set_write_buffer_limits(high=0)  # or uvloop would write only at the end of the turn
                 self.reply_now(client)
                 if not client.closing:
-                    client.use_limits(client.limits)
+                    client.use_limits(client.limits)  # restores the limits of the write buffer
 
     def reply_now(self, client: Client) -> None:
         """Reply to `client` in the middle of a script, while the event loop is blocked.
 
-        The client may also have replies to earlier writes, from this turn or at the gate.  So what was changed before the
-        script is written first, and under `always` fsynced.
+        The client may also have replies to earlier writes, which still wait for the log.  So what was changed before the
+        script is written first, and fsynced under `appendfsync always`.
         """
         server = self.server
-        if server.bus is not None:
+        if server.bus is not None:  # this server is a node of a cluster
             server.bus.cluster.commit_commands()
         server.persistence.keep_now()
         if not server.failed:

@@ -31,17 +31,23 @@ OK_FIELDS = {b"ok": b"OK"}
 
 
 class FastCalls:
-    """Serves the usual calls of one server's scripts, and passes the others to `plain_call`."""
+    """Serves the usual calls of one server's scripts, and passes the others to `plain_call`.
+
+    ordinary   the commands that this path can run;  reading: those of them that change nothing
+    allowed    what the running script may call: `reading` if it is read-only, and otherwise `ordinary`
+    permitted  what its user's ACL grants with any arguments, by name.  An empty table switches this path off
+    """
 
     def __init__(self, scripts: Scripts, plain_call: Callable[..., Any]) -> None:
         self.scripts = scripts
         self.engine = scripts.engine
         self.plain_call = plain_call
-        rows = self.engine.commands.values()
-        self.ordinary = {row for row in rows if not (row.takes_session or row.flags & (Flag.NOSCRIPT | Flag.BLOCKING))}
-        self.reading = {row for row in self.ordinary if not row.flags & (Flag.WRITE | Flag.MAY_REPLICATE)}
-        self.allowed = self.ordinary  # for the running script
-        self.permitted: CommandTable = {}  # for its user, whatever the arguments are; empty while this path is off
+        commands = self.engine.commands.values()
+        excluded = Flag.NOSCRIPT | Flag.BLOCKING
+        self.ordinary = {command for command in commands if not (command.takes_session or command.flags & excluded)}
+        self.reading = {command for command in self.ordinary if not command.flags & (Flag.WRITE | Flag.MAY_REPLICATE)}
+        self.allowed = self.ordinary
+        self.permitted: CommandTable = {}
         # The system's clock can be read by a function of C, which saves two Python calls for each command.
         self.now_ns = time.monotonic_ns if type(self.engine.clock) is SystemClock else self._nanoseconds
 
@@ -49,9 +55,11 @@ class FastCalls:
         return int(1000 * self.engine.clock.monotonic_us())
 
     def begin(self) -> None:
-        """Decide which commands of the script that begins need no check."""
+        """Switch this path on for the script that begins, if possible.  Otherwise it stays off, as `end` has left it."""
         scripts = self.scripts
         engine = self.engine
+
+        # It stays off if a call may be refused, comes from the log (`loading`) or the master (`obeying`), or is watched.
         may_refuse = scripts.memory_full or engine.write_error or engine.replication.may_refuse or engine.cluster
         if not (may_refuse or engine.loading or engine.obeying or engine.monitors or engine.tracked):
             self.permitted = engine.acl.unchecked_commands(scripts.session.account)
@@ -68,6 +76,8 @@ class FastCalls:
         command = self.permitted.get(words[0]) if count else None
         if command is None or command not in self.allowed or not command.fewest <= count <= command.most:
             return self.plain_call(*words)
+
+        # Turn Lua's numbers into text, if there are any.  The plain path reports an argument of any other type.
         request: Request = words
         for word in words:
             if type(word) is not bytes:
@@ -82,7 +92,7 @@ class FastCalls:
         engine = self.engine
         now_ns = self.now_ns
         database = scripts.session.database
-        dirty = engine.dirty
+        changes_before = engine.dirty
         handler: Any = command.handler
         started = now_ns()
         try:
@@ -100,18 +110,19 @@ class FastCalls:
             reply = engine.fault(command, error)
         spent_us = (now_ns() - started) // 1000
 
-        # Log what it has changed.
+        # Log the request if it has changed data, unless the command has `replaced` it with another one for the log.
         if command.writes:
             scripts.wrote = True
             is_logging = engine.propagate_to or engine.replicate_to
-            if is_logging and engine.dirty != dirty and not engine.replaced:
+            if is_logging and engine.dirty != changes_before and not engine.replaced:
                 engine.pending.append((database.index, request))
-        engine.replaced = False
+        engine.replaced = False  # for the next command
 
-        # Count the call, and convert its reply.  The most frequent kinds need no further call.
+        # Count the call, and convert its reply in the sandbox that the script is `running_in`.  The frequent kinds of reply
+        # are handled here, if the call was too quick for the slow log and the latency monitor (`ordinary_us`).
         kind = type(reply)
         if spent_us < engine.ordinary_us and (kind is int or kind is bytes or kind is list or reply is OK):
-            engine.stats.commands[command.name][spent_us] += 1
+            engine.stats.commands[command.name][spent_us] += 1  # a histogram: the number of calls for each duration
             if kind is list:
                 return scripts.running_in.array(reply, scripts.protocol)
             return scripts.running_in.table_from(OK_FIELDS) if reply is OK else reply

@@ -46,10 +46,10 @@ logger = logging.getLogger("miniredis.lua")
 KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 LOG_LEVELS = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
 REPLICATE_AOF = 1
-REPLICATE_ALL = 3
+REPLICATE_ALL = 3  # the bits of `redis.set_repl`: changes go to the log and to the replicas
 
 LONGEST_CODE = 31
-"""An error whose first space comes later than after so many bytes has no code."""
+"""An error's code is its first word, such as WRONGTYPE.  Without a space in this many bytes, it counts as ERR."""
 
 ALLOWED_FOR_DEBUGGING = (b"DEBUG PROTOCOL", b"DEBUG SLEEP", b"CLIENT LIST")
 """What scripts may call after DEBUG SET-DISABLE-DENY-SCRIPTS 1, although it is flagged NOSCRIPT."""
@@ -61,7 +61,7 @@ class Script:
 
     sha: str
     text: bytes
-    chunk: Any
+    chunk: Any  # the compiled Lua function
     declared: frozenset[bytes] | None  # the flags of its `#!lua` line; if None, the rules before Redis 7 apply
 
     @property
@@ -93,7 +93,7 @@ class Scripts:
         self.memory_full = False  # when the script began
         self.wrote = False
         self.slot: int | None = None  # in a cluster: the slot of the keys that the script has named or used
-        self.old_errors = 0  # the errors in the reply that commands have raised
+        self.old_errors = 0  # the errors in the reply that came from commands, and are in the statistics already
         self.new_errors = 0  # and those that the script itself has made
         self.kill_asked = False
         self.busy = False
@@ -138,7 +138,7 @@ class Scripts:
             return script
         body, declared = without_shebang(text)
         compiled = self.sandbox.compile(body)
-        if isinstance(compiled, tuple):
+        if isinstance(compiled, tuple):  # Lua returns several values only for an error
             _, message = compiled
             raise RedisError(b"ERR Error compiling script (new function): " + message)
         script = self.scripts[sha] = Script(sha, text, compiled, declared)
@@ -199,7 +199,7 @@ class Scripts:
         if script.declared is not None:
             self._check_declared(script.declared, read_only)
         elif engine.replication.may_refuse and not engine.replaying:
-            engine.replication.check(Flag(0))
+            engine.replication.check(Flag(0))  # as for a command without flags, which only a stale replica refuses
 
         # Reset the state that the script's calls use.
         self.caller = caller
@@ -346,7 +346,7 @@ class Scripts:
         pending_before = len(engine.pending)
         reply = session.carry_out(command, request)
         if self.replicate != REPLICATE_ALL:
-            engine.restrict(pending_before, self.replicate)
+            engine.restrict(pending_before, self.replicate)  # its changes go only where `redis.set_repl` said
         if type(reply) is Wait:  # a script cannot wait, so the command replies as if it had timed out
             reply = reply.reply_at_once()
             session.count(command, request, 0, reply)
@@ -360,8 +360,8 @@ class Scripts:
         if command.handler is None or not command.accepts(len(request)):
             raise RedisError("ERR Wrong number of args calling Redis command from script")
 
-        refused, changes, grows = _traits(command)
-        if refused:
+        is_forbidden, may_write, needs_memory = _traits(command)
+        if is_forbidden:
             name = b" ".join(request[:2]).upper()
             if not self.may_debug or name not in ALLOWED_FOR_DEBUGGING:
                 raise RedisError("ERR This Redis command is not allowed from script")
@@ -371,14 +371,14 @@ class Scripts:
         role = self.engine.replication
         if role.may_refuse and role.is_stale and not command.flags & Flag.STALE:
             raise RedisError("ERR Can not execute the command on a stale replica")
-        if changes and self.read_only:
+        if may_write and self.read_only:
             raise RedisError("ERR Write commands are not allowed from read-only scripts.")
         if not self.wrote:  # once it has written, a script is not stopped half way
             if command.writes and self.engine.write_error is not None:
                 raise RedisError(self.engine.write_error)
             if role.may_refuse and command.writes and not self.engine.replaying:
                 role.check_write()
-            if self.memory_full and grows:
+            if self.memory_full and needs_memory:
                 raise OutOfMemory
 
         if self.engine.cluster is not None and not self.engine.replaying:
@@ -414,7 +414,7 @@ class Scripts:
             return b"ERR FUNCTION LOAD timeout" if engine.functions.load_is_overdue() else None
         self.spent_instructions += instructions
         elapsed_us = engine.clock.monotonic_us() - self.started_us
-        budget = engine.script_instructions_max
+        budget = engine.script_instructions_max  # set only in a simulation, where computing takes no time
         is_over_budget = budget and self.spent_instructions > budget
         if not self.busy:
             threshold_ms = engine.settings.busy_reply_threshold

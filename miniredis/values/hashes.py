@@ -3,6 +3,7 @@
 `encoding` is the one that Redis would use, and as in Redis it never changes back.  It is `listpack` while there are at
 most `hash-max-listpack-entries` fields and no field or value is longer than `hash-max-listpack-value`.  After that it
 is `hashtable`.  A listpack becomes a `listpackex` when it gets room for the deadlines of its fields.
+A *listpack* is Redis's compact form of a small collection: all elements in one string of bytes.
 
 Next: keyspace/field_expiry.py, which says when an expired field is removed.
 
@@ -43,7 +44,7 @@ class Hash(IndexedDict[bytes]):
         if self.encoding != "hashtable":
             self._make_room(words, settings)
 
-        if self.element_bytes is not None:
+        if self.element_bytes is not None:  # the total length is being tracked, so each field must be measured
             for at in range(0, len(words), 2):
                 field = words[at]
                 value = words[at + 1]
@@ -81,7 +82,7 @@ class Hash(IndexedDict[bytes]):
             return False
         if self.element_bytes is not None:
             self.element_bytes -= len(key) + len(value)
-        if len(self) in CHECKED_LENGTHS:
+        if len(self) in CHECKED_LENGTHS:  # a dict does not give memory back by itself
             shrink(self)
         if self.index is not None:
             self.index.discard(key)
@@ -143,6 +144,6 @@ class Hash(IndexedDict[bytes]):
         deadlines = self.deadlines
         if not deadlines or self.encoding == "hashtable":
             return self
-        expiring = sorted(reversed(deadlines), key=deadlines.__getitem__)
+        expiring = sorted(reversed(deadlines), key=deadlines.__getitem__)  # of equal ones, the last set comes first
         persistent = [field for field in self if field not in deadlines]
         return expiring + persistent

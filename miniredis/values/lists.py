@@ -1,9 +1,11 @@
 """Lists, stored in a deque.  Like Redis's quicklist, a deque is a chain of blocks (of 64 elements), fast at both ends.
 
+Redis keeps a short list as a *listpack*, which is one string of bytes, and a long one as a chain of such *nodes*.
+
 `encoding` is what Redis would call it: `listpack` while the whole list fits `list-max-listpack-size`, then `quicklist`.  It
 is a `listpack` again when the list has shrunk to half of that setting, so that a list on the border does not flip at every
-push.  The size is that of the listpack in bytes; it is kept while it can matter and forgotten (None) when a list has
-become long.
+push.  `packed_size` is the size that the listpack would have, in bytes.  It becomes None when the list grows long, and is
+measured again when it is needed.
 
 Redis looks at its nodes when it converts back: a list whose last few elements happen to lie in two of them stays a
 quicklist a little longer than here.

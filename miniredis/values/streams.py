@@ -3,6 +3,7 @@
     blocks    [ 1-0 ... 100-0 ]  [ 101-0 ... 200-0 ]  [ 201-0 ... 300-0 ]  [ 301-0 ... ]
                trimmed here       packed               packed               appended here
 
+A block holds consecutive entries.  It is *packed*, or compressed, when it is not expected to change (stream_blocks.py).
 An id is found by two binary searches, one over the blocks and one inside a block.  Redis uses a radix tree for the first.
 
 Unlike the other collections, a stream stays when it becomes empty.  It must remember its last id, because a reader that has
@@ -332,9 +333,9 @@ class Stream:
 
     def entries_up_to(self, entry_id: StreamId) -> int:
         """Return how many entries were ever added up to `entry_id`.  It is UNKNOWN except at both ends of the stream."""
-        if not self.entries_added or (not self.length and entry_id <= self.last_id):
+        if not self.entries_added or (not self.length and entry_id <= self.last_id):  # no entry is left after it
             return self.entries_added
-        if 0 < entry_id < self.max_deleted_id:
+        if 0 < entry_id < self.max_deleted_id:  # XDEL has removed an unknown number of entries after it
             return UNKNOWN
         if entry_id == self.last_id:
             return self.entries_added

@@ -1,6 +1,7 @@
 """The fixed window: count the hits of this minute, begin again at the next.
 
 This is the fast twin of `FixedWindow` in plain.py.  Read the rule there; you may skip this file.
+R and P are its `rate` and `per_ms`.
 
 This is the simplest algorithm, with a well-known flaw: a caller who spends R at the end of one window and R at the
 beginning of the next has sent 2·R within moments (`mini ratelimit plot` shows it).
@@ -38,7 +39,7 @@ class FixedWindow(Algorithm):
         if state is not None:
             window_start = state >> self._count_bits
             ends_in = window_start + per - now_ms
-            if 0 < ends_in <= 2 * per:  # the stored window is still open
+            if 0 < ends_in <= 2 * per:  # the window is open, or the clock went back to at most a period before it
                 count = state & self._count_mask
                 left = capacity - count - cost
                 if ends_in > per:  # the clock was set back: hold it

@@ -1,8 +1,9 @@
 """The leaking bucket: hits pour in, R per P leak out, and what would spill over is denied.
 
 This is the fast twin of `LeakingBucket` in plain.py.  Read the rule there; you may skip this file.
+R, P and B are its `rate`, `per_ms` and `burst`, and T = P/R is the time in which one hit leaks out.
 
-Two algorithms share the name, and the textbook means the second:
+Two algorithms share the name:
 
 - a **meter** (Turner 1986): the level only says whether a hit may pass, and it passes at once.  It is the token bucket
   turned upside down, level = B − tokens, and admits the same hits.
@@ -24,14 +25,14 @@ make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_af
 class LeakingBucket(Algorithm):
     """The state has the time of the last hit (ms) in its high bits, and the level (at most B·P) in its low bits."""
 
-    keeps_denied = True
+    keeps_denied = True  # a denied hit may change the state
 
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
         self._rate, self._per = limit.pace
         self._full = limit.capacity * self._per
-        self._initial_level = 0 if limit.start_full else self._full
+        self._initial_level = 0 if limit.start_full else self._full  # a full allowance is an empty bucket
         self._queue = limit.queue
         self._level_bits = self._full.bit_length()
         self._level_mask = (1 << self._level_bits) - 1
@@ -62,7 +63,7 @@ class LeakingBucket(Algorithm):
                 if elapsed < -per:  # by more than a period: treat the key as new
                     level = self._initial_level
                     state = ((now_ms << self._level_bits) | level) if level else None
-                else:
+                else:  # hold the clock, so that no time leaks twice
                     now_ms = last_ms
 
         # Dividing by `per` gives hits, and dividing by `rate` gives milliseconds.  `-(-a // b)` rounds up.

@@ -6,7 +6,7 @@ R and P are its `rate` and `per_ms`.
 Only this algorithm is exact: it never admits more than R in any window of P, wherever that begins.  The price is R
 timestamps per key, 8 bytes each.
 
-The textbook's picture can be read in two ways.  By default a denied hit is not logged, so the guarantee is R per P, and a
+The algorithm has two variants.  By default a denied hit is not logged, so the guarantee is R per P, and a
 caller who waits gets through.  With `log_denied=True` it is logged, and a caller who keeps trying is locked out until
 it pauses.  Only the last R entries are kept then, since no older one can matter.
 

@@ -69,12 +69,12 @@ class TokenBucket(Algorithm):
             elif elapsed < 0:  # the clock went back
                 if elapsed < -per:  # by more than a period: treat the key as new
                     credit = self._initial_credit
-                    state = None if credit else now_ms << self._credit_bits
+                    state = None if credit else now_ms << self._credit_bits  # as above, only an empty one is stored
                 else:  # hold the clock, so that no time refills the bucket twice
                     now_ms = last_ms
 
         # Credit divided by `per` is tokens.  Missing credit divided by `rate` is a wait in ms, which must be rounded up.
-        # `//` rounds down, so the missing credit is divided as a negative number, and the result is negated.
+        # `//` rounds down, so each wait is written as `-((have - need) // rate)`.  `left` is such a difference too.
         left = credit - cost * per
         if left >= 0:
             remaining = left // per
@@ -97,5 +97,5 @@ class TokenBucket(Algorithm):
         """Return the moment from which the bucket is full and may be forgotten."""
         last_ms = state >> self._credit_bits
         credit = state & self._credit_mask
-        full_at_ms = last_ms - (credit - self._full) // self._rate  # rounded up, as in `take`
+        full_at_ms = last_ms - ((credit - self._full) // self._rate)  # adds the wait, in the same form as `take`
         return full_at_ms + self.remembered_ms

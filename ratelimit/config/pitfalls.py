@@ -12,9 +12,11 @@ from ..matching.paths import PART, Where, normal_path, path_of
 from ..matching.rules import Rule, RuleSet
 
 ADDRESS_HEADERS = frozenset({"x-forwarded-for", "forwarded", "x-real-ip", "cf-connecting-ip", "true-client-ip"})
+"""The header fields in which proxies pass on a client's address."""
 PATH_HABITS = (
-    # a pattern that finds the habit, whether such a path matches nothing that was meant, and the advice
-    (r"/:\w|/<[\w:]+>|\{[^}]*[^\w}][^}]*\}", True,
+    # Ways to write a path that mean something else here.  Each row has an expression that finds the habit, whether the
+    # path is certainly a mistake, and the advice.
+    (r"/:\w|/<[\w:]+>|\{[^}]*[^\w}][^}]*\}", True,  # /:id  /<int:id>  /{id:int}
      "this matches only these very characters; one segment is {name} or *, and any number is **"),
     (r"\?", True, "a path has no query; use query = { name = \"value\" } in lb.toml, or %3F for a question mark in the path"),
     (r"[\\^|]|\[.*\]|\.\+|\$$", True, "regular expressions are not supported; * is one segment and ** any number"),
@@ -47,7 +49,10 @@ def sample(pattern: str, depth: int) -> str:
 
 
 def samples(where: Where) -> list[str]:
-    """Return a short and a deep path for each pattern.  They stand for all, since no pattern names their character."""
+    """Return a short and a deep path for each pattern.
+
+    Their wildcards are filled with _UNNAMED.  So another pattern matches them only if it has wildcards there too.
+    """
     patterns = where.paths or ("/**",)
     return [sample(pattern, depth) for pattern in patterns for depth in (0, 9)]
 

@@ -78,7 +78,11 @@ def read_rules(content: str, file: str = "rules.toml", warn: Callable[[str], obj
 
 @dataclass
 class _Reading(Reading):
-    """One file on its way to a RuleSet."""
+    """The state of reading one rules file.  A method with the name of a table reads that table.
+
+    In these methods, `place` is the table's key path, `value` is the table as TOML gave it, and `found` holds only its
+    valid keys, with converted values.  So a key that is in `value` but not in `found` has been reported already.
+    """
 
     client: dict[str, Any] = field(default_factory=dict)
     defaults: dict[str, Any] = field(default_factory=dict)
@@ -106,7 +110,7 @@ class _Reading(Reading):
             if isinstance(value, dict) and isinstance(value.get("name"), str):
                 self.titles["rules", index] = value["name"]
         rules = [self.rule(("rules", index), value) for index, value in enumerate(raw)]
-        self.unique(rules)
+        self.check_names(rules)
         if self.errors:
             return None
 
@@ -150,7 +154,7 @@ class _Reading(Reading):
             self.warnings.append(((*place, "method"), f"{method} is not a known method; omit the key to match all"))
         return where
 
-    def unique(self, rules: Sequence[Rule | None]) -> None:
+    def check_names(self, rules: Sequence[Rule | None]) -> None:
         """Report each name that is used twice.  State is kept by name, so two such rules would share it."""
         taken: set[str] = set()
         for index, rule in enumerate(rules):
@@ -223,7 +227,7 @@ class _Reading(Reading):
         raw = self.tables((*place, "routes"), values["routes"]) if "routes" in values else []
         routes = [self.route((*place, "routes", index), one, rule, values) for index, one in enumerate(raw)]
         rule.routes = tuple(route for route in routes if route is not None)
-        self.costs(place, rule)
+        self.check_costs(place, rule)
         self.check_effects(place, rule, found)
         return rule
 
@@ -233,6 +237,7 @@ class _Reading(Reading):
             if key in found:
                 self.no_effect((*place, key), reason)
 
+        # The first route that matches takes a request.  The index finds the earlier routes that may cover a route.
         earlier = LiteralIndex()
         for index, route in enumerate(rule.routes):
             sample_path = samples(route.where)[0]
@@ -261,6 +266,7 @@ class _Reading(Reading):
         route_name = found.get("name") or f"{rule.name}.{_slug(methods_and_paths)}"
         policies: tuple[Policy, ...] = ()
         if "limit" in found:
+            # HOW_MUCH names the options of a limit, such as its algorithm.
             inherited = {key: value for key, value in of_rule.items() if key in HOW_MUCH and key != "burst"}
             policies = self.policies(place, route_name, rule, inherited | found)
         else:
@@ -312,7 +318,7 @@ class _Reading(Reading):
             raise LimitError(f"{text!r} has a burst, and `burst` is given as well")
         return Policy(name, Limit.parse(text, **options), rule)
 
-    def costs(self, place: Place, rule: Rule) -> None:
+    def check_costs(self, place: Place, rule: Rule) -> None:
         """Report each cost that exceeds a policy's capacity, since such a request could never pass."""
         self.check_cost(place, rule.cost, rule.policies)
         for index, route in enumerate(rule.routes):

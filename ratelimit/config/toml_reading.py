@@ -130,7 +130,7 @@ def reason_in(error: ValueError) -> str:
 
 
 def syntax_error(content: str, error: Exception) -> str:
-    """Return the text of tomllib's error.  If it points at a fence, or at a character that only looks right, say so."""
+    """Return the text of tomllib's error.  Say if it points at Markdown's ``` or at a non-ASCII character."""
     position = re.search(r"line (\d+), column (\d+)\)$", str(error))
     if position is None:
         return str(error)
@@ -148,8 +148,9 @@ def syntax_error(content: str, error: Exception) -> str:
 Place = tuple[str | int, ...]
 """A key path, which lists the keys from the top of the file to a value: ("rules", 0, "limit")."""
 
-HEADING = re.compile(r"\s*(\[\[?)\s*([^\]]+?)\s*\]")
-KEY = re.compile(r"""\s*((?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*'))*)\s*=""")
+HEADING = re.compile(r"\s*(\[\[?)\s*([^\]]+?)\s*\]")  # [client] or [[rules.routes]]: the brackets, and the key
+_KEY_PART = r"""(?:[A-Za-z0-9_-]+|"[^"]*"|'[^']*')"""  # a bare word, or a text in quotes
+KEY = re.compile(rf"\s*({_KEY_PART}(?:\s*\.\s*{_KEY_PART})*)\s*=")  # the key in `limit =` or `a."b" =`
 
 
 def lines_of(content: str) -> dict[Place, int]:
@@ -193,7 +194,7 @@ class Reading:
     name: str
     lines: Mapping[Place, int]
     errors: list[tuple[int, str]] = field(default_factory=list)
-    titles: dict[Place, str] = field(default_factory=dict)
+    titles: dict[Place, str] = field(default_factory=dict)  # the names that messages show for numbered tables
 
     def messages(self) -> list[str]:
         """Return the mistakes in the order of their lines."""

@@ -52,7 +52,8 @@ class WatchedFile(ABC):
         self.path = path
         self._now_ms = now_ms
         self._sign = sign
-        self._signature = self._seen = sign(path)
+        self._signature = sign(path)  # of the version that was last read
+        self._seen = self._signature  # of the latest change that `follow` has noticed
         self._unread = False  # the last change could not be read at all
         self._check_at_ms = now_ms() + LOOK_MS
 
@@ -68,7 +69,7 @@ class WatchedFile(ABC):
         self._check_at_ms = now_ms + LOOK_MS
         if found == self._signature and not self._unread:
             return False
-        if found != self._seen:
+        if found != self._seen:  # the writer may not have finished
             self._seen = found
             self._check_at_ms = now_ms + SETTLE_MS
             return False

@@ -86,12 +86,12 @@ class IdempotencyMiddleware:
         decision = await handler.acquire(request._replace(body=body), key)
         if isinstance(decision, Answer):
             return await say(decision, send)
-        if decision is None:
+        if decision is None:  # the store is down, and the policy fails open
             return await self.app(scope, once(body, receive), send)
         return await Answering(decision, send, handler.policy).run(self.app, scope, body)
 
     async def _lifespan_event(self, receive: Receive) -> Message:
-        """Return the next event.  A shutdown waits for the backlog first, since the application may close the store."""
+        """Return the next event.  A shutdown first waits for unstored responses, as the application may close the store."""
         event = await receive()
         if event["type"] == "lifespan.shutdown":
             await self.handler.finish(SHUTDOWN_S)
@@ -105,11 +105,11 @@ class Answering:
         self._execution = execution
         self._send = send
         self._policy = policy
-        self._start: Message = {}
+        self._start: Message = {}  # the application's http.response.start, which is held back
         self._pieces: list[bytes] = []
         self._size = 0
         self._passing = False  # marked as executed, and no longer held back
-        self._over = asyncio.Event()
+        self._over = asyncio.Event()  # set when the response is complete
 
     async def run(self, app: Application, scope: Scope, body: bytes) -> None:
         """Call the application.  Depending on how it ends, complete, release or abandon the key."""
@@ -124,7 +124,7 @@ class Answering:
         except Exception:
             await self._failed()
             raise
-        except BaseException:
+        except BaseException:  # such as a cancellation
             if not self._over.is_set():
                 execution.abandon()
             raise

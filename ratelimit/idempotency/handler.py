@@ -83,6 +83,7 @@ class Handler:
             return field.key_of(request.headers)
         except KeyMissing:
             target = request.target.decode("latin-1")
+            # Servers disagree about which path a target means.  A key is required if any reading requires one.
             pages = readings(path_of(target), request.root, if_ambiguous(target))
             required = any(self.policy.requires(path) for paths in pages for path in paths)
             return self.problem(answers.MISSING) if required else None
@@ -124,7 +125,7 @@ class Handler:
         try:
             outcome = await self._begin_after_redirects(execution, claim)
         except StoreUnavailable as error:
-            self.outage.blames_store(error, answers_before)
+            self.outage.blames_store(error, answers_before)  # this logs the failure
             self.outage.decided += 1
             if self.policy.fail_open:
                 self.counts["unguarded"] += 1
@@ -153,7 +154,11 @@ class Handler:
         return execution
 
     async def _begin_after_redirects(self, execution: "Execution", claim: Claim) -> Outcome:
-        """Begin at the key's first record that does not hold the redirect of another request.  See redirects.py."""
+        """Ask the store for the key, and return the outcome.
+
+        A client that follows a redirect sends the same key with another target, which would be a mismatch.  So such a
+        request gets a further record, whose name has one more "+" (redirects.py).
+        """
         for _ in range(redirects.HOPS_MAX + 1):
             outcome = await self.store.begin(execution.name, claim, self.policy.takeover)
             if outcome.verdict != Verdict.MISMATCH or not redirects.is_redirect(outcome.answer):
@@ -201,6 +206,7 @@ class Handler:
 class Execution:
     """A key that is held.  The application finds it in the scope, under asgi.SCOPE_KEY.
 
+    name     of the key's record in the store
     key      as the client sent it
     fence    larger than the fence of every earlier holder of the key
     attempt  starts at 1; if it is higher, a predecessor failed, or died and may have done part of the work
@@ -219,7 +225,7 @@ class Execution:
         now = self._loop.time()
         self._held_until = now + handler.policy.hold_ms / 1000  # after this, the lease is not renewed
         self._lease_s = claim.lease_ms / 1000
-        self._owed_until = max(self._held_until, now + self._lease_s)  # after this, the backlog gives up
+        self._retry_until = max(self._held_until, now + self._lease_s)  # after this, the backlog gives up
         self._timer: asyncio.TimerHandle | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._taken_over = False
@@ -249,6 +255,7 @@ class Execution:
         A response whose status is in `policy.release` is not stored, but releases the key.  If the store does not
         respond, `answer` is still returned, since an error would only make the client retry.
         """
+        # A redirect to the same target, as from http to https, would be replayed forever if it were stored.
         if answer.status in self._handler.policy.released or redirects.keeps_target(answer, self._target):
             await self.fail()
             return answer
@@ -256,15 +263,15 @@ class Execution:
         if len(encoded) > self._handler.policy.answer_bytes:
             encoded = answer._replace(body=None).encode()
         try:
-            outcome = await self._completed(encoded)
+            outcome = await self._store_response(encoded)
         except StoreUnavailable:
-            self._handler.backlog.add(partial(self._completed, encoded), self._owed_until)
+            self._handler.backlog.add(partial(self._store_response, encoded), self._retry_until)
             return answer
         finally:
             self._handler._unrecorded.discard(self)
         return answer if outcome.verdict == Verdict.KEPT else self._handler.duplicate(outcome)
 
-    async def _completed(self, encoded: bytes) -> Outcome:
+    async def _store_response(self, encoded: bytes) -> Outcome:
         outcome = await self._handler.store.complete(self.name, self._claim, encoded)
         self._stop_renewing()
         if outcome.verdict != Verdict.KEPT:
@@ -284,7 +291,7 @@ class Execution:
 
     def release_later(self) -> None:
         """Release the key as soon as the store answers again."""
-        self._handler.backlog.add(self._release, self._owed_until)
+        self._handler.backlog.add(self._release, self._retry_until)
 
     async def _release(self) -> Outcome:
         return await self._handler.store.release(self.name, self._claim)
@@ -309,9 +316,9 @@ class Execution:
             self._timer = self._loop.call_later(self._lease_s / RENEWALS_PER_LEASE, self._renew)
 
     def _renew(self) -> None:
-        self._renewal = self._loop.create_task(self._renewed())
+        self._renewal = self._loop.create_task(self._renew_and_repeat())
 
-    async def _renewed(self) -> None:
+    async def _renew_and_repeat(self) -> None:
         await self.still_holds()
         if not self._taken_over:
             self._renew_later()

@@ -43,7 +43,7 @@ class Verdict(IntEnum):
     IN_PROGRESS = 2  # another holds it, for `wait_ms` more unless it renews
     ABANDONED = 3  # its holder's lease ran out and nobody may take over
     CONSUMED = 4  # `answer` is the stored response
-    MISMATCH = 5  # the key belongs to another request; `begin` adds its response, which may be a redirect
+    MISMATCH = 5  # the key belongs to another request
     KEPT = 6  # renewed, completed, or released, as was asked
     LOST = 7  # not the holder any more
 
@@ -92,6 +92,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if record.fingerprint != claim.fingerprint:
+        # The handler needs the stored response: if that is a redirect, this request may be following it (redirects.py).
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
         return record, Outcome(Verdict.CONSUMED, answer=record.answer)

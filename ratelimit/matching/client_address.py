@@ -206,9 +206,10 @@ def x_forwarded_for(value: str) -> list[str]:
     return [element for each in elements if (element := each.strip())]
 
 
-QUOTED = r'"(?:[^"\\]|\\.)*"'
-ELEMENT = re.compile(rf'(?:{QUOTED}|[^",]++)+')
-WHOLE = re.compile(rf'(?:{QUOTED}|[^"]++)*+')
+# A Forwarded field has an element for each hop: for=203.0.113.9;proto=https, for="[2001:db8::1]:80"
+QUOTED = r'"(?:[^"\\]|\\.)*"'  # a quoted string, in which a backslash escapes the next character
+ELEMENT = re.compile(rf'(?:{QUOTED}|[^",]++)+')  # the text up to a comma that is not in quotes
+WHOLE = re.compile(rf'(?:{QUOTED}|[^"]++)*+')  # a text in which every quote is closed
 FOR = re.compile(rf'(?:^|;)\s*for\s*=\s*({QUOTED}|[^\s;,"]*)', re.IGNORECASE)
 
 

@@ -4,8 +4,8 @@
     it applies to    /login  //login/  /%6Cogin        /bücher, its accents in one letter or in two, /b%C3%BCcher
                      /api/login, where the application is served below /api
 
-An application below a prefix (uvicorn's `--root-path`, a `Mount`, WSGI's SCRIPT_NAME) has two names for each page: with the
-prefix and without it.  Frameworks disagree about which of them a middleware gets, so a rule may be written with either.
+An application below a prefix (uvicorn's `--root-path`, a `Mount`, WSGI's SCRIPT_NAME) has two *spellings* of each path: with
+the prefix and without it.  Frameworks disagree about which of them a middleware gets, so a rule may be written with either.
 
 Servers also disagree about which page a target means.  These are its *readings*:
 
@@ -29,11 +29,15 @@ from urllib.parse import unquote
 from .wildcards import EXPRESSIONS, fits
 
 PART = re.compile(r"(/\*\*)|(\*\*)|(\*|\{\w+\})")
-"""The wildcards of a pattern."""
-WHOLE_SEGMENT = re.compile(r"(?<=/)\*(?=/|$)")
+"""The wildcards of a pattern: `/**`, `**`, and `*` or `{name}`."""
+WHOLE_SEGMENT = re.compile(r"(?<=/)\*(?=/|$)")  # the star in /a/*/b, but not in /a/*.png
 STEPS_MAX = 100_000
-"""`re` is quicker than wildcards.py, and gets each path on which it cannot take more than about this many steps."""
-AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3f", re.IGNORECASE)
+"""The most steps that a regular expression may need for one path.
+
+`re` is quick, but it backtracks at each *choice*: a wildcard that can end in several places.  With k choices, n characters
+take up to n**k steps.  A path that could take more than this goes to the slower `fits` of wildcards.py.
+"""
+AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3f", re.IGNORECASE)  # a leading dot, a fragment, or an escaped . / or ?
 METHODS = {*HTTPMethod, "QUERY", "PURGE", "PROPFIND", "PROPPATCH", "MKCOL", "COPY", "MOVE", "LOCK", "UNLOCK", "REPORT"}
 """The methods that an option may name without a warning."""
 
@@ -105,7 +109,7 @@ def _expression_of(patterns: Iterable[Iterable[str]]) -> re.Pattern[str]:
 
 
 def _choices_in(parts: Sequence[str]) -> int:
-    """Return how many wildcards can end in several places.  With k of them, `re` takes up to n**k steps for n characters."""
+    """Return how many wildcards can end in several places.  A `*` that is a whole segment ends only at the next slash."""
     whole_segments = WHOLE_SEGMENT.findall("".join(parts))
     return sum(part in EXPRESSIONS for part in parts) - len(whole_segments)
 

@@ -43,7 +43,7 @@ from .questions import BadQuestion, asked_by_request
 METHOD = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit"
 OK = 1
 OVER_LIMIT = 2
-UNITS = {SECOND_MS: 1, MINUTE_MS: 2, HOUR_MS: 3, DAY_MS: 4}
+UNITS = {SECOND_MS: 1, MINUTE_MS: 2, HOUR_MS: 3, DAY_MS: 4}  # Envoy's number for each period that it can name
 UINT32_MOST = 2**32 - 1
 DESCRIPTORS_MOST = 100
 
@@ -133,17 +133,17 @@ class RateLimitService:
         cost = max(1, question["hits_addend"])
 
         # Separate the descriptors that count from those that only peek.  Give negative hits back at once.
-        askeds: list[Asked] = []
+        by_descriptor: list[Asked] = []
         counted: list[Asked] = []
         peeking: list[Asked] = []
         for descriptor in question["descriptors"]:
-            own = descriptor["hits_addend"]
-            hits = cost if own is None else own["value"]
-            asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)
+            own_hits = descriptor["hits_addend"]
+            hits = cost if own_hits is None else own_hits["value"]
+            asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)  # a peek asks about one hit
             if descriptor["is_negative_hits"]:
                 await self._require_store().give_back(asked.asks if hits else [])
                 asked = NOTHING
-            askeds.append(asked)
+            by_descriptor.append(asked)
             if hits:
                 counted.append(asked)
             else:
@@ -152,7 +152,7 @@ class RateLimitService:
         # Decide all together, and report a status for each descriptor.
         verdict, decided = await self._decided(rules, together(counted), together(peeking))
         statuses = []
-        for asked in askeds:
+        for asked in by_descriptor:
             pairs = zip(asked.policies, asked.asks, strict=True)
             statuses.append(status_of([(policy, decided[ask.limit, ask.key]) for policy, ask in pairs]))
 
@@ -175,8 +175,8 @@ class RateLimitService:
         self, rules: RuleSet, counted: Asked, peeking: Asked
     ) -> tuple[Verdict, dict[tuple[Limit, str], Decision]]:
         """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
-        seen = await self._require_store().peek(peeking.asks) if peeking.asks else []
-        verdict = RuleSet.verdict(peeking.policies, seen)
+        peeked = await self._require_store().peek(peeking.asks) if peeking.asks else []
+        verdict = RuleSet.verdict(peeking.policies, peeked)
         if not verdict.allowed:
             decisions = await self._require_store().peek(counted.asks) if counted.asks else []
         elif counted.asks or counted.shadows:
@@ -185,7 +185,7 @@ class RateLimitService:
         else:
             decisions = []
         counters = [(ask.limit, ask.key) for ask in (*peeking.asks, *counted.asks)]
-        return verdict, dict(zip(counters, [*seen, *decisions], strict=True))
+        return verdict, dict(zip(counters, [*peeked, *decisions], strict=True))
 
 
 def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:

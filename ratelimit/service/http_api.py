@@ -41,7 +41,7 @@ TOP_MOST = 200
 CHECKS_PER_TURN = 32
 """After this many checks of batches, the other connections are served."""
 READ_BUFFER_BYTES = 16 * 1024
-"""aiohttp stops parsing a body when one chunk is waiting for each 16 of these bytes."""
+"""This also bounds a body of tiny chunks: aiohttp stops parsing when READ_BUFFER_BYTES / 16 chunks are waiting."""
 DECIDING = frozenset({"/check", "/check/batch", "/auth"})
 """A proxy asks these routes with its client's `Host`, `Origin` and `User-Agent`, so the site does not judge those."""
 FORBIDDEN = 403
@@ -264,7 +264,7 @@ class HttpApi:
 
 
 def as_response(denial: Denial) -> web.Response:
-    """Convert a response to aiohttp's type."""
+    """Convert a response to aiohttp's type.  A Denial is only a status, fields and a body, so it may hold a 200 too."""
     headers = {"Cache-Control": "no-store"}
     for name, value in denial.fields:
         spelling = FIELD_NAMES.get(name) or name.decode().title()

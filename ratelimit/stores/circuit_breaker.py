@@ -6,9 +6,10 @@ once.  The breaker remembers how the last calls went, and answers "do not ask" w
                   failures in a row                    open_ms later
       ┌──────────┐ ───────────────▶ ┌────────┐ ────────────────────▶ ┌───────────┐
       │  closed  │                  │  open  │                       │ half-open │   `probes` may ask, the others not yet
-      └──────────┘ ◀─ ─ ─ ─ ─ ─ ─ ─ └────────┘ ◀──────────────────── └───────────┘
+      └──────────┘                  └────────┘ ◀──────────────────── └───────────┘
             ▲                                      a probe fails:          │
-            └──────────────────────────────────────open_ms doubles─────────┘ all probes succeed
+            │                                      open_ms doubles         │
+            └──────────────────────────────────────────────────────────────┘ all probes succeed
 
 The outcome of a call is ignored if the state has changed since it began.  Otherwise the calls that were in flight when
 the server died could count as failures of the first probe.  A probe that never reports (its caller was cancelled) is

@@ -129,9 +129,9 @@ class Substitute:
     def _local(self, ask: Ask) -> Ask:
         """Return `ask` with this node's share in place of the whole limit."""
         limit = share(ask.limit, self.nodes)
-        if ask.cost <= ask.limit.capacity:  # a cost that fits the whole limit must not raise CostTooHigh
+        if ask.cost <= ask.limit.capacity:  # the store would accept this cost, so it is cut to fit the share
             return Ask(limit, ask.key, min(ask.cost, limit.capacity))
-        return Ask(limit, ask.key, ask.cost)
+        return Ask(limit, ask.key, ask.cost)  # the store would raise CostTooHigh for it, and so will `memory`
 
     def _blind(self, ask: Ask, allowed: bool, retry_after_ms: int) -> Decision:
         """Return a decision that is made without any counter: fail open if `allowed`, and otherwise fail closed."""
@@ -139,11 +139,9 @@ class Substitute:
         if capacity and not 0 < ask.cost <= capacity:
             raise CostTooHigh(ask.cost, capacity)
         if allowed and capacity:  # a limit of 0 admits nobody, even if it fails open
-            remaining = capacity - ask.cost
-            return Blind(True, remaining, 0, 0)
+            return Blind(allowed=True, remaining=capacity - ask.cost, retry_after_ms=0, reset_ms=0)
         retry_after_ms = max(RETRY_MS, retry_after_ms)
-        reset_ms = retry_after_ms
-        return Blind(False, 0, retry_after_ms, reset_ms)
+        return Blind(allowed=False, remaining=0, retry_after_ms=retry_after_ms, reset_ms=retry_after_ms)
 
 
 class Guard:
@@ -151,6 +149,9 @@ class Guard:
 
     failures    how many hits were decided without the store
     last_error  why the last call of the store failed
+
+    A guard is created with a clock (`now_ms`) and one default policy (`on_failure`).  `hit` has arguments with the same
+    names: the time of that hit, if the caller chooses it, and a policy for each of its asks.
     """
 
     def __init__(
@@ -198,13 +199,13 @@ class Guard:
             self.breaker.cancel(ticket)
 
     def _decide_without_store(
-        self, asks: Sequence[Ask], now_ms: int | None, on_failure: Sequence[OnFailure] | None
+        self, asks: Sequence[Ask], now_ms: int | None, policies: Sequence[OnFailure] | None
     ) -> list[Decision]:
-        """Decide as each rule's `on_failure` says: allow, deny, or count in this process."""
+        """Decide as the policy of each ask says: allow, deny, or count in this process."""
         self.failures += 1
         self.outage.decided += 1
         retry_after_ms = self.breaker.retry_after_ms(self._now_ms()) if self.breaker else 0
-        return self._substitute.hit(asks, now_ms, on_failure, retry_after_ms)
+        return self._substitute.hit(asks, now_ms, policies, retry_after_ms)
 
     def _reset_local(self, limit: Limit, key: str) -> None:
         local_limit = share(limit, self._substitute.nodes)
@@ -234,10 +235,12 @@ class GuardedStore(Guard):
         super().__init__(on_failure, nodes, breaker, memory, now_ms)
         if timeout_ms is not None and timeout_ms < 1:
             raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more, or None")
-        check_for_loops(store)
+        check_for_loops(store)  # a store that blocks must not run on an event loop
 
+        # Warn a caller who has raised the timeout above its default, if the link gives up before it is reached.
         link_ms = _link_timeout_ms(store)
-        if link_ms and timeout_ms and timeout_ms > max(TIMEOUT_MS, 2 * link_ms):  # a hit may need two round trips
+        longest_hit_ms = 2 * link_ms  # a hit may need two round trips
+        if link_ms and timeout_ms and timeout_ms > max(TIMEOUT_MS, longest_hit_ms):
             logger.warning("GuardedStore: timeout_ms has no effect, since its RedisLink gives up after %d ms", link_ms)
 
         self.store = store
@@ -285,7 +288,8 @@ class GuardedStore(Guard):
             error = node_failure(asks, waited_s) or error
 
         link: Any = getattr(self.store, "link", None)
-        if isinstance(error, TimeoutError) and not getattr(link, "connected", True):
+        is_connected = getattr(link, "connected", True)  # a store without a link needs no connection
+        if isinstance(error, TimeoutError) and not is_connected:
             return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
         return error
 
@@ -321,14 +325,14 @@ class GuardedStore(Guard):
             with PauseAwareTimeout(self._timeout_s):
                 await store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(self._with_reason(error, asks), answers_before)
+            self.outage.blames_store(self._with_reason(error, asks), answers_before)  # only to log the failure
             self._substitute.give_back(asks)
 
 
 class SyncGuardedStore(Guard):
     """A guard around a synchronous store.  The store must have its own timeout (redis-py's socket_timeout)."""
 
-    answers_at_once = True
+    answers_at_once = True  # its methods return results, which cannot be awaited; they may still block
 
     def __init__(
         self,
@@ -342,7 +346,7 @@ class SyncGuardedStore(Guard):
     ) -> None:
         """Wrap `store`.  Raises TypeError for an asynchronous store, ValueError for invalid options."""
         super().__init__(on_failure, nodes, breaker, memory, now_ms)
-        check_for_threads(store)
+        check_for_threads(store)  # a plain thread cannot await a store
         self.store = store
         self.client: Any = getattr(store, "client", None)  # of a SyncRedisStore, so that its owner can close it
 
@@ -378,7 +382,7 @@ class SyncGuardedStore(Guard):
         try:
             store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(error, answers_before)
+            self.outage.blames_store(error, answers_before)  # only to log the failure
             self._substitute.give_back(asks)
 
 
@@ -410,7 +414,10 @@ def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
         return store
     if not awaits(store):
         return SyncGuardedStore(store, on_failure=on_failure, breaker=store_breaker())
-    if _link_timeout_ms(store) > 2 * TIMEOUT_MS:  # that is more than the link's default
+
+    # Warn a caller who has raised the link's timeout, because the new guard gives up before it is reached.
+    link_default_ms = 2 * TIMEOUT_MS
+    if _link_timeout_ms(store) > link_default_ms:
         advice = "to wait longer, give RouteLimit a timeout_ms, or pass GuardedStore(store, timeout_ms=...)"
         logger.warning("RedisLink: timeout_ms has no effect, since a hit gets %d ms; %s", TIMEOUT_MS, advice)
     return GuardedStore(store, on_failure=on_failure, breaker=store_breaker())

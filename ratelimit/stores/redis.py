@@ -25,6 +25,8 @@ there such asks take two steps: try all, and if all allow, hit all.  Another cal
 steps.  The hit is then denied, but has consumed once from the other limits.  So too little may be admitted, but never
 too much.
 
+**Modes.**  A script call can `hit` all its asks together, hit `each` by itself, `try` them without consuming, or `peek`.
+
 **A cluster** is recognised by its first redirection or CROSSSLOT.  redis_cluster.py follows the redirections.
 
 Commands used, for an ACL: PING, EVALSHA, EVAL, DEL, PTTL, ASKING; in scripts TIME, GET, SET, PTTL, and for the log LINDEX,
@@ -71,6 +73,7 @@ EACH_AT_ONCE = 32
 """The most hits in one script.  Batching lowers the work per hit, but other clients wait while the script runs."""
 
 Caller = asyncio.Future[list[Decision]]
+"""The future on which a caller waits for its decisions."""
 Batch = list[tuple[str, bytes, bytes, Caller]]
 """The hits of one turn of a loop, each with its algorithm, key, arguments and caller."""
 
@@ -145,8 +148,8 @@ class RedisStore:
         try:
             # Single asks that come while Redis is busy share one call of the script.
             may_share_a_script = len(asks) == 1 and now_ms is None and not cluster
-            if may_share_a_script and asks[0].limit.rate:
-                link = self.link.here()
+            if may_share_a_script and asks[0].limit.rate:  # a rate of 0 needs no script
+                link = self.link.here()  # each event loop has its own
                 if link.idle:
                     return await self._evaluate(asks, None, "hit")
                 return await self._gather(asks[0], link)
@@ -162,7 +165,7 @@ class RedisStore:
         except SlotsDiffer:
             if cluster:  # the asks were already split by slot
                 raise
-            self.cluster = True
+            self.cluster = True  # only a cluster answers CROSSSLOT
             return await self.hit(asks, now_ms)
 
     async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
@@ -349,7 +352,7 @@ class Evaluation:
         self._command = command
         self._callers = callers
         self._link = link or store.link
-        self._by_digest = True
+        self._by_digest = True  # so far Redis got only the script's SHA-1, and not its whole text
         self._over = False
         self._redirections = 0
         store.asking += len(callers)

@@ -1,4 +1,4 @@
-"""One socket to Redis: it sends the first commands (AUTH, SELECT, PING), and turns the incoming bytes into replies.
+"""One socket to Redis: it sends the *greeting* (AUTH, SELECT, PING), and turns the incoming bytes into replies.
 
 hiredis parses RESP.  redis_link.py decides what is sent and when, and replaces a connection that is lost.
 """
@@ -36,7 +36,7 @@ class Connection(asyncio.Protocol):
     async def greet(self, commands: list[tuple[str, ...]], probes: Sequence[tuple[str, ...]] = ()) -> None:
         """Send the greeting and wait for its replies.  Raises ReplyError for a wrong password or an unknown database.
 
-        probes  further commands, which the server may refuse
+        probes  further commands, which may fail.  A cluster redirects them, and so reveals its other nodes
         """
         self._unanswered = len(commands) + len(probes)
         self._probes = len(probes)

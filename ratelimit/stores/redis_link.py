@@ -22,7 +22,10 @@ thread is expected to run that loop again.  So sending and receiving need no loc
 
 Deadlines pass in the order of the commands, so one timer for the oldest command is enough.  If a server answers nothing
 for `SILENCE_TIMES` the timeout, the link reconnects, since a connection to a machine without power looks healthy for
-many minutes.  Both times leave out the pauses of this process, in the same way as ../timeout.py.
+many minutes.
+
+Both times leave out the *pauses* of this process, as when a handler blocks the loop.  The timer fires in short steps, and
+the time by which it overruns a step counts as a pause (see also ../timeout.py).
 
 Source: Redis serialization protocol specification; redis.io/docs, "Redis pipelining".  redis-py keeps a pool and
 pipelines on request only.  Next: redis.py, the decisions that travel here.
@@ -51,8 +54,8 @@ from .redis_connection import Connection, ReplyError, pack
 BACKOFF_S = 0.02, 1.0  # the wait before connecting again: first, and at most
 SILENCE_TIMES = 4
 SILENCE_S_MIN = 1.0
-TICK_S = 0.001
-ROUNDING_S = 1e-6
+TICK_S = 0.001  # the shortest step of the timer
+ROUNDING_S = 1e-6  # a deadline that is this close counts as passed
 FIRST_S = 1.0
 """How long hits wait for the first connection of a loop."""
 
@@ -114,8 +117,8 @@ class RedisLink:
         self._thread: threading.Thread | None = None  # the one in which that loop has got this link
         self._connection: Connection | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._first: asyncio.Future[None] | None = None  # done when this loop's first attempt to connect has ended
-        self._first_until = 0.0
+        self._first_attempt: asyncio.Future[None] | None = None  # done when this loop has tried once to connect
+        self._first_attempt_until = 0.0  # hits wait for that attempt until this time of the loop
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
         self._elsewhere: dict[asyncio.AbstractEventLoop, RedisLink] = {}  # the copies for other loops
@@ -125,7 +128,7 @@ class RedisLink:
         self._unsent: list[bytes] = []
         self._before_write: list[Callable[[], None]] = []
         self._due_write: asyncio.Handle | None = None
-        self._heard_at = 0.0
+        self._heard_at = 0.0  # when the server's present silence began
         self._backoff_s = BACKOFF_S[0]
         self._step_ends_at = inf  # the timer fires by this time of the loop, unless the process pauses
         self._paused_s = 0.0  # the sum of all pauses
@@ -193,7 +196,7 @@ class RedisLink:
         for callback in self._before_write:  # they get a new link if their loop runs again
             with suppress(RuntimeError):
                 loop.call_soon(callback)
-        self._loop = self._connection = self._dialling = self._timer = self._due_write = self._first = None
+        self._loop = self._connection = self._dialling = self._timer = self._due_write = self._first_attempt = None
         self._step_ends_at = inf
         self._unsent.clear()
         self._before_write.clear()
@@ -219,7 +222,7 @@ class RedisLink:
 
     def is_silent(self, seconds: float) -> bool:
         """Return whether the link cannot connect, or whether calls have waited for `seconds` without any reply."""
-        if self._connection is None and self._first is not None and self._first.done():
+        if self._connection is None and self._first_attempt is not None and self._first_attempt.done():
             return True  # the first attempt to connect is over
         if not self._waiting:
             return False
@@ -284,9 +287,9 @@ class RedisLink:
         link = self.here()
         if timeout_ms is not None and link._connection is None:
             link._begin_dialling()
-            if link._first is not None:
+            if link._first_attempt is not None:
                 with suppress(TimeoutError), PauseAwareTimeout(timeout_ms / 1000):
-                    await asyncio.wait([link._first])
+                    await asyncio.wait([link._first_attempt])
             if not link.connected:
                 raise StoreUnavailable(f"Redis at {link.address}: no connection: {link.last_error}")
         await link.call("PING")
@@ -299,10 +302,10 @@ class RedisLink:
         link = self.here()
         if link._connection is None:
             link._begin_dialling()
-        if link._first is not None and not link._first.done():
-            left_s = max(0.0, link._first_until - link._event_loop().time())
+        if link._first_attempt is not None and not link._first_attempt.done():
+            left_s = max(0.0, link._first_attempt_until - link._event_loop().time())
             with suppress(TimeoutError), PauseAwareTimeout(left_s):
-                await asyncio.wait([link._first])
+                await asyncio.wait([link._first_attempt])
 
     async def close(self) -> None:
         """Close the link and its copies.  All waiting calls fail."""
@@ -420,6 +423,7 @@ class RedisLink:
             self.redial(f"no reply for {self._silence_s:g} s")
             in_flight = 0
 
+        # The sent calls come first in the queue, and the unsent ones after them.
         overdue = 0
         wake_at = now + self._timeout_s
         for future, deadline in self._waiting:
@@ -458,15 +462,15 @@ class RedisLink:
         """Start the task that connects, unless it runs already or the link is closed."""
         if self._dialling is None and not self._closed:
             loop = self._event_loop()
-            if self._first is None:
-                self._first = loop.create_future()
-                self._first_until = loop.time() + FIRST_S
+            if self._first_attempt is None:
+                self._first_attempt = loop.create_future()
+                self._first_attempt_until = loop.time() + FIRST_S
                 self.last_error = "no answer to the greeting yet"
             self._dialling = loop.create_task(self._dial())
 
     def _end_first_attempt(self) -> None:
-        if self._first is not None and not self._first.done():
-            self._first.set_result(None)
+        if self._first_attempt is not None and not self._first_attempt.done():
+            self._first_attempt.set_result(None)
 
     async def _dial(self) -> None:
         """Try to connect until that succeeds or the link is closed, with exponential backoff and jitter."""
@@ -495,7 +499,11 @@ class RedisLink:
                 self._dialling = None
 
     async def _resolve_host(self) -> None:
-        """Look the host up without a timeout, so that retries cannot fill the application's threads.  Raises OSError."""
+        """Wait until the host's name can be resolved.  Raises OSError.
+
+        A look-up takes one of the application's threads, and a timeout would not free it.  So this one has no timeout, or
+        each retry would take a further thread.
+        """
         if self._create_connection is None and self.address.path is None and not pack_ip(self.address.host):
             await asyncio.get_running_loop().getaddrinfo(self.address.host, None)
 

@@ -1,10 +1,11 @@
 """A decision as a call to Redis: the script, its arguments, and its reply.
 
-    EVALSHA sha n key... now (algorithm cost R P B options)...      driver.lua and algorithms/*.lua; once for all keys, if
-                                                                    they are the same for all
+    EVALSHA sha n key... now (algorithm cost R P B options)...      a group for each key, or one if all groups are equal
     <── allowed remaining retry_after_ms reset_ms delay_ms          for each ask
 
-The script is the driver plus the algorithms that a call needs.  It has one of four modes.  `hit` consumes from all asks
+R, P and B are the limit's rate, period and burst.
+
+The script is driver.lua plus the algorithms that a call needs.  It has one of four modes.  `hit` consumes from all asks
 or from none.  `try` consumes nothing, but stores what a denied hit would store.  `peek` changes nothing.  `each`
 decides every ask by itself.
 
@@ -29,7 +30,7 @@ DECISION_VALUES = len(Decision._fields)
 """How many values a script's reply has for each ask."""
 PREFIX = "ratelimit:"
 SERVER_SLACK_MS = 1
-"""A TTL counts from the moment the script began, in whole milliseconds."""
+"""What is added to a key's TTL, because that counts from the moment the script began, in whole milliseconds."""
 CLIENT_SLACK_MS = 60_000
 """By how much a caller's clock may lag behind the server's before a key expires too early."""
 OPTIONS = (
@@ -145,8 +146,8 @@ class Command(NamedTuple):
     """A call of a script, as it is sent."""
 
     program: Script
-    asks: int
-    limits: int
+    asks: int  # the number of keys
+    limits: int  # the number of argument groups
     rest: bytes
     """The packed command from its first key on."""
 

@@ -30,9 +30,12 @@ TICKS = 64
 SWEPT_AT_ONCE = 64
 """How many due keys one hit checks.  This bounds the time that a hit spends on expiry."""
 TRIES = 4
-"""How many keys an eviction checks.  It goes on beyond that only while it meets keys whose rank has risen."""
+"""From this try on, an eviction spares a key only if its rank has risen.  Before, a later expiry is enough."""
 TRIES_MAX = 256
-"""After so many, the new key takes one of the shard's spare places, and a later eviction goes on."""
+"""After so many tries an eviction stops, and a later one goes on.
+
+The new key then takes a *spare place*.  A shard has a few of those if it begins to evict shortly before it is full.
+"""
 KEY_BYTES_MAX = 400
 """A dict does not shrink by itself.  So a shard is copied if its table has more bytes than this for each key."""
 
@@ -71,7 +74,7 @@ class Cleaner:
         self._keys_max = keys_max
         spare_places = 2 * keys_max // TRIES_MAX if has_spare_places else 0
         self._evicts_at = keys_max - spare_places
-        self._reserved = keys_max // 8  # places for each rank
+        self._reserved = keys_max // 8  # a rank with no more keys than this is skipped
         self._has_warned = False
 
     def drop_expired(self, shard: Shard, now_ms: int) -> None:
@@ -89,7 +92,7 @@ class Cleaner:
             if state is None or self._algorithm.expires_ms(state) <= now_ms:
                 del shard.states[key]
             else:
-                self._add_to_wheel(shard, key, state, rank=0)
+                self._add_to_wheel(shard, key, state, rank=0)  # an eviction finds its true rank
 
         if shard.due:
             shard.sweep_at = now_ms  # the next hit goes on

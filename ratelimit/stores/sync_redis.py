@@ -95,7 +95,7 @@ class SyncRedisStore:
         self.cluster = cluster or self._has_nodes
         self._now_ms = now_ms
         self._errors = redis.exceptions
-        self._plain_client: object = None  # a client that `_hit_one` may bypass
+        self._plain_client: object = None  # the client, if the fast path `_hit_one` may use its connections
         self._failures = (redis.RedisError, redis.exceptions.RedisClusterException)  # they have no common base
 
         settings = {} if isinstance(client, LazyCluster) else _connection_settings(client)
@@ -137,7 +137,8 @@ class SyncRedisStore:
         if not cluster and "max_connections=" not in url:
             store._queue.limit = IN_FLIGHT_MAX
 
-        # A URL's query may change how keys are encoded.  Before 5.3, the pool has another interface.
+        # The fast path encodes keys itself, and uses the pool as redis-py has it since 5.3.  So it is off for older
+        # versions, and for a URL with a query, which may choose another encoding.
         if not cluster and "?" not in url and redis.VERSION >= (5, 3):
             store._plain_client = client
         return store
@@ -147,7 +148,7 @@ class SyncRedisStore:
         may_use_fast_path = len(asks) == 1 and self.client is self._plain_client
         if may_use_fast_path and asks[0].limit.rate and _is_unpatched(self.client):
             return self._hit_one(asks[0], now_ms)
-        if closed(asks):
+        if closed(asks):  # a rate of 0 denies the request, so the other limits are only read
             return with_closed(asks, self.peek([ask for ask in asks if ask.limit.rate], now_ms))
         if self.cluster:
             groups = by_tag(asks)
@@ -255,7 +256,7 @@ class SyncRedisStore:
         if isinstance(error, self._errors.MovedError):
             return StoreUnavailable(f"Redis is a cluster, and needs a redis.RedisCluster: {error}")
         is_timeout = isinstance(error, self._errors.TimeoutError)
-        # If no node of a cluster answers, redis-py raises a RedisClusterException instead of these two.
+        # In a cluster these two errors concern one node.  If no node answers, redis-py raises a RedisClusterException.
         if self._has_nodes and is_down and (is_timeout or type(error) is self._errors.ConnectionError):
             return StoreUnavailable(f"Redis: {error}", sent=True, cause="node")
         return StoreUnavailable(f"Redis: {error}", sent=True, cause="timeout" if is_timeout else "store")
@@ -325,7 +326,7 @@ def _url_for_redis_py(url: str) -> str:
         RedisAddress(
             parts.hostname or "", parts.port or 6379, tls=True, ca=ca, certificate=certificate, key=key
         ).check()
-    if options.keys() == given.keys():
+    if options.keys() == given.keys():  # no option was renamed
         return url
     if options.get("ssl_cert_reqs") != "none":
         options.setdefault("ssl_check_hostname", "true")  # redis-py 5 does not verify the name by default
