@@ -2,6 +2,10 @@
 
     socket ──bytes──▶ RequestReader ──requests──▶ Session ──replies──▶ Server.queue_replies
 
+The base class (serving/connection.py) calls methods such as `made`, `resumed` and `lost`.  It can also *hold* a connection:
+from `hold(reason)` until `resume(reason)`, arriving bytes are not parsed, and collect in `backlog`.  `give_way` is a hold
+until the next turn of the event loop, so that the other clients are served first.
+
 Next: server.py decides when the replies are sent.
 """
 
@@ -20,8 +24,10 @@ from serving.connection import Connection
 if TYPE_CHECKING:
     from miniredis.server import Server
 
+# The reasons for a hold.
 BLOCKED = "blocked"
 ENDING = "ending"
+
 UNAUTHENTICATED = "stranger"
 """The class of clients that have never authenticated."""
 UNAUTHENTICATED_LIMIT = (1024, 0, 0)
@@ -85,13 +91,14 @@ class Client(Connection):
         reader = self.reader
         requests = reader.receive(data)
         if requests:
-            self.heard = True
+            self.heard = True  # this restarts the idle timeout
             session.run(requests)
         elif reader.buffered:
             self.check_query_buffer(reader.buffered)
         elif session.replica is not None:  # an empty line, with which a replica shows that it is alive
             self.engine.replication.master.hear(session.replica)
 
+        # A `careful` session is in a special mode, such as a transaction or a subscription.
         is_usual = reader.authenticated and not (session.careful or session.blocked or session.queue or session.closing)
         if not is_usual or reader.error:
             self._apply_session_state()
@@ -136,6 +143,7 @@ class Client(Connection):
         """Return the bytes of input that have not run, and the bytes of output that have not been sent."""
         input_bytes = self.reader.buffered + self.unheard_bytes
         output_bytes = self.transport.get_write_buffer_size()
+        # A replica's output also counts while it waits for an fsync.
         if self.session.peer:
             output_bytes += self.server.gated_bytes(self)
         return input_bytes, output_bytes
@@ -147,7 +155,7 @@ class Client(Connection):
         if needs_auth:
             self.reader.authenticated = False
         elif not self.reader.authenticated:
-            requests = self.reader.admit()
+            requests = self.reader.admit()  # those that were too large to be read before AUTH
             if requests:
                 session.run(requests)
 
@@ -189,7 +197,7 @@ class Client(Connection):
             self.server.queue_replies(self)
 
     def flush_session(self) -> None:
-        """Act on a scheduled session: queue its output, resume it if it is unblocked, or close it."""
+        """Follow up on `Session.schedule`: queue the session's output, resume it if it is unblocked, or close it."""
         session = self.session
         session.scheduled = False
         if session.peer and session.closing == OUTPUT_LIMIT:

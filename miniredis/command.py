@@ -116,12 +116,13 @@ class Command:
         self.flags = Flag(0)
         self.writes = False  # WRITE in flags, for the hot path: a look at an IntFlag takes 0.3 µs
         self.reads = False  # READONLY in flags
-        self.runs_program = name.startswith(("eval", "fcall"))
+        self.runs_program = name.startswith(("eval", "fcall"))  # it runs Lua: a script or a function
         self.since = "1.0.0"
-        self.arity = -2  # n exactly, -n at least, the name included
-        self.fewest = 1  # with `most`, the arity as a range, for the hot path; empty for a container
+        self.arity = -2  # the words of a request, with the name: n means exactly n, and -n at least n
+        # The arity again, as a range for the hot path.  A container keeps this empty range, which no request fits.
+        self.fewest = 1
         self.most = 0
-        self.first_key = self.last_key = self.key_step = 0
+        self.first_key = self.last_key = self.key_step = 0  # positions in a request; see `key_range_of`
         self.find_keys: KeyFinder | None = None
         self.has_one_key = False  # at `first_key`, and never another; for the hot path of a cluster node
         self.handler: Handler | None = None
@@ -183,7 +184,7 @@ def command(
     def enter(handler: Declared) -> Declared:
         name, *words = usage.split()
         _, _, module_name = handler.__module__.rpartition(".")
-        if words and re.fullmatch(r"[A-Z][A-Z-]+", words[0]):
+        if words and re.fullmatch(r"[A-Z][A-Z-]+", words[0]):  # a second word in capitals, as in CONFIG GET
             row = _add_subcommand(name, words[0], group or module_name)
         else:
             row = _add_command(name, group or module_name)

@@ -7,7 +7,8 @@ Every command reaches its data through here, so four duties are met in one place
     watching    a change marks the transactions that WATCH the key, and reaches the clients that have cached it
     notifying   a change counts as dirty, goes to keyspace subscribers, and wakes the clients that wait for the key
 
-Only look-ups for reading count as hits and misses.
+Only look-ups for reading count as hits and misses.  A key's *stamp* says when or how often it was used, and its *weight* is
+its estimated size in bytes.  Flags of the engine, such as `touching` and `weighing`, say which duties are on (modes.py).
 
 A large database keeps its dicts in shards (keyspace/shards.py).  So most methods first choose the shard of their key, by
 the first byte of its hash.  A small database is its own only shard.
@@ -274,6 +275,7 @@ class Database:
     def store_strings(self, pairs: Sequence[bytes]) -> None:
         """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
+        # The shortcut at the end is right only if nothing needs to learn of each single key.
         observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
         if observed or self.expiring.count or self.expiring_hashes or self.watchers or self.blocked:
             words = iter(pairs)

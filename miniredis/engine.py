@@ -6,8 +6,11 @@
 EXEC and scripts run many commands in one *unit*, so their changes reach the log together.
 
 The engine opens no socket, file, thread or clock.  It is given settings, a `Clock`, a `Random` and a way to set a timer.
-modes.py explains its flags, such as `guards`, `obeying` and `interrupted`.  For an ordinary command, all three are off.
-The last section of the class creates its other parts.
+The last section of the class creates its other parts.  It inherits its flags from modes.py.  These three are usually off:
+
+    guards        the reasons, such as "maxmemory", why no command may skip the checks of clients/plain_path.py
+    obeying       the running command comes from this server's master
+    interrupted   a script has run for too long, and other clients are being answered in the middle of it
 
 Next: server.py, which writes the log and sends the replies.
 """
@@ -95,9 +98,9 @@ class Engine(Modes):
         self.request: Request = ()
         self.dirty = 0  # changes since the last snapshot
         self.replaced = False  # the running command has called `propagate_instead`
-        self.pending: Unit = []
+        self.pending: Unit = []  # (database number, request) for each change of this unit
 
-        # A script may send a change only to the log, or only to the replicas.
+        # Where changes go: to the log and to the replicas, unless a script restricts a change to one of them, or to none.
         self.restricted: dict[int, int] = {}  # the targets of such a change, by its index in `pending`
         self.propagate_to: Callable[[Unit], None] | None = None  # the append-only file, once it is open
         self.replicate_to: Callable[[Unit], None] | None = None  # the stream of a master, once a replica has come

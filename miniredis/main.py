@@ -41,7 +41,10 @@ from serving.readers import read_arguments, read_environment, read_redis_conf
 logger = logging.getLogger("miniredis")
 
 GARBAGE_THRESHOLDS = (YOUNG_OBJECTS // 10, YOUNG_LOOKS, MIDDLE_LOOKS * 10)
-"""The collector scans new objects in smaller steps than in the other servers, because each bucket has a dozen keys."""
+"""Python's garbage collector runs after fewer new objects than in the other servers, so that its pauses stay short.
+
+Here one object may be a bucket of keyspace/buckets.py, in which the collector must visit a dozen keys.
+"""
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
 
@@ -84,7 +87,7 @@ def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Ser
     )
     server.request_stop = process.request_stop
     server.use_host(Machine(settings, process.config_file, server.shut_down, start_folder, overrides))
-    if not settings.save:  # so it has not claimed that file itself
+    if not settings.save:  # then `claim_files` has not claimed `dbfilename`, and another server may be saving to it
         server.persistence.snapshot_is_foreign = lambda: is_claimed(settings.dir, settings.dbfilename)
     follow_settings(process, server)
 
@@ -141,7 +144,7 @@ def log_file(settings: RedisSettings) -> str:
 
 
 def stay_in_foreground(settings: RedisSettings) -> bool:
-    """Tell a caller who waits for `daemonize` that it will not happen.  The log would not do, as it may be a file."""
+    """Return False: do not detach.  If `daemonize` asks for it, say so on stderr, since the log may go to a file."""
     if settings.daemonize:
         advice = "the `redis-server` of `mini run --redis-server` honours it"
         print(f"miniredis: stays in the foreground despite `daemonize yes`; {advice}", file=sys.stderr, flush=True)

@@ -26,7 +26,7 @@ _CONVERSION = re.compile(
     rb")",
     re.IGNORECASE,
 )
-"""`++` never gives digits back.  With `+`, a long text that is not a number would take quadratic time."""
+"""The floats that strtod reads.  `++` never backtracks; with `+`, a long text that is no number would take quadratic time."""
 
 _SPELLS_LIMIT = re.compile(rb"[+-]?(?:inf(?:inity)?|(?:0x)?[0.]+(?:[ep][+-]?\d+)?)", re.IGNORECASE)
 """Matches a text that really means infinity or zero, and is not just rounded to it."""
@@ -110,16 +110,16 @@ def format_float(number: float) -> bytes:
         return b"nan"
     if number == 0:
         return b"-0" if math.copysign(1, number) < 0 else b"0"
-    if number.is_integer() and abs(number) <= INT64_MAX / 2:
+    if number.is_integer() and abs(number) <= INT64_MAX / 2:  # the bound of Redis's double2ll
         return b"%d" % int(number)
 
     # The two most frequent forms come straight from Python's repr.
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
-    if not exponent and len(fraction) < 7:  # the usual fraction, which both write alike
+    if not exponent and len(fraction) < 7:  # such as 3.25, which Redis writes as Python does
         return (sign + mantissa).encode()
-    if not exponent and len(whole) > 4:  # a time in seconds with all its digits is such a number
+    if not exponent and len(whole) > 4:  # such as 1700000000.1234567, which Redis writes with an exponent
         return f"{sign}{whole[0]}.{whole[1:]}{fraction}e+{len(whole) - 1}".encode()
 
     # For the others, find the significant digits and the power of ten.
@@ -133,7 +133,10 @@ def format_float(number: float) -> bytes:
 
 
 def _notation(digits: str, power: int) -> str:
-    """Write `digits` * 10**`power` as Redis does: with trailing zeros, with a decimal point, or with an exponent."""
+    """Write `digits` * 10**`power` as Redis does: with trailing zeros, with a decimal point, or with an exponent.
+
+    The bounds 7 and 4 between these forms are those of `fpconv_dtoa.c`.
+    """
     exponent = power + len(digits) - 1  # if the point follows the first digit
     if power >= 0 and exponent < len(digits) + 7:
         return digits + "0" * power

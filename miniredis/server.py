@@ -9,8 +9,8 @@ Clients rely on the order of these steps in each turn of the event loop:
 The stream for the replicas leaves in step 3, like a reply.
 
 Without an append-only file, step 2 does nothing.  With one, all clients of a turn share one write(), and under `always`
-one fsync.  A reply carries the position in the file that it may depend on, and waits at the gate until that position is
-durable.  Replies to reads wait too, because a read may show what another client wrote a moment ago.
+one fsync.  Each reply then waits in a queue, the *gate*, until the file is durable up to the end that it had in that turn.
+Replies to reads wait too, because a read may show what another client wrote a moment ago.
 
 client.py does step 1 for one connection.  The first section of the class does steps 2 and 3.
 """
@@ -86,13 +86,14 @@ class Server:
         self.endpoints = endpoints
         self.background = background or Background()
         self.engine = engine = Engine(settings, clock, random, self._call_later)
+        # This clock leaves out the pauses of this process, which must not count as the silence of a master or a replica.
         engine.replication.running_s = RunningTime(lambda: clock.monotonic_us() / 1e6, TICK_MAX_S).read
         engine.persistence = self.persistence = FilePersistence(
             engine, disk, snapshotter, on_durable=self._open_gate, on_fatal=partial(stopping.fail, self)
         )
 
         engine.migration = self.migration = Migration(engine, partial(dial, self))
-        self.bus = Bus(self, disk) if settings.cluster_enabled else None
+        self.bus = Bus(self, disk) if settings.cluster_enabled else None  # the connections to the other nodes
 
         self.answering: dict[Client, None] = {}  # the clients whose replies are sent at the end of this turn
         self.gate: deque[tuple[int, Client, bytes]] = deque()  # (log position, client, replies), until the fsync
@@ -121,7 +122,7 @@ class Server:
 
     def _end_turn(self) -> None:
         """Write the changes of this turn to the log.  Then send the replies, or let them wait for the fsync."""
-        if self.engine.pause.is_asleep:
+        if self.engine.pause.is_asleep:  # DEBUG SLEEP; `_follow_sleep` ends the turn afterwards
             return
         if self.bus is not None:
             self.bus.cluster.commit_commands()
@@ -304,9 +305,12 @@ class Server:
         self.limits["slave"] = Limits(slow_reader_bytes=0)  # replication/master.py limits the output of replicas
         self.foreigner_logged_ms = 0  # when `log_http_client` has last logged
         self.admin: Admin | None = None  # /metrics and /health, if the admin port is set
+
+        # While a long script blocks the event loop, these two serve the other sockets, so that SCRIPT KILL can arrive.
         self.rescue = Rescue(self.connections, lambda: self.listener.sockets, self.client)
         self._busy_script = BusyScript(self)
         self.engine.serve_while_busy = self._busy_script.serve_others
+
         self.sleeping = SleepingConnections(self.engine.pause)
         self.engine.pause.on_sleep_change = self._follow_sleep
         self._apply_limits()

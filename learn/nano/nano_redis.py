@@ -299,11 +299,12 @@ class Client:
         self.writer = writer
         self.channels: set[str] = set()
         self.protocol = 2  # the version of RESP, which HELLO can raise
-        self.after_multi = False
+        self.after_multi = False  # the client has sent MULTI, and no EXEC or DISCARD yet
 
     async def execute(self, name: str, arguments: list[str]) -> object:
         """Run a command and return its reply.  No other command runs meanwhile, except during WAIT and SYNC."""
-        if name == "multi" or self.after_multi:  # a client sends a whole transaction at once, and no part of it may run
+        # Refuse everything from MULTI to EXEC.  A client sends it all at once, so its commands would otherwise still run.
+        if name == "multi" or self.after_multi:
             self.after_multi = name not in ("exec", "discard")
             raise CommandError("ERR this server has no transactions; send the commands without MULTI")
 

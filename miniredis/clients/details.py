@@ -29,7 +29,7 @@ class ClientDetails:
     shard_channels: dict[bytes, None] = field(default_factory=dict)
 
     # The modes that CLIENT and MONITOR set.
-    reply_mode: str = "on"  # CLIENT REPLY: on, off, skip (this one), skip next, skip both
+    reply_mode: str = "on"  # or "off"; "skip" drops this command's reply, "skip next" the next one's, "skip both" both
     no_evict: bool = False
     no_touch: bool = False
     monitoring: bool = False

@@ -43,7 +43,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
     began_us = started // 1000
     if began_us > engine.refresh_at_us:
         engine.refresh_time()
-    next_check_ns = 1000 * engine.refresh_at_us  # a copy, because a command may refresh the time by itself
+    next_check_ns = 1000 * engine.refresh_at_us  # a copy, or a command that refreshes the time would delay the check
 
     remaining = iter(requests)
     command = None
@@ -51,7 +51,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
     for request in remaining:
         # Choose the fast or the plain path.
         count = len(request)
-        command = session.fast_commands.get(request[0])
+        command = session.fast_commands.get(request[0])  # only those that need no check for this client
         if (
             engine.guards
             or command is None
@@ -65,7 +65,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             continue
 
         # Run the command.  CPython calls a function much faster if the arguments are spelled out.
-        dirty = engine.dirty
+        dirty = engine.dirty  # the number of changes so far
         handler: Any = command.handler
         target = session if command.takes_session else session.database
         try:
@@ -89,7 +89,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             (engine.propagate_to or engine.replicate_to)
             and engine.dirty != dirty
             and command.writes
-            and not engine.replaced
+            and not engine.replaced  # else the command has queued other requests in place of its own
         ):
             engine.pending.append((session.database.index, request))
         engine.replaced = False
@@ -123,8 +123,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         # Count the call.  Its end is the start of the next one, so the clock is read once for each.
         ended = now_ns()
         spent = (ended - started) // 1000
-        if spent < engine.ordinary_us:
-            engine.stats.commands[command.name][spent] += 1
+        if spent < engine.ordinary_us:  # too fast for the slow log and the latency monitor
+            engine.stats.commands[command.name][spent] += 1  # a histogram: microseconds -> calls
         else:
             session.count(command, request, spent, None)
         started = ended
@@ -137,7 +137,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
                 break
             next_check_ns = 1000 * engine.refresh_at_us
 
-    # For a container such as CONFIG, whose range is empty, the plain path has noted the subcommand.
+    # This is for CLIENT LIST.  A command with subcommands, such as CONFIG, has `fewest > most`.  It has taken the plain
+    # path, which has noted the subcommand's name already.
     if command is not None and command.fewest <= command.most:
         session.last_command = command.name
     session.last_used_ms = engine.now_ms

@@ -80,13 +80,13 @@ def _perform(session: Session, command: Command, request: Request) -> None:
     if session.subscriptions or session.in_transaction or session.tracker:
         session.held_pushes = []  # a message that this command causes for its own client must follow the reply
     if session.no_touch and command.name != "touch":
-        engine.touching = False
+        engine.touching = False  # CLIENT NO-TOUCH: for eviction, this command does not count as a use of its keys
 
     reply = session.carry_out(command, request)
     engine.touching = True
 
     if isinstance(reply, Wait):
-        session.reply(NO_REPLY)
+        session.reply(NO_REPLY)  # sends no reply, but a monitor gets the lines about its own commands
         engine.end_unit()
         engine.waiting.block(session, command, request, reply)
     else:
@@ -144,7 +144,7 @@ def _check_state(session: Session, command: Command) -> None:
     """Raise RedisError if the present state of the server or of the session forbids `command`.  This may evict keys."""
     engine = session.engine
     flags = command.flags
-    if engine.guards:
+    if engine.guards:  # the server is in a special state, such as having `maxmemory` or a failed disk
         engine.check_memory_and_disk(session, command)
     if engine.replication.may_refuse:
         engine.replication.check(session.flags_of(command))
@@ -155,7 +155,7 @@ def _check_state(session: Session, command: Command) -> None:
         )
     if engine.loading and not session.flags_of(command) & Flag.LOADING:
         raise RedisError("LOADING Redis is loading the dataset in memory")
-    if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:
+    if "busy" in engine.guards and not flags & Flag.ALLOW_BUSY:  # a script is running for too long
         raise engine.scripts.busy_error()
     if (session.monitoring or session.peer) and flags & (Flag.WRITE | Flag.READONLY | Flag.MAY_REPLICATE):
         raise RedisError("ERR Replica can't interact with the keyspace")

@@ -7,6 +7,9 @@
 Each of them ends with `settle`, which draws all consequences of the changed view.  So the code that changes the view need
 not know what follows from that.  The commands of one turn share the expensive part, which is to write nodes.conf.
 
+The *view* is what this node believes about all nodes and their slots (view.py).  The *bus* is the connections between the
+nodes, and a *shard* is a master with its replicas.  A set of slots is an integer with one bit for each slot.
+
 Next: gossip.py.
 """
 
@@ -81,11 +84,11 @@ class Cluster:
         self.serves: Callable[[Command, Request], bool] = self.fast.serves
         self.is_running = False  # the data is loaded, and the server is not stopping
         self.is_up = False  # `cluster_state` is ok
-        self._down_until = NEVER
+        self._down_until = NEVER  # the end of the delay after a restart or a partition
 
         # What `settle` has last acted on.
-        self._stored = ""
-        self._announced: Any = None
+        self._stored = ""  # the text of nodes.conf
+        self._announced: Any = None  # the `news` of `_announce_news`
         self._routes = Routes(is_up=False, master=view.shard_master, slots=0, moving=0)
         self._has_uncommitted_commands = False
 
@@ -158,7 +161,10 @@ class Cluster:
         self.tick()
 
     def _account_for_keys(self) -> None:
-        """Give each loaded key an owner.  A free slot is taken, and another's is marked as importing, for `--cluster fix`."""
+        """Check the slots of the loaded keys.  This node takes those that have no owner.
+
+        A slot of another node is marked as importing, so that `redis-cli --cluster fix` finds the stray keys.
+        """
         view = self.view
         for slot in self.keys.by_slot:
             if (owner := view.owner_of(slot)) is None:
@@ -331,20 +337,24 @@ class Cluster:
 
         moving = sum(1 << slot for slot in {*view.migrating, *view.importing})
         stable = myself.slots & ~moving
-        self.fast.use(stable if self.is_up else 0)
+        self.fast.use(stable if self.is_up else 0)  # requests for these slots skip the checks of routing.py
         routes = Routes(self.is_up, view.shard_master, view.shard_master.slots, moving)
         if routes != self._routes:
             self._tell_waiting_clients(self._routes, routes)
             self._routes = routes
 
     def _announce_news(self) -> None:
-        """Send news without waiting for the next PING.  It is made durable first, or a restart could take it back."""
+        """If one of the facts in `news` has changed, tell all nodes now, without waiting for the next PING.
+
+        The view is made durable first, or a restart could take back what was announced.
+        """
         view = self.view
         myself = view.myself
-        # It is no news that the target of a move has claimed the slot.  After a restart, ASK would still lead there.
+        # A migrating slot counts as ours even after its target has claimed it, so that claim causes no save here.  If a
+        # restart forgets the claim, this node still sends clients to the target, with ASK.
         slots = myself.slots | sum(1 << slot for slot in view.migrating)
         suspects = [node for node in view.nodes.values() if node.is_suspected]
-        has_offset = self.engine.replication_offset > 0
+        has_offset = self.engine.replication_offset > 0  # the others show a replica with offset 0 as still loading
         news = (myself.master, myself.config_epoch, slots, len(view.others), suspects, has_offset)
         if news != self._announced:
             self._announced = news

@@ -44,9 +44,9 @@ class Election:
     """One attempt of this replica.  Times in this file are monotonic, because a deadline also passes during a pause."""
 
     starts_at: int
-    rank: int
-    epoch: int | None = None  # once it has asked
-    majority: int = 0  # at that time; if it could shrink, both halves of a split vote would win
+    rank: int  # how many other replicas have more of the master's stream
+    epoch: int | None = None  # None until this replica has asked for votes
+    majority: int = 0  # the votes needed when it asked; if this could shrink, both halves of a split vote could win
     votes: set[Node] = field(default_factory=set)
 
 
@@ -69,7 +69,7 @@ class Failover:
         self.engine = cluster.engine
         self.election: Election | None = None
         self.manual: Manual | None = None
-        self._obstacle = ""  # the last one in the log
+        self._obstacle = ""  # why this replica cannot be a candidate; kept so that it is logged only once
 
     def reset(self) -> None:
         self.election = self.manual = None
@@ -78,7 +78,7 @@ class Failover:
     def tick(self) -> None:
         self._advance()
         if self.manual is not None and self.view.myself.is_master:
-            self.cluster.gossip.ping(self.manual.replica)  # its header has the offset
+            self.cluster.gossip.ping(self.manual.replica)  # the PING tells the replica which offset it must reach
 
     def receive(self, sender: Node | None, message: Message) -> None:
         """Act on a message of any type."""
@@ -94,6 +94,7 @@ class Failover:
         elif message.type == Type.MFSTART and sender.master is self.view.myself:
             self._pause_for(sender)
         elif manual and manual.offset is None and sender is self.view.myself.master:
+            # The master's offset is final only once it has paused its writes.
             manual.offset = message.offset if message.message_flags & messages.PAUSED else None
         self._advance()
 
@@ -162,6 +163,8 @@ class Failover:
         if not master.has_failed or settings.cluster_replica_no_failover:
             return False
 
+        # The data may be `factor` node timeouts old; 0 means any age.  Two delays are not the replica's fault, and are
+        # added: the time between the master's pings, and the node timeout that it took to notice the failure.
         factor = settings.cluster_replica_validity_factor
         limit_ms = 1000 * settings.repl_ping_replica_period + (factor + 1) * self.cluster.timeout_ms
         obstacle = "its data is too old" if factor and self._data_age_ms() > limit_ms else ""

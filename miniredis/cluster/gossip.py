@@ -4,7 +4,8 @@ Nodes ping each other all the time.  A PING and its PONG say what the sender is 
 other nodes.  A node trusts only the nodes that it knows.  It gets to know one by CLUSTER MEET, or when a known node tells of
 it.  So an operator introduces a new node to one member, and two clusters never merge by accident.
 
-One rule settles all conflicts: a slot belongs to the claim with the highest config epoch.
+One rule settles all conflicts: a slot belongs to the claim with the highest *config epoch*, which is the version number of a
+master's claim (view.py).
 
 Source: Redis 7.2 `cluster.c`, clusterProcessPacket and clusterUpdateSlotsConfigWith.  Next: failures.py.
 """
@@ -103,7 +104,7 @@ class Gossiping:
         ahead_ms = cluster.engine.clock.now_ms() - cluster.running_ms()
         entries = [_entry(node, ahead_ms) for node in chosen]
         message = cluster.message(type_, gossip=entries, hostname=myself.hostname)
-        if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would log a warning for each of these
+        if link.node is not None and link.node.knows_extensions:  # Redis 7.0 would warn of these optional fields
             message.shard_id = myself.shard_id
             for node_id, until in self.bans.items():
                 left_ms = max(0, until - cluster.running_ms())
@@ -118,7 +119,9 @@ class Gossiping:
         address = (ip, port, bus_port)
         under_way = [(node.ip, node.port, node.bus_port) for node in nodes.values() if node.in_handshake]
         if address not in under_way and len(nodes) < NODES_MAX:
-            node = Node(new_id(self.random), new_id(self.random), *address, must_meet=must_meet)
+            made_up_id = new_id(self.random)
+            shard_id = new_id(self.random)
+            node = Node(made_up_id, shard_id, *address, must_meet=must_meet)
             node.handshake_since = self.cluster.running_ms()
             nodes[node.id] = node
             self._dial(node)
@@ -175,7 +178,7 @@ class Gossiping:
         if sender is None or sender is view.myself or sender.in_handshake:
             return None
 
-        if link.node is None:  # an earlier inbound link of this node is dead
+        if link.node is None:  # the sender has dialled us anew, so its earlier inbound links are dead
             for old in [old for old in self.cluster.links if old.is_inbound and old.node is sender]:
                 old.close()
             link.node = sender
@@ -222,12 +225,20 @@ class Gossiping:
             self.ban(node_id, seconds)
 
     def _is_overtaken(self, sender: Node, message: Message) -> bool:
-        """Return whether `message` is older than what is known of `sender`.  Its two links do not keep one order."""
+        """Return whether `message` is older than what is known of `sender`.
+
+        Two nodes have two links, one dialled by each.  A message on one link can overtake an earlier one on the other.
+        """
         if not sender.slots or message.config_epoch >= sender.config_epoch:
             return False
-        # A master that has become a replica may name an older epoch.  But not for its own slots, as it did as a candidate.
+
+        # We know the sender as a master, and the message has a lower config epoch than we know.  It is new only if the
+        # sender has become a replica since, because a replica sends its master's epoch.  It is old if the sender wrote it
+        # as a master, or as a replica before or during the election that it has won.
+        was_master = not message.master
+        was_before_election = message.current_epoch < sender.config_epoch
         was_candidate = message.current_epoch == sender.config_epoch and bool(message.slots & sender.slots)
-        return not message.master or message.current_epoch < sender.config_epoch or was_candidate
+        return was_master or was_before_election or was_candidate
 
     def _learn_role(self, sender: Node, message: Message) -> None:
         """Note whether `sender` is a master, or whose replica it is.  A replica owns no slots."""
@@ -288,7 +299,8 @@ class Gossiping:
         view = self.view
         shard_master = self.view.shard_master
 
-        # All these are bit sets (see view.py).  Of the claimant's slots, just those are released that it claims no more.
+        # Sets of slots are integers, so `a & ~b` is `a` without `b`.  A slot that its owner claims no more is *released*:
+        # it keeps that owner for now, but any other claim wins it.
         given_up = claimant.slots & ~claimed
         view.released = (view.released & ~claimant.slots) | given_up
 
@@ -305,6 +317,7 @@ class Gossiping:
 
         # A shard that has lost its last slot follows the winner.  After a failover, that is how the old master and the
         # other replicas find the new master.
+        # If the winner has other slots too, it leads another shard, and the setting decides whether to join that.
         may_follow = lost == claimed or self.cluster.settings.cluster_allow_replica_migration
         if not shard_master.slots and may_follow:
             self.cluster.follow(claimant)

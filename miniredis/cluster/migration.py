@@ -11,6 +11,8 @@ evicted.  It may expire, but so does its copy.
 
 If the target's reply does not come, the source keeps the keys.  The target may have them too.
 
+A key is *in flight* from the moment when its RESTORE is sent until the MIGRATE ends.
+
 Source: Redis 7.2 `cluster.c`, migrateCommand.
 """
 
@@ -86,7 +88,7 @@ class Migration:
         self, session: Session, address: tuple[str, int], preamble: Sequence[Request], restores: Sequence[Request],
         *, keeps_keys: bool, timeout_ms: int,
     ) -> Wait:  # fmt: skip
-        """Send the `preamble` and the `restores` to `address`.  Return what `session` waits for."""
+        """Send the `preamble` (AUTH and SELECT) and the `restores` to `address`.  Return what `session` waits for."""
         if self.wire is None or address != self._address:
             self.close()
             self.wire = self.dial(*address, self)
@@ -97,9 +99,10 @@ class Migration:
         expected: deque[bytes | None] = deque([None] * len(preamble))
         expected += keys
         self.flight = flight = Flight(session, session.database, expected, keeps_keys, timeout_ms / 1000)
-        flight.wait = Wait((), 0, timeout_reply=lambda: _reply_of(flight))
+        # The client waits for no key and without a timeout.  `_finish` ends the wait, which then sends `timeout_reply`.
+        flight.wait = Wait(keys=(), timeout_ms=0, timeout_reply=lambda: _reply_of(flight))
         self.keys.update(keys)
-        self.engine.guards.add("migrating")
+        self.engine.guards.add("migrating")  # so that no request skips the check of `holds`
         self._close_after(flight.timeout_s)
         return flight.wait
 
@@ -136,7 +139,8 @@ class Migration:
             wire.hang_up()
             if flight is not None and flight.expected:
                 flight.expected.clear()
-                flight.error = flight.error or (NO_REPLY if wire.peer_ip else NO_CONNECTION)
+                was_connected = bool(wire.peer_ip)
+                flight.error = flight.error or (NO_REPLY if was_connected else NO_CONNECTION)
                 self._finish(flight)
 
     def stop(self) -> None:
@@ -180,7 +184,7 @@ class Migration:
         self.flight = None
         self.keys.clear()
         engine.guards.discard("migrating")
-        engine.pause.release()  # first, or a pipeline of MIGRATEs could hold them forever
+        engine.pause.release()  # first, or a pipeline of MIGRATEs could hold the other clients forever
         engine.waiting.fulfil(flight.session, flight.wait)
         engine.end_unit()
 

@@ -1,4 +1,8 @@
-"""The sockets, the timer and the file around a node of a cluster.  MIGRATE gets its connection here too."""
+"""The sockets, the timer and the file around a node of a cluster.  MIGRATE gets its connection here too.
+
+The *bus* is a second port, on which the nodes talk to each other.  A `Socket` passes what arrives to its *receiver*: a
+`Link` of the bus, or the `Migration`.  A socket whose receiver is None is not in use.
+"""
 
 from __future__ import annotations
 
@@ -129,7 +133,7 @@ class Socket(Connection):
         super().__init__(connections)
         self.server = server
         self.receiver = receiver
-        self.local_ip = self.peer_ip = ""
+        self.local_ip = self.peer_ip = ""  # empty until the connection is open
         self.early: list[bytes] = []  # what was written before the connection was open
         self.stop_connecting: Callable[[], object] = lambda: None
 
@@ -183,18 +187,19 @@ class Inbound(Socket):
     """A connection that another node has made to the bus."""
 
     def __init__(self, bus: Bus) -> None:
-        super().__init__(bus.server, bus.connections, None)
+        super().__init__(bus.server, bus.connections, receiver=None)
         self.cluster = bus.cluster
 
     def made(self) -> None:
         if self.cluster.is_running:
-            self.receiver = link = Link(self.cluster, None)
+            self.receiver = link = Link(self.cluster, node=None)  # its first message tells who has dialled
             link.wire = self
         super().made()
 
 
 def dial(server: Server, host: str, port: int, receiver: Receiver) -> Socket:
     """Begin to connect to `host` and `port`.  If that fails, `receiver` is closed."""
+    # With `slow_reader_bytes=0`, the socket is read however much of our own output is still unsent.
     socket = Socket(server, OpenConnections(limits=Limits(slow_reader_bytes=0)), receiver)
 
     async def connect() -> None:

@@ -20,7 +20,8 @@ from xxhash import xxh3_64_digest, xxh3_64_intdigest
 from miniredis.keyspace.buckets import LOAD, Buckets
 
 BACKLOGS = 256
-DEFERRED_MIN = LOAD * BACKLOGS  # With fewer keys the backlogs are empty, because several could share one bucket.
+DEFERRED_MIN = LOAD * BACKLOGS
+"""A smaller index uses no backlogs.  It may have fewer buckets than backlogs, so a scan would need several for one bucket."""
 MOVED_PER_DISCARD = 8
 
 
@@ -99,7 +100,11 @@ class DeferredBuckets(Buckets):
         return super().scan(cursor)
 
     def pick(self, random: Random) -> bytes:
-        """Return a random key.  The buckets and the backlogs have equally many places, and a try looks at one of them."""
+        """Return a random key, by rejection sampling.
+
+        Imagine the buckets padded with gaps to one length, so that together they have `places` positions, and the backlogs
+        likewise.  Each try draws one of all these positions, until it finds a key there.  So all keys have the same chance.
+        """
         if not self._waiting:
             return super().pick(random)
         draw = random.random

@@ -186,13 +186,13 @@ class Eviction:
         """Apply `maxmemory` and its policy, at the start and after CONFIG SET."""
         engine = self.engine
         self.policy: str = engine.settings.maxmemory_policy
-        self.frequency = "lfu" in self.policy  # whether stamps count uses
+        self.frequency = "lfu" in self.policy  # True if a key's stamp counts its uses, False if it is a time
         engine.counting_uses = self.frequency
         self.limit: int = engine.settings.maxmemory
         self.full = False
         self.pool.clear()
 
-        # The guard sends every command along the plain path, which calls `make_room`.
+        # While `guards` is not empty, no command may skip the checks of clients/plain_path.py, which call `make_room`.
         if self.limit:
             engine.guards.add("maxmemory")
             self.memory.start()

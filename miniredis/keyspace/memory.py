@@ -60,6 +60,7 @@ class MemoryCount:
         shard = database.shards[hash_bytes(key)[0]] if database.shards else database
         value = shard.values.get(key)
         if value is not None:
+            # True is `running`: a collection keeps a running sum of its bytes, and so is measured only once.
             weight = weight_of(key, value, SAMPLES, True)
             self.booked += weight - shard.weights.get(key, 0)
             shard.weights[key] = weight

@@ -108,7 +108,7 @@ class Log:
     ) -> None:
         self.settings = settings
         self.clock = clock
-        self.written_offset = 0
+        self.written_offset = 0  # includes the queued bytes, unlike `Appender.written`
         self.durable_offset = 0
         self.incomplete = False
         self.delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
@@ -117,7 +117,7 @@ class Log:
         self._on_error = on_error
 
         self._appender: Appender | None = None  # writes and syncs the current file
-        self._file_offset = 0  # the offset of the current file's first byte
+        self._file_offset = 0  # the offset of the open file's first byte; without a file, where the log will go on
         self._buffer: list[bytes] = []  # what is queued
         self._database = NO_DATABASE  # that of the last SELECT in the log
         self._annotated_second = 0

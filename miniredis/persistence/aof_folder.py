@@ -1,5 +1,8 @@
 """The folder of the append-only file.  Its files are changed in an order that survives a power failure.
 
+The log consists of a *base*, which is a snapshot, and *increments*, which hold the commands since.  The *manifest* lists
+them, and lists as *history* the files that a rewrite has replaced (aof_manifest.py).
+
 Every change keeps one rule: *a manifest never names a file whose name is not yet durable*.  So it has three steps:
 
     1  The new file is written, synced and given its final name.  Then the folder is synced.
@@ -10,7 +13,7 @@ If the log is in use, a rewrite adds its new increment to the manifest at once. 
 both increments are still the log.  If there is no usable log (it was off, or an fsync failed), the new increment is
 useless without the new base.  So it waits under a temporary name until that base is durable.
 
-If files are there that no manifest names, the manifest may be lost, cut or older than they are.  Such files are no part of
+*Orphans* are files that no manifest names, perhaps because it is lost, cut or older than they are.  They are no part of
 the log, so the server starts without them and warns.  They may be somebody's only data, so no new file gets the name of one
 of them.  There is one exception, which Redis has too: if the first increment is alone and whole, the server appends to it,
 and the next start reads all of it.  (Redis appends to it beside an old base as well, and writes over that base.)
@@ -108,6 +111,7 @@ class LogFolder:
         if not self.disk.exists(old):
             return
         base = LogFile(self.prefix, sequence=1, kind="b")
+        # A manifest that names only this base is left from an upgrade that a crash has interrupted.
         has_newer_log = self.manifest.files not in ((), (base,))
         if has_newer_log or self.disk.exists(self.path_of(base)):
             return

@@ -10,7 +10,8 @@ that loaded past it would serve a state that never existed.  So there are two ki
 A unit between MULTI and EXEC is carried out at EXEC, so an unfinished one has left no trace.  Before the commands there
 may be a snapshot (`aof-use-rdb-preamble` of Redis 4 to 6, and every base since 7).
 
-Commands are parsed as in wire/fast.py: split once at CRLF, then check each length.
+Commands are parsed as in wire/fast.py: split once at CRLF, then check each length.  A line between them that begins with `#`,
+such as a timestamp, is an *annotation*, and is skipped.
 
 Source: Redis 7.2 `aof.c`, loadSingleAppendOnlyFile; `redis-check-aof.c`.
 """
@@ -130,13 +131,13 @@ class Replay:
         if command is None or command.subcommands:
             command = find(request, self.engine.commands) or find(request)
         if command is None or command.handler is None:
-            if absent := absent_error(request):
+            if absent := absent_error(request):  # Redis has this command and we lack it, so the file is not corrupt
                 raise AofError(self.path, absent.text.removeprefix("ERR "), self._start_of(request, end))
             raise Damage(f"Unknown command {bytes(request[0][:128])!r}", self._start_of(request, end))
         if not command.accepts(len(request)):
             raise Damage(f"Wrong number of arguments for {command.name!r}", self._start_of(request, end))
         name = command.name
-        if name in CHECKED:
+        if name in CHECKED:  # these commands may carry options or data of Redis 8
             reason = why_unsupported(command, request, self.engine.settings)
             if reason:
                 raise AofError(self.path, reason, self._start_of(request, end))

@@ -6,7 +6,10 @@
 saving.py writes snapshots, and rewriting.py rewrites the log.  They share one child process (child.py), so a request
 that finds the child busy is scheduled.  `tick` runs `hz` times a second and starts what is due.
 
-After a failure, writes are refused with MISCONF:
+A *save point* is a pair of the setting `save`: after so many seconds, save if there were so many changes (`engine.dirty`).
+The log begins with a snapshot of its own, the *base*, and its commands follow in *increments* (aof_manifest.py).
+
+After a failure, writes are refused with the error MISCONF:
 
     a snapshot failed      until one succeeds, if there are save points and `stop-writes-on-bgsave-error` is on
     the log failed         until a write succeeds; after a failed fsync, until a rewrite has built a new log
@@ -47,7 +50,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-SLICE_US = 3_000  # how long loading runs before clients are served again
+SLICE_US = 3_000  # loading runs in slices of this length, and clients are served between them
 SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
 STEPS_PER_CLOCK_READ = 4
 
@@ -92,7 +95,7 @@ class FilePersistence:
         self._saver = Saver(engine, disk, self._child, on_result=self._update_write_error)
         self._rewriter = Rewriter(engine, self.log, self.folder, self._child, on_rewritten=self._measure)
         self._size_minus_offset = (
-            0  # the log's size on the disk less its offset, which counts only this process's bytes
+            0  # add the log's offset, which begins at 0 in each process, to get its size on the disk
         )
         self.snapshot_is_foreign: Callable[[], bool] = lambda: False  # whether another server saves to `dbfilename`
         self.slice_steps = SLICE_STEPS
@@ -395,7 +398,7 @@ class FilePersistence:
             return
 
         # Changes are logged from now on, and a rewrite adds the base with the present data.
-        self._child.cancel("aof")  # it writes a base without an increment
+        self._child.cancel("aof")  # a rewrite that began while the log was off would lack the changes since then
         self.state.rewrite_scheduled = True
         try:
             self.disk.mkdir(self.folder.path)

@@ -4,6 +4,8 @@
     LLLooooo  oooooooo             copy L+2 bytes (3-8) from o+1 bytes back in the output
     111ooooo  LLLLLLLL  oooooooo   the same for L+9 bytes (9-264)
 
+The first form is a *literal run*, and the others are *back references*.  L and o are the bits of a length and an offset.
+
 The compressor remembers where it last saw each three bytes, in a hash table of 65,536 slots.  Hashes can collide, so it
 checks that position.  It takes the match that it finds there, and does not search for a longer one.  We use the same hash
 and the same order of steps as liblzf, so the output is the same byte for byte, and so are DUMP payloads.
@@ -43,11 +45,11 @@ def compress(data: bytes | bytearray) -> bytes | None:
     get = seen.get
     out = bytearray()
     limit = size - MARGIN
-    last = size - 2  # no three bytes begin here
+    last = size - 2  # from here on, fewer than three bytes are left, so no match can begin
     start = 0  # `out` encodes the data up to here
     for begin in range(0, last, BLOCK):
         for at, slot in enumerate(_slots(data[begin : begin + BLOCK + 2]), begin):
-            if at < start:
+            if at < start:  # the previous match covers this position
                 if at >= start - 2:  # of what a match covers, only its last two positions are remembered
                     seen[slot] = at
                 continue
@@ -89,10 +91,12 @@ def compress(data: bytes | bytearray) -> bytes | None:
 def _slots(data: bytes) -> list[int]:
     """Return the slot for each three neighbouring bytes.
 
-    liblzf's hash is ((h >> 8) - 5 h) mod 2**16, where h is the three bytes as one number; multiplied out, 256 a -
-    1279 b - 5 c.  All are computed at once: each byte gets a lane of 32 bits in one huge integer, which Python
-    multiplies and adds in C.  255 - b stands for -b, so that no lane borrows from the next; that moves every slot by
-    the same amount.
+    liblzf's hash is ((h >> 8) - 5 h) mod 2**16, where h is the three bytes a, b and c as one number.  Multiplied out,
+    that is (256 a - 1279 b - 5 c) mod 2**16.
+
+    All slots are computed at once: each byte gets a *lane* of 32 bits in one huge integer, which Python multiplies and adds
+    in C.  A negative lane would borrow from the next, so 255 - b stands for -b, and 255 - c for -c.  That adds the same
+    number to every hash, so the same triples share a slot as in liblzf.
     """
     complements = _lanes(data.translate(_COMPLEMENT))
     a = _lanes(data)
@@ -167,7 +171,7 @@ def decompress(data: bytes, size: int) -> bytes:
         control = data[at]
         if control < LITERAL_MAX:
             # A literal run is copied from the input.
-            after = at + control + 2
+            after = at + control + 2  # the control byte, which is L, and L + 1 literals
             if after > end:
                 raise Damaged("a literal run goes past the end of the compressed string", at)
             out += data[at + 1 : after]

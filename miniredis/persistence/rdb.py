@@ -134,7 +134,7 @@ class Loading:
 
     @property
     def history(self) -> Position | None:
-        """Where the file is in the stream of replication, or None if it does not say so."""
+        """The replication id and offset at which the snapshot was taken, or None if the file does not have them."""
         values = b" ".join(self._aux.get(name, b"") for name in REPLICATION_FIELDS)
         found = REPLICATION_VALUES.fullmatch(values)
         if found is None:
@@ -144,13 +144,16 @@ class Loading:
 
     @property
     def position(self) -> int:
-        """Bytes read so far."""
+        """How many bytes of the file have been read.  This is unrelated to the `Position` of `history`."""
         return self.reader.position
 
     def steps(self) -> Iterator[None]:
         """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
         now_ms = self.engine.now_ms
-        in_runs = not (self.replace or self._is_merging)  # with no old keys to look for, many can be stored at once
+
+        # If there are no old keys to look for, a *run* of consecutive small keys can be stored in one step.  The reader
+        # yields a run of plain strings as `Strings`, and `_load_runs` reads the runs of other keys.
+        in_runs = not (self.replace or self._is_merging)
         for event in self.reader.events(in_runs):
             if type(event) is Entry:
                 yield from self._load_key(event, now_ms)

@@ -10,6 +10,8 @@ with its position and reason.
 
 The reader stops exactly at the end of the snapshot, because an append-only file of Redis 4 to 6 continues there with
 commands.  `position` is then that end.
+
+rdb_format.py draws the file.  Each record begins with one byte: the type of a key's value, or an *opcode* for anything else.
 """
 
 from __future__ import annotations
@@ -99,6 +101,7 @@ Event = Entry | Strings | Aux | LibraryCode | Notice | TableSizes | None
 """What the reader yields.  None is only a pause."""
 
 Steps = Generator[None, None, Any]
+"""Reads one value: it yields at each pause, and returns the value."""
 
 
 class RdbReader:
@@ -159,7 +162,7 @@ class RdbReader:
         limits = self.limits
         self._read_header()
         database = 0
-        repairs: list[str] = []
+        repairs: list[str] = []  # `read_value` adds a note for each mistake of the file that it has corrected
         expires_at_ms = idle_seconds = frequency = None
         while True:
             kind = source.byte()
@@ -331,6 +334,10 @@ def _step_sizes(count: int) -> Iterator[int]:
 
 
 def _set(source: Source, limits: Limits) -> Steps:
+    """Read a set.  If it is small or may get a compact encoding, it is built at once.  Otherwise it grows in steps.
+
+    Hashes and sorted sets are read in the same two ways.
+    """
     count = source.length()
     if count <= max(STEP, limits.set_max_intset_entries, limits.set_max_listpack_entries):
         members = yield from _strings(source, count)
@@ -416,6 +423,7 @@ def _binary_score(source: Source) -> float:
 
 
 def _text_score(source: Source) -> float:
+    """Read a score that is a length and a text.  Three lengths stand for NaN and the infinities, and have no text."""
     size = source.byte()
     return TEXT_SCORES[size] if size in TEXT_SCORES else _score_of(source.take(size))
 
@@ -428,6 +436,7 @@ TEXT_SCORES = {
 
 
 def _quicklist(source: Source, limits: Limits) -> Steps:
+    """Read a list that is stored as a chain of nodes.  A node is a listpack (PACKED), or one large element (PLAIN)."""
     elements: list[bytes] = []
     count = source.length()
     chained = count > 1

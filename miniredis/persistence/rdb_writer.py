@@ -6,6 +6,8 @@ blob, copied.  We keep plain Python collections and make the blob here, from the
 Version 10 (Redis 7.0) is what we write unless asked for 11: a 7.0 server reads it, and so does every later one.  Version
 10 has no blob for a small set, and no field for the time at which a stream's consumer last got an entry.  Only version 12
 (Redis 7.4) has the deadlines of a hash's fields, so it is written if there are any.
+
+`length(number)` and `string(text)` come from rdb_strings.py.  They *encode* a number and a text as bytes of the file.
 """
 
 from __future__ import annotations
@@ -318,7 +320,7 @@ _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
 
 def packed_score(score: float) -> bytes:
     """Format a score for a listpack: as an integer if it is whole (-0 becomes 0), otherwise as the shortest text."""
-    if score.is_integer() and abs(score) <= INT64_MAX // 2:
+    if score.is_integer() and abs(score) <= INT64_MAX // 2:  # the bound of Redis's double2ll (`util.c`)
         return b"%d" % int(score)
     return format_float(score)
 

@@ -1,5 +1,7 @@
 """Rewriting the log: a child writes a new base, which replaces the old base and the commands after it.
 
+The *base* is the snapshot with which the log begins, and an *increment* is a file of later commands (aof_manifest.py).
+
 A rewrite shortens a log that has grown.  It also completes a log that was just switched on, or whose fsync failed.
 And it gives back the space of deleted data after the disk was full.  files.py decides when to rewrite, and
 aof_folder.py exchanges the files.
@@ -83,7 +85,7 @@ class Rewriter:
 
         try:
             self.disk.mkdir(self.folder.path)
-            if self.log.incomplete:
+            if self.log.incomplete:  # the old files lack data, so the new increment joins only the new base
                 self.log.open_incomplete(self.folder.open_waiting())
             elif self.log.is_open:
                 self.log.flush_now()
@@ -142,7 +144,9 @@ class Rewriter:
         state = self.state
         state.last_rewrite_ok = False
         state.rewrite_failures += 1
-        self.short_of_room = not self._is_mostly_dead()  # if even so little data does not fit, only the delay helps
+        # A rewrite may fit once most of the data is deleted, so `can_free_room` then skips the delay.  But if that was
+        # already so for this one, another try at once would fail as well.
+        self.short_of_room = not self._is_mostly_dead()
         if self.log.incomplete and self.log.error is not None:
             self._rewrite_after_ms = self.engine.monotonic_ms() + RETRY_MS  # until then all writes are refused
         elif state.rewrite_failures >= REWRITE_FAILURES:

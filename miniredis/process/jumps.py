@@ -1,4 +1,7 @@
-"""What Redis does when a test has moved its clock forward (serving/advancing.py)."""
+"""What Redis does when a test has moved its clock forward (serving/advancing.py).
+
+Such a move is a *jump*.  With it, a test can let an hour's keys expire without waiting for an hour.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +26,13 @@ class Follower:
         self._engine = engine
         self._after_work = after_work
         self._jumps = jumps
-        self._ahead_ms = jumps.ahead_ms()
+        self._ahead_ms = jumps.ahead_ms()  # the sum of the jumps so far
 
     async def catch_up(self) -> CaughtUp:
-        """Do all that is due.  An expiry has no later effects, so Redis needs no steps."""
+        """Do all that is due.  An expiry sets no further timer, so one pass is enough for a jump of any length."""
         engine = self._engine
         began_ms = self._engine.clock.now_ms()
-        # A key lives through the millisecond of its deadline, and a jump may end exactly there.
+        # A key lives through the millisecond of its deadline, and a jump may end exactly there.  So wait for the next one.
         while engine.loading or engine.clock.now_ms() == began_ms:  # noqa: ASYNC110  no event tells of a millisecond
             await asyncio.sleep(0.001)
         engine.refresh_time()

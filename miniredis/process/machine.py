@@ -96,10 +96,11 @@ class Machine:
         path = Path(self.facts.config_file).resolve()
         before = path.read_bytes()
         ending = "\r\n" if b"\r\n" in before else "\n"
-        skipped = ("rewrite-skips", *self.settings.rewrite_skips)
+        skipped = ("rewrite-skips", *self.settings.rewrite_skips)  # the options that are not written
         old_text = decode_bytes(before).replace("\r\n", "\n")
         text = self.settings.rewrite(old_text, skipped)
         if self.settings.user != self._written_users:
+            # Without its `user` lines, the file gives just the users that are defined elsewhere.  Those get no line here.
             elsewhere = self._next_settings(with_user_lines(text, ()))
             text = with_user_lines(text, own_lines(self.settings, elsewhere))
 

@@ -1,6 +1,8 @@
 """How a server ends: by a graceful shutdown at SHUTDOWN or a signal, or at once if its log fails under `appendfsync always`.
 
 Both must make sure that no write is acknowledged after the data was last saved.  `Server.stop` then closes the sockets.
+
+`server.rescuing` means that a script has run for too long, and that other clients are being answered in the middle of it.
 """
 
 from __future__ import annotations
@@ -65,8 +67,8 @@ def fail(server: Server, reason: str) -> None:
     server.failed = True
     server.engine.shutdown.finish()
     server.stop_talking_to_peers()
-    server.gate.clear()
-    server.answering.clear()
+    server.gate.clear()  # the replies that wait for an fsync
+    server.answering.clear()  # the clients that would get replies at the end of this turn
     if server.rescuing:
         server.engine.abandon_unit()
     for connection in server.connections:

@@ -71,6 +71,7 @@ class MasterConnection(Client):
         return 0
 
     def backlog_grew(self, size: int) -> None:
+        """Stop reading if much input waits.  A client would be dropped at its limit instead."""
         self.read_ahead(size)
 
     def resumed(self) -> None:
@@ -91,7 +92,9 @@ class MasterConnection(Client):
     def lost(self, why: Exception | str | None) -> None:
         """Tell the replica that its link to the master has ended."""
         if self.replica.session is self.session:
-            if self.replica.is_loading and not isinstance(why, str):  # the stream behind the snapshot is still unread
+            # `why` is a text if this server has closed the connection.  Otherwise the master may have died, and the replica
+            # must still get the stream that has arrived behind the snapshot.
+            if self.replica.is_loading and not isinstance(why, str):
                 self.replica.receive(bytes(self.backlog) + input_left_in(self.transport))
             self.replica.lose(str(why or "the master has closed the connection"))
         self.session.end()

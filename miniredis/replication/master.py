@@ -1,5 +1,7 @@
 """The master's side of replication: each replica gets a copy of the data, and then the stream of changes.
 
+An *offset* counts the bytes of that stream, and the *backlog* keeps the newest of them (history.py).
+
 A replica begins as a normal client, and sends PSYNC with its id and offset.  Then it goes through these states:
 
     PSYNC ──▶ WAITING ──▶ SAVING ──▶ SENDING ──▶ ONLINE     a full resync: a child writes a snapshot, which is sent
@@ -48,7 +50,7 @@ class ConnectedReplica:
     # What it has said with REPLCONF.
     ip: str
     port: int = 0
-    capabilities: frozenset[bytes] = frozenset()
+    capabilities: frozenset[bytes] = frozenset()  # psync2: it accepts a new id; eof: it accepts a diskless snapshot
     snapshot_only: bool = False  # it wants no stream, as `redis-cli --rdb`
     parts: frozenset[bytes] | None = None  # it wants only these parts of a snapshot, as `redis-cli --functions-rdb`
     # How far it is.
@@ -56,7 +58,7 @@ class ConnectedReplica:
     old_sync: bool = False  # it has sent SYNC, so it knows no offsets and acknowledges nothing
     snapshot: File | None = None
     sent: int = 0  # the offset up to which it has been sent the stream, or up to which its snapshot holds it
-    acknowledged: int = -1
+    acknowledged: int = -1  # the offset that it has applied; -1 until it has told us
     fsynced: int = -1  # the offset that is durable in its append-only file
     heard_s: float = 0  # its last sign of life
     # These two are times of `Replication.running_s`, because a pause of the master is no reason to drop a replica.
@@ -85,7 +87,8 @@ class Master:
         self.replicas: list[ConnectedReplica] = []
         self._flushed = 0  # the offset at the last `flush`
         self._waits: dict[Session, tuple[Wait, Callable[[], bool]]] = {}  # the clients in WAIT or WAITAOF
-        self._before_messages = self._after_messages = 0  # the offsets around the latest control messages
+        # PING and GETACK are *control messages*, which change no data.  The latest series of them lies between these offsets.
+        self._before_messages = self._after_messages = 0
 
         now_s = self._now_s()
         self._backlog_needed_s = now_s
@@ -116,7 +119,7 @@ class Master:
             backlog += EXEC
 
     def _feed_control_message(self, *words: bytes) -> None:
-        """Append a message to the stream that changes no data."""
+        """Append a control message to the stream.  It moves the offset, but not `last_write`."""
         self._before_messages = self.last_write
         self.history.backlog += encode(words)
         self._after_messages = self.history.offset
@@ -260,7 +263,7 @@ class Master:
         replica.state = ONLINE
         self._event("replica-connected", "sends its changes to replica %s from now on", replica.name)
         self.flush()
-        self.engine.replication.update_guard()
+        self.engine.replication.update_guard()  # there may now be enough replicas for `min-replicas-to-write`
 
     # -- a replica leaves -----------------------------------------------------------------------------------------
 
@@ -361,7 +364,8 @@ class Master:
             if reason := self._reason_to_drop(replica, self.engine.replication.running_s()):
                 self.drop(replica, reason)
 
-        # Online replicas get a PING in the stream.  But in a manual failover, one of them waits for this very offset.
+        # Online replicas get a PING in the stream.  But in a manual failover the offset must stand still, because a
+        # replica is catching up with it.
         in_manual_failover = self.engine.cluster and self.engine.cluster.is_in_manual_failover
         ping_is_due = now_s - self._pinged_s >= settings.repl_ping_replica_period
         if is_master and self.replicas and ping_is_due and not in_manual_failover:

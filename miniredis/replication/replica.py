@@ -95,8 +95,8 @@ class Replica:
         self._conversation: Steps | None = None
         self._input = bytearray()
         self._transaction: list[tuple[Command | None, Request]] = []  # from MULTI on, until EXEC comes
-        self._held_bytes = 0  # of whole commands that are not applied: that transaction, and all from a refused one on
-        self._failure = ""  # the last one in the log
+        self._held_bytes = 0  # parsed but not applied: `_transaction`, or an unsupported command and all after it
+        self._failure = ""  # the reason that was logged last, so that it is not repeated
         self._lost = ""  # why the link has ended, while the bytes that it has brought are still being used
         self._fsynced = -1  # the offset that is durable in the append-only file
         self._unsynced: deque[_Offsets] = deque(maxlen=1000)  # the acknowledged moments that are not durable yet
@@ -123,8 +123,8 @@ class Replica:
                 self._next_attempt_s = now_s + 1
                 self._record_contact()
                 self._connecting = engine.replication.dial(self)
-        elif self._lost or (self.session is not None and self.session.blocked):  # it is this server that does not read
-            self._record_contact()
+        elif self._lost or (self.session is not None and self.session.blocked):
+            self._record_contact()  # this server is not reading, so the silence is not the master's fault
         elif engine.replication.running_s() - self._silent_since_s > self.settings.repl_timeout:
             self.lose(f"the master was silent for {self.settings.repl_timeout} s")
 
@@ -175,6 +175,7 @@ class Replica:
                 reason = self._refuse(reason)
             self._give_up(reason)
 
+        # After the link was lost, the conversation goes on only while `_next_turn` has more work for it.
         continues_next_turn = session.blocked and not session.paused
         if self._lost and not continues_next_turn:
             self._give_up(self._lost)
@@ -253,8 +254,8 @@ class Replica:
         self.state = CONNECTED
         self._failure = ""
         self.refusal = ""
-        session.select(max(history.database, 0))  # the stream does not repeat its last SELECT
-        self.acknowledge()  # after a snapshot with a mark, the master sends nothing before this
+        session.select(max(history.database, 0))  # the stream does not repeat its last SELECT; -1 means none yet
+        self.acknowledge()  # a master that has sent its snapshot with `$EOF:` begins the stream only after this
         yield from self._follow(session)
 
     def _handshake(self) -> Steps:
@@ -273,6 +274,7 @@ class Replica:
         yield from self._ask("REPLCONF", "listening-port", settings.replica_announce_port or own_port)
         if settings.replica_announce_ip:
             yield from self._ask("REPLCONF", "ip-address", settings.replica_announce_ip)
+        # The capabilities: this replica accepts a snapshot of unknown length (eof), and a new id in +CONTINUE (psync2).
         yield from self._ask("REPLCONF", "capa", "eof", "capa", "psync2")
 
     def _full_resync(self, session: Session, replication_id: str, offset: int) -> Steps:
@@ -380,7 +382,7 @@ class Replica:
             command = engine.commands.get(request[0])
             if command is None or command.subcommands:
                 command = find(request, engine.commands) or find(request)
-            if command is None or command.name in CHECKED:
+            if command is None or command.name in CHECKED:  # it may be, or carry, something of Redis 8
                 reason = why_unsupported(command, request, self.settings)
                 if reason:
                     self._held_bytes += sum(len(encode(held)) for held in (request, *remaining))

@@ -108,7 +108,7 @@ class Replication:
         self.own_keys.clear()
         if not self.settings.cluster_enabled:  # a node of a cluster keeps its master in nodes.conf
             self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
-        self.engine.acl.choose_paths()
+        self.engine.acl.choose_paths()  # on a replica, no write may skip the checks
         self.update_guard()
 
     def start_as_configured(self) -> None:
@@ -130,7 +130,10 @@ class Replication:
     # -- the position in a snapshot -------------------------------------------------------------------------------
 
     def position(self) -> Position | None:
-        """Return the place in the history that a snapshot of this moment has.  In the middle of a unit it has none."""
+        """Return the replication id and offset for a snapshot of this moment.
+
+        Return None if no offset describes the data: no stream is recorded, or some changes are not in the stream yet.
+        """
         engine = self.engine
         history = self.history
         if not history.active or engine.pending or engine.obeying:
@@ -151,7 +154,8 @@ class Replication:
     def update_guard(self) -> None:
         """Decide again which commands `check` must see, after a change of the role, the settings or the replicas.
 
-        The guard sends all commands down the plain path.  The writes on a replica take that path even without it.
+        Only the plain path (clients/plain_path.py) calls `check`.  A *guard*, which is an entry in `engine.guards`, sends all
+        commands down that path.  The writes on a replica take it even without a guard.
         """
         guarded = self.master.has_too_few() if self.is_master else not self.settings.replica_serve_stale_data
         if guarded:
@@ -173,7 +177,7 @@ class Replication:
         """Raise RedisError if this is a read-only replica, or a master with too few replicas."""
         if self.replica is not None and self.settings.replica_read_only:
             raise RedisError(READONLY)
-        if self.replica is None and self.may_refuse:
+        if self.replica is None and self.may_refuse:  # on a master, `update_guard` sets it only for this reason
             raise RedisError(NOREPLICAS)
 
     @property

@@ -1,5 +1,7 @@
 """The commands of a sentinel.  Clients ask it where the master is, and operators change what it watches.
 
+A *group* is one master under its name, with its replicas and the other sentinels.  Each of these is an *instance* (group.py).
+
 Source: Redis 7.2 `sentinel.c`, sentinelCommand, addReplySentinelRedisInstance.
 """
 
@@ -149,6 +151,7 @@ def is_master_down(session: Session, host: str, port: str, epoch: str, candidate
     if group is None:
         return [0, "*", 0]
 
+    # A sentinel that has just stood still is in TILT (sentinel.py), and does not trust its own suspicion.
     down = 1 if group.master.is_down and sentinel.tilt_since is None else 0
     asks_for_vote = candidate.isalnum() and len(candidate) <= RUN_ID_LENGTH
     if not asks_for_vote:
@@ -252,7 +255,7 @@ def set_options(session: Session, name: str, option: str, value: str, *more: str
     except UnknownOption as error:
         raise RedisError(f"ERR Unknown option or number of arguments for SENTINEL SET '{error.name}'") from None
     except SettingError as error:
-        lacking = group.settings.table.named[error.name.lower()].lacking
+        lacking = group.settings.table.named[error.name.lower()].lacking  # why this sentinel lacks the option, if so
         reason = lacking or f"Invalid argument {error.value!r} for SENTINEL SET {error.name!r}"
         raise RedisError(f"ERR {reason}") from None
 

@@ -8,6 +8,9 @@
 The leader may die at any step.  Before the news is out, another sentinel tries again in a later epoch.  Afterwards every
 sentinel corrects the servers that have the wrong role (`correct_role`).  That also demotes the old master when it returns.
 
+An *epoch* numbers the attempts (election.py).  A *hello* is the message in which a sentinel tells the others who the
+master is (watching.py).  Setting `info_at` or `hello_sent_at` to NEVER makes the next INFO or hello due at once.
+
 Source: Redis 7.2 `sentinel.c`, sentinelFailoverStateMachine, sentinelSelectSlave.
 """
 
@@ -98,6 +101,8 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     now = sentinel.now
     periods = sentinel.periods
     down_since = group.master.down_since
+
+    # While the master is down, replicas are asked for INFO each second, so their answers must be fresher.
     info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
 
     # A replica that has lost its master long before we did has old data.

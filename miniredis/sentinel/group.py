@@ -60,14 +60,14 @@ class Instance:
         self.kind = kind
         self.address = address
         self.run_id = run_id
-        self.commands = Link()
-        self.subscription = Link()
+        self.commands = Link()  # the connection for requests
+        self.subscription = Link()  # a second one, on which a server passes on the sentinels' hellos
 
         # PING
         self.pinged_at = NEVER
         self.unanswered_since: int | None = now  # the oldest PING without a valid reply
         self.replied_at = self.alive_at = now  # the last reply, and the last valid one
-        self.down_since: int | None = None  # set while it is subjectively down
+        self.down_since: int | None = None  # set while this sentinel suspects it ("subjectively down")
         self.was_down_at = NEVER
         self.rebooted_at: int | None = None
         self.login_is_refused = False
@@ -76,18 +76,18 @@ class Instance:
         self.info_at = NEVER
         self.role = kind
         self.role_since = now
-        self.follows: Address | None = None
+        self.follows: Address | None = None  # the master that it names
         self.follows_since = now
         self.link_is_up = False  # a replica's link to its master
         self.link_down_ms = 0
-        self.priority = 100
+        self.priority = 100  # `replica-priority`: the lowest is promoted first, but 0 never
         self.offset = 0
-        self.announced = True
+        self.announced = True  # `replica-announced`: whether clients are told of it
 
         # REPLICAOF
         self.unconfirmed_since: int | None = None  # when the last one was sent, until the server has accepted it
 
-        # Hello
+        # Hello: the message in which a sentinel names itself and its master
         self.hello_sent_at = NEVER
         self.hello_heard_at = now
 
@@ -143,7 +143,7 @@ class Group:
     sentinels: dict[str, Instance] = field(default_factory=dict)  # by their ids
     renamed: dict[str, str] = field(default_factory=dict)  # the servers' own names for commands
     config_epoch: int = 0
-    agreed_down_since: int | None = None  # set while the master is objectively down
+    agreed_down_since: int | None = None  # set while a quorum suspects the master ("objectively down")
     voted_for: str = ""
     vote_epoch: int = 0
     attempt_at: int = NEVER

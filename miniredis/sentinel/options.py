@@ -32,8 +32,12 @@ ONLY_FOR_SERVERS = (
     *(REDIS_OPTIONS.named[name] for name in ("always-show-logo", "set-proc-title", "proc-title-template", "io-threads")),
 )  # fmt: skip
 """Directives that get into a sentinel.conf when it is made from a redis.conf.  A sentinel has no data, so they do nothing."""
+
+# The ACL rules that a `user` line may have besides passwords: those that allow all commands or all channels, and those that
+# restrict nothing here, since a sentinel has no keys.
 ALL_RIGHTS = {"+@all": "commands", "allcommands": "commands", "&*": "channels", "allchannels": "channels"}
-HARMLESS = ("on", "nopass", "~*", "allkeys", "alldbs", "sanitize-payload", "skip-sanitize-payload")  # there are no keys
+HARMLESS = ("on", "nopass", "~*", "allkeys", "alldbs", "sanitize-payload", "skip-sanitize-payload")
+
 NO_TLS = "this sentinel does not speak TLS: leave it out, or keep the real sentinel"
 NO_ACL = (
     "a user of this sentinel has all rights or none: write `on`, passwords or `nopass`, and `~* &* +@all`; or `off`"
@@ -77,7 +81,7 @@ def _passwords_of_user(name: str, rules: Sequence[str]) -> set[str] | None:
         elif rule not in HARMLESS:
             rights.add(ALL_RIGHTS.get(rule))
 
-    has_all_rights = rights - {"channels"} == {"commands"}  # Redis 6.0 has no `&*`
+    has_all_rights = rights - {"channels"} == {"commands"}  # the rule for channels is optional: Redis 6.0 lacks it
     if not has_all_rights or (passwords and "nopass" in rules):
         raise SettingError("user", name, "", NO_ACL)
     return None if "nopass" in rules else passwords
@@ -88,6 +92,7 @@ def digest(password: str) -> str:
 
 
 def _without_effect(option: Option) -> Option:
+    """Return a copy of a server's option that a sentinel accepts and ignores."""
     unused = copy(option)
     vars(unused).update(effect=False, lacking="", doc="")
     return unused

@@ -6,6 +6,9 @@
 
 The sentinels agree only on who the master is.  They do not wait for any data to be copied, so a failover can lose writes.
 
+A *group* is one master with its replicas and the other sentinels, and each of these is an *instance* (group.py).  *TILT* is
+the mode of a sentinel whose own process has stood still: for a while it keeps watching, but decides nothing.
+
 Source: Redis documentation, "High availability with Redis Sentinel"; Redis 7.2 `sentinel.c`.
 """
 
@@ -64,9 +67,9 @@ class Periods:
 
     info_period: int = 10_000
     ping_period: int = 1000
-    ask_period: int = 1000
-    publish_period: int = 2000
-    tilt_trigger: int = 2000
+    ask_period: int = 1000  # between two questions to another sentinel, whether the master is down
+    publish_period: int = 2000  # between two hellos
+    tilt_trigger: int = 2000  # a longer gap between two ticks begins TILT
     tilt_period: int = 30_000
     slave_reconf_timeout: int = 10_000
     min_link_reconnect_period: int = 15_000
@@ -192,7 +195,10 @@ class Sentinel:
         return self.outside.resolve(host) if self.own_settings.resolve_hostnames else None
 
     def follow_names(self) -> None:
-        """Bring all addresses up to date.  An IP address that is announced stays as long as its link is open."""
+        """Give each instance the IP address that its host name has now, and reconnect if that has changed.
+
+        If clients are told IP addresses and not names, an instance keeps its address as long as its link is open.
+        """
         by_name = self._announces_names
         must_save = False
         for group in self.groups.values():

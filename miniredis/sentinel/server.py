@@ -114,7 +114,7 @@ class Server:
         for group in sentinel.groups.values():
             sentinel.publish_about("+monitor", group, group.master, f" quorum {group.settings.quorum}")
         servers_need_password = any(group.settings.auth_pass for group in sentinel.groups.values())
-        if servers_need_password and self.users["default"] is None:
+        if servers_need_password and self.users["default"] is None:  # None: the user needs no password
             logger.warning(OPEN_DOOR)
 
         sentinel.begin()
@@ -145,7 +145,7 @@ class Server:
     def dial(self, address: Address, link: Link) -> Outgoing:
         """Begin to connect `link` to a server or to another sentinel."""
         host, port = dialed(self.settings.dial, address.host, address.port)
-        is_redirected = host != address.host
+        is_redirected = host != address.host  # the setting `dial` names a relay for this address
         if is_redirected or host == address.ip:
             return Outgoing(link, host, port, self.background)
 
@@ -194,11 +194,11 @@ class Client(Connection):
         self.reader = RequestReader(MEGABYTE)
         self.session = Session(server.sentinel, server.connections.accepted + 1, server.users, server.request_stop)
         self.requests: deque[Request] = deque()
-        self.looked_up_for: Request | None = None
+        self.looked_up_for: Request | None = None  # the request that has had its wait in `_wait_for_name`
 
     def made(self) -> None:
         peer = self.transport.get_extra_info("peername")
-        is_local = not isinstance(peer, tuple) or peer[0].startswith(LOOPBACK)
+        is_local = not isinstance(peer, tuple) or peer[0].startswith(LOOPBACK)  # a Unix socket's peer is no tuple
         if self.server.settings.protected_mode and self.session.authenticated and not is_local:
             self.write(encode_error(DENIED))
             self.close("protected mode")
@@ -219,7 +219,7 @@ class Client(Connection):
         self._run_requests(at_least=1)
 
     def _run_requests(self, at_least: int) -> None:
-        """Run requests.  A client that sends many must give way, or the sentinel would miss its ticks."""
+        """Run requests.  After `at_least` of them, a long pipeline must give way, or the sentinel would miss its ticks."""
         session = self.session
         began = self.loop.time()
         done = 0

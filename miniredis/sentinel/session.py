@@ -45,7 +45,7 @@ def command(usage: str) -> Callable[[Handler], Handler]:
 class Session:
     """What a sentinel knows of one client.
 
-    users       the result of `options.passwords_of`
+    users       for each user the digests of its passwords, or None if it needs no password
     shut_down   ends the process
     """
 
@@ -84,6 +84,7 @@ class Session:
         except RedisError as error:
             reply = error
 
+        # CLIENT REPLY ON takes effect at once, so it gets its OK even directly after a SKIP.
         silent = self.reply_mode != "on" or (skipped and name != "client|reply")
         is_subscription = type(reply) is Encoded  # those are always confirmed
         if silent and not is_subscription:

@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 HELLO_CHANNEL = "__sentinel__:hello"
 HELLO = re.compile(r"([^,]+),(\d+),(\w{40}),(\d{1,18}),([^,]+),([^,]+),(\d+),(\d{1,18})", re.ASCII)
 """The sender's host, port, id and current epoch; the group's name; the master's host and port; the config epoch."""
-INFO_LINE = re.compile(r"^(\w+):([ -~]*)", re.MULTILINE)
-REPLICA_IN_INFO = re.compile(r"^slave\d+:ip=([^,]+),port=(\d+)", re.MULTILINE)
+INFO_LINE = re.compile(r"^(\w+):([ -~]*)", re.MULTILINE)  # a name and printable ASCII, as in role:master
+REPLICA_IN_INFO = re.compile(r"^slave\d+:ip=([^,]+),port=(\d+)", re.MULTILINE)  # slave0:ip=10.0.0.2,port=6379
 SIGNS_OF_LIFE = ("PONG", "LOADING", "MASTERDOWN")
-KNOWN_MAX = 256  # replicas of one group, and sentinels
+KNOWN_MAX = 256  # the most replicas that a group may have, and the most sentinels
 LOOK_AGAIN_MS = 200  # until the next INFO, if the name of a new replica is still being looked up
 URGENT_INFO_MS = 1000
 NOUNS = {MASTER: "master", REPLICA: "replica", SENTINEL: "sentinel"}
@@ -206,7 +206,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
 
     if instance.kind == MASTER:
         _add_replicas(sentinel, group, reply)
-    elif sentinel.tilt_since is None:
+    elif sentinel.tilt_since is None:  # in TILT, after a pause of its own, a sentinel only watches
         failover.correct_role(sentinel, group, instance)
 
 
@@ -217,6 +217,7 @@ def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
         if address is None or len(group.replicas) >= KNOWN_MAX:
             continue
         if _must_wait_for_ip(sentinel, group, address):
+            # Backdate the last INFO, so that the next one is due in LOOK_AGAIN_MS.
             group.master.info_at = sentinel.now - sentinel.periods.info_period + LOOK_AGAIN_MS
         elif not _is_known(sentinel, group, address):
             group.replicas[address] = Instance(REPLICA, address, sentinel.now)

@@ -1,5 +1,9 @@
 """What redis.conf can say beyond the common kinds: save points, buffer limits, renamed commands; and checks of values.
 
+A *kind* is the type of an option.  `parse` turns words into a value, and `read` does so for a single word.  `text` shows the
+value for CONFIG GET, and `lines` for CONFIG REWRITE.  `amend` sets a new value over the old one, and `repeat` adds a further
+line of the same option.
+
 `options.py` is the table that uses them; `serving/kinds.py` has the kinds that every server shares.
 
 Source: Redis 7.2 `config.c`.
@@ -277,7 +281,7 @@ class Renames(Words):
 
 def possible_renames(renames: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
     """Return `renames` if these commands exist.  Raises ValueError with Redis's reason if not."""
-    import miniredis.commands  # noqa: F401  fills the table, and itself needs the options
+    import miniredis.commands  # noqa: F401  fills the command table; at the top of the file, this would be an import cycle
 
     commands_of(renames)
     return renames

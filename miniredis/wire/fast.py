@@ -6,8 +6,10 @@ all received bytes at CRLF, and the reader *checks* that each token is as long a
 three ways to read, each the fallback of the one above:
 
     single     exactly one whole request, from a client that waits for each reply
-    table      a deep pipeline of requests of one width, checked by one comparison
+    table      a deep pipeline of requests with equally many words, checked by one comparison
     row        request by request, each checked by one comparison
+
+The *tokens* of `GET k` are `*2`, `$3`, `GET`, `$1`, `k`: a *count*, and then a *header* and a *word* for each argument.
 
 The plain reader gets the rest: values with CRLF, long values, cut requests, inline commands, and every error.
 """
@@ -26,7 +28,7 @@ class FastReader(RequestReader):
         """Return the requests that `data` completes, in order."""
         if not self.authenticated or self.error is not None:
             return super().receive(data)
-        if self._pieces:
+        if self._pieces:  # bytes are left from earlier reads
             data = self._join_pieces(data)
         if self._arguments_left:  # the plain reader finishes its request, and keeps the bytes after it for us
             finished = self._read(data, 0, [], only_one=True)
@@ -43,7 +45,7 @@ class FastReader(RequestReader):
         if len(tokens) == at + 2 and not tokens[-1]:
             while at and LENGTHS.get(tokens[at - 1]) == len(tokens[at]):
                 at -= 2
-            if not at:
+            if not at:  # all lengths match
                 return [tokens[2::2]]
 
         requests, used = _read_rows(tokens, count)

@@ -1,6 +1,8 @@
 """Listpacks with the usual entries: texts below 64 bytes, and integers without a sign.  ../listpack.py draws the bytes.
 
 The plain path makes several calls for each entry, and in Python a call costs more than the entry's own work.
+
+An entry is a first byte that gives its kind, then its data, and then its *back length*: the size of those two together.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,7 +23,7 @@ CACHED_FIELDS_MAX = 32  # names in such a list
 
 def _template(size: int) -> bytes:
     first_byte = bytes([plain.STRING_6_BITS | size])
-    back_length = bytes([size + 1]).replace(b"%", b"%%")
+    back_length = bytes([size + 1]).replace(b"%", b"%%")  # the byte 37 is `%`, which a format must escape
     return first_byte + b"%b" + back_length
 
 
@@ -29,7 +31,7 @@ TEMPLATES = [_template(size) for size in range(SHORT)]
 """For each length, a format that puts the first byte before a text, and the back length after it."""
 SMALL_ENTRIES = [plain.encode_integer(number) for number in range(1024)]
 SMALL_TEXTS = [b"%d" % number for number in range(128)]
-WIDE_SIZES = {0xF1: 3, 0xF2: 4, 0xF4: 9}  # bytes of the other integers, by their first byte
+WIDE_SIZES = {0xF1: 3, 0xF2: 4, 0xF4: 9}  # first byte -> back length, for integers of 16, 24 and 64 bits
 INT32 = Struct("<BiB")  # the first byte, the number, the back length
 INT64 = Struct("<BqB")
 
@@ -71,15 +73,15 @@ def entries_of(values: Iterable[bytes]) -> list[bytes]:
         if not value.isdigit():
             is_short_text = 0 < size < SHORT and value[0] != MINUS
             entries.append(TEMPLATES[size] % value if is_short_text else plain.encode_entry(value))
-        elif size > 18 or value[0] == ZERO:  # it may be too large for an integer, or not be written as one
+        elif size > 18 or value[0] == ZERO:  # it may exceed 64 bits, or be a text such as 007
             entries.append(plain.encode_entry(value))
         else:
             number = int(value)
             if number < len(SMALL_ENTRIES):
                 entries.append(SMALL_ENTRIES[number])
-            elif number >= 2**31:
+            elif number >= 2**31:  # the kind 0xF4 and 8 bytes, so the back length is 9
                 entries.append(INT64.pack(0xF4, number, 9))
-            elif number >= 2**23:
+            elif number >= 2**23:  # the kind 0xF3 and 4 bytes
                 entries.append(INT32.pack(0xF3, number, 5))
             else:
                 entries.append(plain.encode_integer(number))
