@@ -6,6 +6,9 @@
                                 drop it     fail waiting requests, rename the files and delete them later
                     then the coordinators whose partitions moved, then settings
 
+The *image* is the state of the cluster that the metadata log describes, and a *delta* is what one batch changes in it.  A
+*fenced* broker is one that the controller treats as dead: it leads nothing, and is in no in-sync set.
+
 Only the metadata log changes a role.  A broker leads when the log says so, even if the controller in its own process
 decided it earlier.  An isolated broker goes on leading until it reads otherwise.  That is safe: a leader without
 its followers cannot raise the high watermark, so it acknowledges no record with acks=all.
@@ -57,7 +60,7 @@ logger = logging.getLogger("minikafka.broker")
 
 LONG_MAX = 2**63 - 1
 PAUSE_MS = 1000
-"""If this broker stands still for longer, the rest does not count as the silence of a follower or of a group's member."""
+"""The most that a pause of this process counts as the silence of a follower or of a group's member."""
 
 Key = tuple[bytes, int]  # a topic id and a partition index
 
@@ -107,7 +110,7 @@ class Broker:
         self.dialler = dialler
         self.background = background
         self.loop = asyncio.get_running_loop()
-        self.running = RunningTime(self.now_ms, PAUSE_MS)
+        self.running = RunningTime(self.now_ms, PAUSE_MS)  # a clock that leaves out this process's pauses
         self._is_stopping = False
 
         # The metadata, and the replicas that it assigns to this broker.
@@ -116,8 +119,8 @@ class Broker:
         self.offline: dict[Key, None] = {}
         """Our replicas whose logs could not be opened.  A replica whose log directory failed later stays in `partitions`."""
         self.admin = channel()
-        self.admin.informed = lifecycle.channel
-        self.flush_counts = settings.log_flush_interval_messages == 1
+        self.admin.informed = lifecycle.channel  # the heartbeats show which controller is active
+        self.flush_counts = settings.log_flush_interval_messages == 1  # only durable records count as replicated
 
         # Fetch sessions and waiting requests.
         self.sessions = Sessions(random, settings.max_incremental_fetch_session_cache_slots)
@@ -152,9 +155,9 @@ class Broker:
         # Coordinators, and the other state that handlers use.
         self.coordination: Coordination | None = None
         self.transactions = Transactions(self)
-        self._moved = asyncio.Event()  # metadata was applied
+        self._metadata_applied = asyncio.Event()
         self._flushing: dict[Key, list[Callable[[], None]]] = {}  # for each running fsync: who waits for the next
-        self._without_room: set[Partition] = set()  # those with a refused batch since the last `_give_way`
+        self._without_room: set[Partition] = set()  # refused a batch for a full disk since the last `_give_way`
         self.producer_ids = ProducerIds(self)
         self.bytes_out = 0
         self.records_in = 0
@@ -266,8 +269,8 @@ class Broker:
             async with asyncio.timeout(timeout_s):
                 response = await self.admin.call(request, timeout_s)
                 while self.image.offset < response.end_offset:
-                    self._moved.clear()
-                    await self._moved.wait()
+                    self._metadata_applied.clear()
+                    await self._metadata_applied.wait()
                 return True
         return False
 
@@ -322,7 +325,7 @@ class Broker:
                 self.coordination.topic_deleted(deleted.name)
         if delta.configs:
             await self._settings_changed(delta, settings, turns)
-        self._moved.set()
+        self._metadata_applied.set()
 
     def _take_role(
         self, topic: Topic, index: int, registration: PartitionRegistration, settings: TopicSettings
@@ -502,10 +505,11 @@ class Broker:
             self.lifecycle.hurry()
 
     def _give_way(self) -> None:
-        """Ask to be fenced if that helps a partition which has found no room.  The next refused batch asks this again.
+        """Ask to be fenced for a moment if our full disk blocks a partition that could go on without us.
 
-        A fence moves all leaderships.  So it waits until the followers have copied our records, or have left the in-sync
-        sets.  They may be full too, and a new leader that cannot commit its log does not tell consumers where it ends.
+        A fence moves all leaderships.  So we do not ask while in-sync followers still lack some of our records.  They may
+        be full too.  A new leader could then not commit its log, and would not tell consumers where it ends.  The next
+        refused batch leads to another call.
         """
         refused = self._without_room
         self._without_room = set()

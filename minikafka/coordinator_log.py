@@ -69,7 +69,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
         self.coordinator = coordinator
         self._deadline: Deadline | None = None
         self._due_ms = 0  # that deadline in the coordinator's time
-        self._moved = asyncio.Event()
+        self._committed_or_resigned = asyncio.Event()
         self._is_appending = False
         partition.on_commit = self._committed
 
@@ -108,8 +108,8 @@ class CoordinatorLog(Generic[CoordinatorType]):
                     break
 
             while self.current and log.high_watermark < end:
-                self._moved.clear()
-                await self._moved.wait()
+                self._committed_or_resigned.clear()
+                await self._committed_or_resigned.wait()
             for _ in self.coordinator.finish_loading(self.moment()):
                 await turns.give()
         except (KafkaError, BadBatch) as error:
@@ -170,7 +170,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
 
     def _committed(self, partition: Partition) -> None:
         """Pass a new high watermark to the coordinator, which then answers the requests that waited for it."""
-        self._moved.set()
+        self._committed_or_resigned.set()
         if self.current and not self._is_appending:
             self.coordinator.committed(partition.log.high_watermark, self.moment())
             self.append_records()
@@ -181,7 +181,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
             self.partition.on_commit = None
         if self._deadline is not None:
             self.broker.deadlines.cancel(self._deadline)
-        self._moved.set()
+        self._committed_or_resigned.set()
         self.coordinator.resign(self.moment())
 
     # Former names

@@ -44,7 +44,8 @@ NO_TAGS = b"\0\0\0"  # of the partition, of the topic, of the request
 BEFORE_NAME = Struct(">iixB")  # size, correlation id, no tags, one topic
 OUTCOME = Struct(">Bihqqq")  # one partition: index, no error, base offset, append time, log start
 AFTER = b"\x01\x00\x00\x00\x00\x00\x00\x00\x00"  # no record errors, no message, no tags twice, no throttling, no tags
-FIXED = 6 + OUTCOME.size + len(AFTER)  # the size of the response without the topic's name
+_SIZE_BYTES = 4  # the size of a response does not count its own field
+FIXED = BEFORE_NAME.size - _SIZE_BYTES + OUTCOME.size + len(AFTER)  # that size without the topic's name
 
 
 def quick_produce(
@@ -63,7 +64,7 @@ def quick_produce(
         size, begin = read_unsigned_varint(frame, end_of_topic + PART.size)
     except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these positions
         return None
-    end = begin + size - 1
+    end = begin + size - 1  # a compact length is the number of bytes + 1
 
     # The usual shape has no transactional id, one topic, one partition, a one-byte name length, and no tags.
     if has_transactional_id or topics != ONE or partitions != ONE or frame[end:] != NO_TAGS:
@@ -92,7 +93,7 @@ def quick_produce(
             return None  # nothing was changed: the plain path finds the same error, and reports it in full
         # The batch is stamped with its offset by now, so the plain path would call it invalid.
         broker.log_failed(partition, refused)
-        expect_again(partition, records, broker.wall_ms())
+        expect_again(partition, records, broker.wall_ms())  # no later batch may overtake the producer's retry
         error = refused.code
         base_offset = -1
         append_time_ms = -1

@@ -1,4 +1,13 @@
-"""The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and disk."""
+"""The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and disk.
+
+Most of it reads the settings: from a file, from variables, and from the arguments.
+
+    a `Given`        one setting as the user wrote it: its name, the words of its value, and where it came from
+    the images       Kafka's container images, whose variables (KAFKA_NODE_ID) are read with --image-variables
+    a protection     a setting that keeps somebody out.  If minikafka lacks it, the start fails instead of ignoring it
+    `with refusals`  keeps the SettingError of its block and goes on after it, so that a start reports all errors together.
+                     With the default AT_ONCE, the first error is raised as usual
+"""
 
 from __future__ import annotations
 
@@ -59,7 +68,7 @@ such as KAFKA_NODE_ID and KAFKA_CFG_NODE_ID.  They win only over the file.
 
 logger = logging.getLogger("minikafka")
 DIAL = re.compile(r"mini\.dial\.(?P<id>\d+)", re.IGNORECASE)
-dial: dict[int, tuple[str, int]] = {}
+dial: dict[int, tuple[str, int]] = {}  # broker id -> the address to dial instead of the advertised one
 
 
 PROVIDERS = "config.providers"
@@ -83,9 +92,9 @@ def known(given: Iterable[Given], refusals: Collector = AT_ONCE) -> Iterator[Giv
                     "minikafka has no config providers: write the values themselves, and leave config.providers out"
                 )
                 raise SettingError(each.name, value, each.where, reason)
-            elif OPTIONS.find(each.name) is not None or overridden(each.name):
+            elif OPTIONS.find(each.name) is not None or overridden(each.name):  # or a security setting of one listener
                 yield each
-            elif OF_A_LISTENER.fullmatch(each.name):
+            elif OF_A_LISTENER.fullmatch(each.name):  # any other listener.name.<listener>.<setting>
                 try:
                     refuse_if_lacking(OPTIONS, each.name, value)
                 except ValueError as error:
@@ -118,7 +127,8 @@ def known_variables(environment: Mapping[str, str], refusals: Collector = AT_ONC
 def refuse_protection_at_end(unknown: Given) -> None:
     """Raise SettingError if an unknown name ends in a protection that minikafka lacks, and its value turns that on.
 
-    A variable does not show where a prefix ends, such as `CFG_` or the name of a listener with an underscore.
+    A variable does not show where a prefix ends, such as `CFG_` or the name of a listener with an underscore.  So the
+    setting is checked as if it were for one listener, where max.connections is lacking too.
     """
     for option in OPTIONS.options:
         if unknown.name.endswith(f".{option.name}") and (option.lacking or option.name == "max.connections"):
@@ -132,6 +142,7 @@ def with_image_variables(
     from_files: Iterable[Given], _: Mapping[str, str], refusals: Collector = AT_ONCE
 ) -> list[Given]:
     """Return the settings of the file, followed by those of the images' variables.  Raises SettingError."""
+    # Leave out what Kubernetes sets for a service named kafka, such as KAFKA_PORT=tcp://10.0.0.1:9092.
     environment = {name: value for name, value in os.environ.items() if not SERVICE_VARIABLE.search(f"{name}={value}")}
     lines = list(from_files)
     try:
@@ -147,7 +158,7 @@ def with_image_variables(
 
 
 class _TableOfOneStart(Table[KafkaSettings]):
-    """Loads the settings of a start, or raises one SettingError that also has the `refusals` of their readers."""
+    """Loads the settings of a start, or raises one SettingError with their errors and those already in `refusals`."""
 
     def __init__(self, refusals: Refusals) -> None:
         super().__init__(OPTIONS.options)

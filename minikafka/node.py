@@ -5,6 +5,9 @@
     stop    leaderships handed over (cluster/handover.py) -> clients drained -> logs flushed, checkpoints, the clean
             marker last -> the controller hands over and ends
 
+A *held* listener accepts connections, but their requests wait.  A new broker is *fenced*: the controller gives it no
+leaderships, and clients are not sent to it.  The *clean marker* is a file that tells the next start to trust the logs.
+
 A node gets its settings, clock, random generator and disk from its caller, and uses the network of the running event
 loop.  So a whole cluster can run in one process under virtual time.
 
@@ -59,8 +62,8 @@ from serving.program import StartError
 logger = logging.getLogger("minikafka")
 
 WAITING_S = 3.0  # a step of the start that takes longer is named in the log
-CLUSTER_ID_LOOK_S = 0.02
-LAG_LOOK_S = 0.5
+CLUSTER_ID_LOOK_S = 0.02  # the pause between two requests for the cluster id
+LAG_LOOK_S = 0.5  # how often the delay of the event loop is measured
 LAG_CHECKS = 2
 """How often the in-sync sets are looked at within replica.lag.time.max.ms."""
 
@@ -279,7 +282,7 @@ class Node:
         with self._waiting_for("the metadata that names it as a live broker"):
             await self._listed.wait()
         if self.quorum is not None:  # once this node is ready, an operator may stop the next one
-            await self.quorum.until_voting(WAITING_S)
+            await self.quorum.until_voting(WAITING_S)  # a controller with an empty folder first copies the log
 
     @contextmanager
     def _waiting_for(self, what: str) -> Iterator[None]:
@@ -391,6 +394,7 @@ class Node:
             )
 
     def _until_next_second(self) -> float:
+        """Return the seconds until the next whole second, so that the jobs with this delay share one wake-up."""
         return aligned(1.0, self.loop.time())
 
     def _partitions(self) -> list[Partition]:
@@ -439,6 +443,7 @@ class Node:
             self._start_once("full disks", lambda: register_again(self, own, channel))
 
     def _refill_reserves(self) -> None:
+        """Let each log directory that is online take back the room that it keeps for a full disk."""
         disk = self.folders.disk
         if isinstance(disk, ReservingDisk):
             disk.refill(self._reserved - {each.path for each in self.folders.folders if not each.online})

@@ -67,21 +67,23 @@ class Server(SharedLimits):
         served = {key: Served(APIS[key], handle) for key, handle in handlers.items()}
         if PRODUCE in served and self.node.settings.mini_fast_paths:
             served[PRODUCE].fast_paths = dict.fromkeys(fast.VERSIONS, fast.quick_produce)
-        counted = role == "broker" and not self._is_for_brokers(name, serves)
+        counted = role == "broker" and not self._is_for_brokers(name, serves)  # for max.connections
         named = ListenerName(name, serves, served, held, counted)
 
         def client() -> Client:
             return Client(self, named)
 
+        # A connection first logs in, if the listener has SASL.  On a port that voters share, its protocol is detected next.
         make: Callable[[], asyncio.BaseProtocol] = client if peers is None else lambda: ProtocolDetector(client, peers)
         protection = self.node.security.protections[name]
         if protection.mechanisms:
             make = self._authenticator(named, role, protection, make).accept
+
         listener = Listener(make, backlog=self.node.settings.socket_listen_backlog_size)
         endpoint = replace(endpoint, tls=protection.tls, handshake_seconds=LOGIN_S)
         await listener.start([endpoint])
         if self.node.settings.mini_ipv6_loopback and endpoint.host == "127.0.0.1":
-            with suppress(ListenError):
+            with suppress(ListenError):  # also listen on ::1, if that address is free
                 listener.move([endpoint, replace(endpoint, host="::1", port=listener.port)])
         self.listeners.append((named, listener))
         return listener.port
@@ -89,8 +91,8 @@ class Server(SharedLimits):
     def _authenticator(
         self, named: ListenerName, role: str, protection: Protection, inside: Callable[[], asyncio.BaseProtocol]
     ) -> Authenticator:
-        """Return the authenticator at which the connections of a listener log in."""
-        sides = protection.sides(lambda: named.serves.image)
+        """Return the authenticator at which the connections of a listener log in.  `inside` serves them afterwards."""
+        sides = protection.sides(lambda: named.serves.image)  # the server's side of each SASL mechanism
 
         def begin() -> ServerLogin:
             return ServerLogin(

@@ -31,9 +31,10 @@ def campaign(node: "Node", *, transfer: bool = False) -> None:
     A server whose removal is in its log but not committed may have entries that all others lack.  So it still runs,
     without counting its own vote ([T] §4.2.2).
     """
+    # A server has a voice if it is a voter in the committed configuration, or in any later one.
     if node.role is Role.LEADER or not node.log.gives_a_voice(node.id):
         return
-    if not node.may_vote:  # it may have lost its disk (refill.py), so it only forgets the silent leader
+    if not node.may_vote:  # a voter that may have lost its disk (refill.py) only forgets the silent leader
         node.become_follower(leader=None)
     elif transfer:
         run_for_election(node, transfer=True)

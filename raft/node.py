@@ -363,7 +363,7 @@ class Node:
         return ready
 
     def take_messages_at_once(self) -> list[Message]:
-        """Return the heartbeats that are due and the other messages that promise nothing, without a whole Ready."""
+        """Return the heartbeats that are due and the other messages that need no save, without a whole Ready."""
         if self.role is Role.LEADER and self.round_due:
             replication.send_heartbeats(self)
             self.round_due = False
@@ -401,7 +401,10 @@ class Node:
         return Leadership(self.term, self.leader, self.role)
 
     def send(self, message: Message) -> None:
-        """Queue a message.  It waits for the save if it promises something, or if our term is not durable yet."""
+        """Queue a message.  It waits for the save if it promises something, or if our term is not durable yet.
+
+        A message *promises* if it tells its receiver that something is on our disk, such as a vote or entries.
+        """
         if message.promises or not self.term_is_durable:
             self._after_save.append(message)
         else:
@@ -482,7 +485,10 @@ class Node:
         return self.log.saved if server == self.id else self.progress[server].match_index
 
     def acknowledged_round(self, server: int) -> int:
-        """Return the last heartbeat round that `server` answered.  The leader itself counts for the next round too."""
+        """Return the last heartbeat round that `server` answered.
+
+        A read waits for the next round.  The leader confirms that round in advance, so a single voter can read at once.
+        """
         return self.round + 1 if server == self.id else self.progress[server].acknowledged_round
 
     def has_committed_in_its_term(self) -> bool:

@@ -92,7 +92,8 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
-        node.send(AppendReply(node.id, message.sender, node.term, False, previous, hint_index, hint_term))
+        accepted = False
+        node.send(AppendReply(node.id, message.sender, node.term, accepted, previous, hint_index, hint_term))
         return
 
     # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
@@ -107,7 +108,8 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     # The leader needs no reply to a message that only raises the commit index, so a setting can omit it.
     if only_raises_commit and not node.settings.answers_commits:
         return  # if the leader was probing, it asks again after the next heartbeat
-    node.send(AppendReply(node.id, message.sender, node.term, True, last_new))
+    accepted = True
+    node.send(AppendReply(node.id, message.sender, node.term, accepted, last_new))
 
 
 def receive_heartbeat(node: "Node", message: Heartbeat) -> None:
@@ -130,13 +132,14 @@ def count_append(node: "Node", reply: AppendReply) -> None:
         agreed(node, reply.sender, progress, reply.index)
         return
     last_common, _ = node.log.last_at_or_below(reply.hint_index, reply.hint_term)
+    # `refused` moves the follower's next index back, and returns False if the refusal is outdated.
     if progress.flow is not Flow.SNAPSHOT and progress.refused(reply.index, last_common):
         node.appends_due = True
 
 
 def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
     """Record that our log up to `index` is durable on `member`."""
-    advanced = progress.agreed(index)
+    advanced = progress.agreed(index)  # this raises the match index, unless the reply is outdated
     has_installed_snapshot = progress.snapshot is not None and index >= progress.snapshot.index
     if progress.flow is Flow.PROBE or has_installed_snapshot:
         progress.replicate()

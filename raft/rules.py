@@ -22,6 +22,8 @@ def commit_index(match_indexes: list[int], committed: int, term_start: int) -> i
     # Of five servers, for example, three have reached the third highest index.
     highest_first = sorted(match_indexes, reverse=True)
     on_a_majority = highest_first[len(match_indexes) // 2]
+    # An entry of an earlier term can be overwritten even if a majority has it (Figure 8).
+    # So it is only committed together with a later entry of the leader's own term.
     if on_a_majority > committed and on_a_majority >= term_start:
         return on_a_majority
     return committed

@@ -267,7 +267,7 @@ class Progress:
     """What a leader knows of a follower."""
 
     end: int = 0  # the follower has all records below this offset
-    target: int = 0  # our end at its last catch-up, which it must reach next; a busy log's end is always ahead
+    target: int = 0  # our log's end when the follower last caught up
     caught_up_at: float = field(default_factory=clock.now)
 
 
@@ -313,6 +313,7 @@ class Leader:
 
         follower = self.followers.setdefault(broker, Progress())
         follower.end = end
+        # No follower ever reaches the end of a busy log.  So it has caught up if it reaches the end that we last noted.
         if end >= follower.target:
             follower.caught_up_at = clock.now()
             follower.target = self.log.end
@@ -1152,7 +1153,7 @@ def run_cluster(folder: Path, peers: list[int]) -> None:
             cleanup.callback(nodes[-1].kill)
             print(f"[{port}] to kill: kill -9 {nodes[-1].pid}    to restart: {shlex.join(command)}")
         print(TRY_IT.format(*peers, folder=folder), flush=True)
-        while all(node.poll() != 1 for node in nodes):
+        while all(node.poll() != 1 for node in nodes):  # 1 means an error; a killed node has another exit code
             time.sleep(0.2)
         sys.exit(1)
 

@@ -55,7 +55,7 @@ class MetadataFollower:
 
     async def learn_cluster_id(self) -> str:
         """Ask for the cluster id and return it.  It is "" until the first controller has chosen one."""
-        response = await self._ask(LONG_MAX, 0)
+        response = await self._ask(LONG_MAX, wait_ms=0)  # no record follows this offset, so none is sent
         return str(response.cluster_id)
 
     async def catch_up(self, offset: int) -> None:

@@ -3,6 +3,8 @@
 Values and headers are never decoded.  A rebuilt batch keeps its first and last offset, its producer and its sequence
 numbers, and each of its records keeps its offset and its timestamp.
 
+A batch's *delete horizon* is the time from which its tombstones or its transaction marker may be removed.
+
 Source: Kafka `MemoryRecords.filterTo`; KIP-534.  records/record.py shows the layout of a record.
 """
 
@@ -31,7 +33,7 @@ NULL = 1
 """The length -1 as a varint."""
 
 Keyed = tuple[bytes, int, bool, int, int]
-"""A record's key, its offset, whether it is a tombstone, and its span.  A named tuple would take too long to build."""
+"""A record's key, its offset, whether it is a tombstone, its start and its end.  A named tuple would be too slow."""
 Span = tuple[int, int]
 """Where a record begins and ends in the payload of its batch."""
 
@@ -128,20 +130,20 @@ def rebuilt(batch: Batch, payload: bytes, kept: list[Span], horizon_ms: int | No
             body += 1
         first = payload[body + 1]  # of the timestamp delta, which follows the attributes
         if first & 0x81:  # it is negative, or has several bytes
-            delta_ms, rest = read_varint(payload, body + 1, VARLONG_BYTES)
+            delta_ms, after_timestamp = read_varint(payload, body + 1, VARLONG_BYTES)
         else:  # the usual delta has one byte
             delta_ms = first >> 1
-            rest = body + 2
+            after_timestamp = body + 2
         timestamp_ms = batch.base_timestamp + delta_ms
         if timestamp_ms > newest_ms:
             newest_ms = timestamp_ms
         if base_ms == batch.base_timestamp:
             records += view[start:end]
-        else:
+        else:  # a new length, the old attributes, a new timestamp delta, and the rest as it was
             head = bytearray(view[body : body + 1])
             append_varint(head, timestamp_ms - base_ms)
-            append_varint(records, len(head) + end - rest)
-            records += head + view[rest:end]
+            append_varint(records, len(head) + end - after_timestamp)
+            records += head + view[after_timestamp:end]
 
     # Build the header.  An empty batch has no codec, no horizon and no base timestamp.
     codec = batch.codec if kept else 0

@@ -2,13 +2,16 @@
 
     plan --> clean into `.cleaned` files --> fsync --> swap, unless the log has lost segments or records meanwhile
 
+To *clean* a log is to keep only the newest record of each key.  The *swap* replaces the old segments with the new ones.
+
 Each replica cleans its own log.  A small job runs on the event loop, in slices.  A large one runs in a child process
 (child.py), because Python has one thread for all clients and each slice would delay them.
 
 Tombstones and markers are only removed while all replicas are in sync.  A replica that missed one would keep a deleted
 key, show aborted records, or wait forever for the end of a transaction.  (Kafka removes them by the clock alone.)
 
-The cleaner waits until transaction.version is finalized: an older broker would throw away a swap that a crash left behind.
+The cleaner only runs once the feature transaction.version is on, which shows that no older broker will come back.  Such a
+broker would throw away a swap that a crash left behind.
 
 Source: Kafka `LogCleaner`.
 """
@@ -106,6 +109,7 @@ class Cleaner:
             log.roll_if_due(now_ms)
             job = plan(log, now_ms, map_bytes_max, partition.all_in_sync)
             if job is not None and log.settings.min_compaction_lag_ms:
+                # The plan has trusted the times in the batch headers, which may be too old.  Check them, and plan again.
                 await self._check_timestamps(log, now_ms)
                 job = plan(log, now_ms, map_bytes_max, partition.all_in_sync) if self._may_clean(log) else None
             if job is not None:

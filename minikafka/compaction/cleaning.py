@@ -1,5 +1,8 @@
 """One cleaning: find the newest offset of each dirty key, then copy what must stay into `.cleaned` files.
 
+A key is *dirty* if it was written since the last cleaning.  A *tombstone* is a record without a value, which deletes its
+key.  A *marker* ends a transaction.  plan.py has put the old segments (*sources*) into *groups*, one for each new segment.
+
     a record        stays unless a newer committed record has its key, its transaction was aborted, or it has no key
     a tombstone     stays for delete.retention.ms more, so that a consumer which has read the old value sees it deleted
     a marker        stays until a cleaning finds no batch of its transaction, and then for delete.retention.ms more
@@ -58,7 +61,7 @@ class Cleaning:
         self.result = Cleaned(job.first_dirty_offset)
         self._newest: dict[bytes, int] = {}  # key -> offset
         self._newest_offsets: list[int] = []  # the same offsets, sorted
-        self._positions: dict[int, array[int]] = {}  # base offset -> where the records of a plain batch begin and end
+        self._positions: dict[int, array[int]] = {}  # base offset -> the positions of its records, for the fast path
         self._positions_bytes = 0
         self._need_marker: set[int] = set()  # the producers of which a batch was read since their last marker
         self._aborted: dict[int, list[AbortedTransaction]] = {}  # by producer id
@@ -111,13 +114,13 @@ class Cleaning:
         if not records:
             return 0
         newest = self._newest
-        known = len(self._newest)
+        count_before = len(self._newest)
         keys, offsets, tombstones, starts, ends = zip(*records, strict=True)
         newest.update(zip(keys, offsets, strict=True))
         if not any(tombstones):
             self._remember_positions(batch, offsets, starts, ends[-1])
         # A dict keeps its order, so the new keys are its last ones.
-        added = len(newest) - known
+        added = len(newest) - count_before
         new_keys = islice(reversed(newest), added)
         return added * MAP_ENTRY_BYTES + sum(map(len, new_keys))
 
@@ -154,6 +157,7 @@ class Cleaning:
             unread -= batch.size
             kept: Buffer = data
             if batch.base_offset < self.result.end_offset:
+                # The group's last batch ends the new segment, unless that is still empty and the next group may follow.
                 ends_segment = not unread and (segment.size > 0 or not may_join)
                 if batch.is_control:
                     kept = self._filter_marker(batch, data, ends_segment)
@@ -215,6 +219,7 @@ class Cleaning:
             self._need_marker.remove(batch.producer_id)
             return data
         if self._has_expired(batch):
+            # A producer's last marker stays if no batch of data shows its epoch.  It is recognised by its timestamp.
             shows_epoch = self.job.last_markers.get(batch.producer_id) == batch.max_timestamp
             return data if ends_segment or shows_epoch else b""
         payload = payload_of(batch, data)

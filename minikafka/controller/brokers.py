@@ -17,6 +17,8 @@ failure, an older stop) the broker leaves every ISR and ELR.  Acknowledged recor
 are safe only because of this rule.  While one process has a session, another process with the same broker id is
 refused, unless its clean stop proves that the first one has ended.
 
+The ISR is a partition's set of in-sync replicas.  The ELR holds further replicas that may be elected (elections.py).
+
 Kafka: `ClusterControlManager.registerBroker`, `BrokerHeartbeatManager.calculateNextBrokerState`.
 """
 
@@ -187,7 +189,7 @@ def heartbeat(state: ControllerState, request: BrokerHeartbeatRequest, now_ms: i
     # Record the new state, and take the replicas in the lost directories out of their ISRs.
     records = change_standing(state, broker, before, after)
     if lost and working:
-        if after is before:
+        if after is before:  # otherwise the change of state has taken it out of all ISRs
             records += leave(state, broker.id, lambda partition: partition.directory_of(broker.id) in lost)
         records.append(BrokerRegistrationChangeRecord(broker_id=broker.id, broker_epoch=broker.epoch, log_dirs=working))
     response = BrokerHeartbeatResponse(

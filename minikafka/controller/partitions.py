@@ -8,6 +8,10 @@ elections are allowed, and which broker is about to leave.  It also finds the pa
     broker registered after an unclean stop       every one with it in the ISR or the ELR     `forget_unclean`
     now and then                                  preferred leader in the ISR, not leading    `rebalance`
 
+A replica may have lost its log.  If the log is corrupt, its broker reports it in the special LOST_DIRECTORY.  If a disk was
+replaced, the metadata names a log directory that the broker no longer has.  Such a replica cannot lead; `empty_replica` has
+the exception.
+
 Kafka: `ReplicationControlManager.generateLeaderAndIsrUpdates`, `maybeBalancePartitionLeaders`.
 """
 
@@ -86,7 +90,7 @@ def change_partition(
     rules     the topic's rules; a caller that changes many partitions looks them up once
     """
     partition = topic.partitions[index]
-    is_requested = election is Election.UNCLEAN
+    is_requested = election is Election.UNCLEAN  # by an operator, and not by the topic's setting
 
     # Take the defaults from the topic's settings.
     if rules is None:
@@ -126,7 +130,7 @@ def change_partition(
 def empty_replica(
     state: ControllerState, partition: PartitionRegistration, coming: int | None, is_requested: bool
 ) -> Broker | None:
-    """Return the broker that an unclean election lets lead although it has started without the replica's log directory.
+    """Return the broker that may lead with a new, empty log because no running replica has its log, or None.
 
     This loses all records, because the other replicas follow the empty log.  So unless an operator has requested the
     election, it waits for any broker that is down and may still have them.
@@ -136,11 +140,12 @@ def empty_replica(
     awaited = running if is_requested else brokers
     for broker in awaited:
         if broker.has_online(partition.directory_of(broker.id)):
-            return None
+            return None  # this replica may still have its records
+
     for broker in running:
         # A broker that still holds a corrupt log, or one on a failed disk, would not replace it.
         session = state.sessions.by_broker.get(broker.id)
-        failed = session.failed if session is not None else None
+        failed = session.failed if session is not None else None  # its failed log directories; None if not known yet
         if failed is not None and partition.directory_of(broker.id) not in (LOST_DIRECTORY, *failed):
             return broker
     return None

@@ -5,6 +5,9 @@
             response <-------------------------------------------------- applied to the image
     broker <- MetadataFetch (long poll) <- the same committed records, or a snapshot
 
+An *Envelope* is the request in which a broker wraps another one for the controller.  The *image* is the cluster's state
+after the records so far.  Kafka says *offset* and *epoch* for what Raft calls the index and the term of an entry.
+
 One decision is one entry of the log, so it is atomic.  The Raft leader becomes the active controller once it has
 applied all entries of earlier terms.  Its `Controller` works on a copy of the image that runs ahead of the committed
 one.  That copy is discarded when leadership is lost, together with its uncommitted decisions.
@@ -92,6 +95,9 @@ class Quorum:
 
     image     the committed records that this node has applied
     active    the active `Controller`, if this node leads the quorum; otherwise None
+
+    A voter that starts with an empty folder may have lost its log.  It votes only after a *refill*, in which it copies the
+    log from the others (raft/refill.py).
     """
 
     def __init__(
@@ -165,12 +171,12 @@ class Quorum:
         self.host.dial({voter: address for voter, address in self.voters.items() if voter != self.me})
         self.driver = self.host.join(METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)))
         self.driver.snapshot_due = self._snapshot_due
-        self.driver.coalesces_ticks = True
+        self.driver.coalesces_ticks = True  # Raft's ticks share their wake-ups with the other timers
         if self.waits_for():
             self.background.start(self._log_refill(), "refill")
 
     def waits_for(self) -> str:
-        """Return a sentence that says why this controller does not vote, or "" if it does (raft/refill.py)."""
+        """Return a sentence that says why this controller does not vote, or "" if it does."""
         if (refill := self.host.refills.get(METADATA_GROUP)) is None:
             return ""
         return f"Controller {self.me} began with an empty folder, and does not vote: it waits for {refill.waits_for()}"
@@ -239,7 +245,7 @@ class Quorum:
             own_records = decision.records
         delta = self.image.apply(own_records or list(known_records(records)), index, epoch)
         if own_records:
-            tell(delta, self.image)
+            tell(delta, self.image)  # log the changes for `mini events`
 
         # Keep the newest entries for the brokers' fetches.
         self.recent.append(Written(index, epoch, records))
@@ -439,19 +445,19 @@ class MetadataFetch:
         self.request = request
         self.respond = respond
         self._timer: asyncio.TimerHandle | None = None
-        self._preparing = False
+        self._is_encoding_snapshot = False
 
     def attempt(self, last: bool = False) -> None:
         """Answer if there are new records, or if the wait is over (`last`)."""
         quorum = self.quorum
         request = self.request
-        if self._preparing:
+        if self._is_encoding_snapshot:
             return
 
         # Send a snapshot if the entries that the broker lacks are gone, or are too many for its start.
         is_starting = request.offset < 0
         if request.offset < quorum.begins_after or (is_starting and quorum.recent_bytes > quorum.replay_bytes_max):
-            self._preparing = True
+            self._is_encoding_snapshot = True
             quorum._fetching[self] = None
             quorum.background.start(self._send_snapshot(quorum.image.copy()), "snapshot for a broker")
             return
@@ -463,7 +469,7 @@ class MetadataFetch:
             if self._timer is None:
                 quorum._fetching[self] = None
                 wait_s = aligned(request.max_wait_ms / 1000, quorum.loop.time())
-                self._timer = quorum.loop.call_later(wait_s, self.attempt, True)
+                self._timer = quorum.loop.call_later(wait_s, self.attempt, True)  # the last attempt
             return
         self._end(response)
 

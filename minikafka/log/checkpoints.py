@@ -37,6 +37,7 @@ DELETE_HORIZON = "delete-horizon-checkpoint"
 META_PROPERTIES = "meta.properties"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
+# The id is 16 bytes in URL-safe base64.  Its 22nd character holds only two bits, so it is one of four letters.
 PARTITION_METADATA = re.compile(rb"version: 0\ntopic_id: ([\w-]{21}[AQgw])\n?")
 
 Offsets = dict[tuple[str, int], int]

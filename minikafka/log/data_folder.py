@@ -12,6 +12,8 @@
     <log dir>/closed-logs, damaged-logs          what the logs held at that stop: closed_logs.py
     <log dir>/.reserve, .full                    room for a full disk, and the sign that it is full: full_disk.py
 
+A log's *recovery point* is the offset below which it is durable.  A start after a crash checks only what lies above it.
+
 Next: folder_set.py manages all log directories together.
 """
 
@@ -62,7 +64,7 @@ class DataFolder:
     left_by    the broker epoch at the last stop; None if that stop was not clean
     meta       what meta.properties says; empty for a log directory that could not be read at the start
     logs       by topic and partition
-    damaged    the logs that could not be opened, as they should be
+    damaged    the logs that could not be opened, each with what it should hold
     is_full    a batch has found no room, and no trial write has found any since
     full_ms    when a batch last found no room; None if that was long ago
     """
@@ -87,7 +89,7 @@ class DataFolder:
         self.cleaned: Offsets = {}
         self.horizons_ms: Offsets = {}
         self._outdated: set[TopicPartition] = set()
-        """The logs that have left, but may still have offsets in the checkpoints."""
+        """The logs that were deleted or set aside, but may still have offsets in the checkpoints."""
 
     @property
     def id(self) -> bytes:
@@ -137,7 +139,7 @@ class DataFolder:
         found: dict[TopicPartition, ClosedLog] | None = {}
         if self.left_by is not None:
             found = read_closed_logs(self.disk, join(self.path, CLOSED_LOGS), self.left_by)
-        if found is None:  # a clean stop has made each log durable up to its end
+        if found is None:  # the file is unusable, but after a clean stop each log ends at its recovery point
             found = {
                 partition: ClosedLog(self.starts.get(partition, 0), end)
                 for partition, end in self.recovery_points.items()
@@ -172,17 +174,18 @@ class DataFolder:
 
     async def checkpoint_recovery_points(self) -> None:
         """Write the checkpoints of the recovery points and of the log start offsets."""
-        left = set(self._outdated)
+        outdated_before = set(self._outdated)
         points = {key: log.recovery_point for key, log in self.logs.items()}
         starts = {key: log.log_start_offset for key, log in self.logs.items() if log.log_start_offset}
         self.recovery_points = points
         self.starts = starts
 
-        # A truncation or a new log may replace a checkpoint during these writes.  Our older offsets are then dropped.
+        # A truncation or a new log may replace a checkpoint during these writes.  It then assigns a new dict, so the
+        # tests with `is` fail, and our older offsets are dropped.
         await self._write(RECOVERY_POINT, points, lambda: self.recovery_points is points)
         await self._write(LOG_START, starts, lambda: self.starts is starts)
         if self.recovery_points is points:
-            self._outdated -= left
+            self._outdated -= outdated_before
 
     async def checkpoint_cleaner(self) -> None:
         """Write down up to where the logs are compacted, and their delete horizons, if these have changed."""
@@ -196,7 +199,7 @@ class DataFolder:
             self.cleaned = cleaned
 
     async def _write(self, name: str, offsets: Offsets, wanted: Callable[[], bool] = lambda: True) -> None:
-        """Replace a checkpoint, unless the file has these offsets already."""
+        """Replace a checkpoint, unless it has these offsets already, or `wanted()` turns false during the write."""
         path = join(self.path, name)
         content = offsets_text(offsets)
         async with self.writing:

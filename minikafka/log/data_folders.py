@@ -3,7 +3,7 @@
 A new partition goes to the log directory with the fewest logs, among those with room.  An I/O error takes a log directory
 offline, and its logs refuse all requests.  The next heartbeat informs the controller, which elects other leaders.
 
-The logs on the disk do not always match the metadata:
+The logs on the disk do not always match the metadata.  A log that is *set aside* is renamed, and kept for the operator:
 
     the partition has moved away while this broker was down   its log is deleted
     the partition does not exist, or has no replica here      its log is set aside
@@ -113,6 +113,7 @@ class DataFolders(FolderSet):
         if damage is None:
             return self._find_or_create(topic, index, topic_id, settings, directory, led_elsewhere)
         self.damages.give_up(damage, (topic, index), topic_id, led_elsewhere)
+        # The loss of its records is accepted now, so an empty log may be created in any log directory.
         log = self._find_or_create(topic, index, topic_id, settings, directory=b"", led_elsewhere=True)
         self.damages.forget((topic, index), log)
         return log
@@ -154,7 +155,7 @@ class DataFolders(FolderSet):
         found = [log_dir.logs[topic, index] for log_dir in self.folders if (topic, index) in log_dir.logs]
         fitting = [log for log in found if self.logs.topic_ids[log] in (None, topic_id)]
         fitting.sort(key=lambda log: self._rank(log, topic_id, directory))
-        chosen = fitting.pop() if fitting else None
+        chosen = fitting.pop() if fitting else None  # those that stay in `fitting` are duplicates
 
         for log in found:
             if log in fitting:

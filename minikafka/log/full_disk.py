@@ -1,10 +1,12 @@
 """What a broker does when the disk of a log directory is full.
 
     a batch finds no room   it is refused with KAFKA_STORAGE_ERROR, and its producer repeats it; the log stays readable
-    every other write       it uses the reserve (durable/reserve.py), so the broker can stop, start and delete
+    every other write       it uses the reserve, so the broker can stop, start and delete
     while the disk is full  retention runs every second, and deleted files are removed without `file.delete.delay.ms`
 
-The disk counts as full until a trial write finds room.  For so long, the partitions go on without it where they can:
+The *reserve* is a file that holds space back, and shrinks when such a write needs it (durable/reserve.py).
+
+The disk counts as full until a trial write finds room.  Until then, the partitions go on without it where they can:
 
     the broker       names the log directory in its registration, so that all nodes know   cluster/registration.py
                      leaves its in-sync sets, by asking to be fenced for a moment           `Broker._give_way`
@@ -38,21 +40,22 @@ COORDINATORS_LOGS = ("__consumer_offsets-", "__transaction_state-")
 FULL_FOR_MS = 10 * 60_000
 """For how long deletions are hurried after a batch has found no room, because the first room may not last."""
 TRIAL_AFTER_MS = 3000
-"""Producers and followers repeat a refused batch sooner, so no trial write is needed while they are there."""
+"""The time from the last refused batch to a trial write.  Producers and followers retry sooner, which tests the disk too."""
 FENCED_AFTER_S = 1.5
-"""By then the followers have copied all that they have room for, and know the high watermark."""
+"""The wait before a full broker asks to be fenced.  By then its followers have copied all that they have room for."""
 FENCED_FOR_S = 3.0
-"""Long enough for producers to find the new leaders."""
+"""How long it stays fenced: long enough for producers to find the new leaders."""
 
 
 def share_of_reserve(path: str) -> float:
-    """Return the fraction of the reserve that a file may use.  Consumers must commit offsets in order to drain a topic."""
+    """Return the fraction of the reserve that a file may use."""
     folder = basename(dirname(path))
     if path.endswith(".snapshot.new") and folder == "snapshots":
         return 0.5  # a snapshot of the metadata can wait, and the other writes need room while it is written
     is_segment = basename(path).removesuffix(CLEANED).endswith(LOG)
     if not is_segment:
         return 1.0
+    # The records of clients get nothing.  Coordinators get a share, because consumers commit offsets to drain a topic.
     return 0.5 if folder.startswith(COORDINATORS_LOGS) else 0.0
 
 

@@ -13,6 +13,9 @@ is the only method that is awaited.
 A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
 and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.  A full disk is the exception: full_disk.py.
 
+The batches are in a row of files, the *segments* (segmented_log.py).  Only the last one, the *active* segment, is written.
+To *roll* is to begin a new one.
+
 Offsets may have gaps: compaction removes records, and a follower copies whatever its leader has.
 
 Source: Kafka's `UnifiedLog.java`, `LocalLog.java`.  Next: recovery.py opens a log; lookup.py finds offsets by time.
@@ -79,7 +82,7 @@ class PartitionLog(SegmentedLog):
         self.epochs = LeaderEpochs(files.disk, join(folder, "leader-epoch-checkpoint"))
         self.producers = ProducerState(self.name)
         self.offline: OSError | None = None
-        self.snapshot_offset = 0  # of the newest `.snapshot`; 0 needs none
+        self.snapshot_offset = 0  # the offset of the newest snapshot of the producers; offset 0 needs none
         self.recovered: set[int] = set()  # base offsets of the segments that `open` has checked
         self._topic_id_is_durable = False
 
@@ -165,7 +168,8 @@ class PartitionLog(SegmentedLog):
         except OSError as error:
             raise self._failed(error) from error
         time_ms = now_ms if self.settings.log_append_time else -1
-        return Appended(base_offset, last_offset, time_ms, self.log_start_offset, False, batch.record_count)
+        duplicate = False
+        return Appended(base_offset, last_offset, time_ms, self.log_start_offset, duplicate, batch.record_count)
 
     def append_as_follower(self, records: Buffer, now_ms: int, leader_epoch: int | None = None) -> Appended:
         """Write the leader's batches unchanged.  An incomplete batch at the end is left out.
@@ -207,7 +211,9 @@ class PartitionLog(SegmentedLog):
                 count += self._append_run(memoryview(records), run, now_ms)
         except OSError as error:
             raise self._failed(error) from error
-        return Appended(base_offset, self.log_end_offset - 1, -1, self.log_start_offset, False, count)
+        no_time = -1
+        duplicate = False
+        return Appended(base_offset, self.log_end_offset - 1, no_time, self.log_start_offset, duplicate, count)
 
     def _runs(self, batches: Sequence[tuple[int, Batch]]) -> Iterator[Sequence[tuple[int, Batch]]]:
         """Split `batches` where a segment would become too large.  Each run is one write; usually there is one."""
@@ -257,7 +263,7 @@ class PartitionLog(SegmentedLog):
         self, segment: Segment, position: int, size: int, base_offset: int, batch: Batch, records: Buffer
     ) -> None:
         """Update the indexes, the log's end and the producers for a written batch.  `records` begins with it."""
-        positions = self.places
+        positions = self.places  # a cache that lets a fetch of the newest batches skip the index
         if len(positions) >= PLACES_MAX:
             positions.clear()
         positions[base_offset] = position
@@ -266,7 +272,7 @@ class PartitionLog(SegmentedLog):
         self.log_end_offset = last_offset + 1
         if batch.producer_id >= 0:
             self.take_producer(segment, batch, base_offset, records)
-        elif segment.unchecked_from is None:  # see timestamp_check.py
+        elif segment.unchecked_from is None:  # without a producer id, its timestamp may be wrong: timestamp_check.py
             segment.unchecked_from = position
 
     def take_producer(
@@ -282,15 +288,16 @@ class PartitionLog(SegmentedLog):
             return
         self.producers.forget_ended(self.high_watermark)
         if ended.aborted and not indexed:
-            if not segment.transactions.read():  # the first entry creates the file
+            if not segment.transactions.read():  # the first entry creates the file, so the directory needs a sync
                 self.name_changes += 1
+            # The last stable offset after this marker: all transactions that began below it have ended.
             stable = min(self.producers.open.values(), default=ended.last_offset + 1)
             segment.transactions.append(
                 AbortedTransaction(ended.producer_id, ended.first_offset, ended.last_offset, stable)
             )
 
     def _duplicate(self, earlier: SeenBatch) -> Appended:
-        """Return the result of the original append.  As in Kafka, it has the stored timestamp of either type."""
+        """Return the result of the original append.  As in Kafka, it has the stored timestamp even with CreateTime."""
         return Appended(
             base_offset=earlier.first_offset,
             last_offset=earlier.last_offset,
@@ -482,7 +489,7 @@ class PartitionLog(SegmentedLog):
     def check_expired_step(self, now_ms: int, count_max: int = FOREVER) -> bool:
         """Do one step of checking that the oldest `count_max` segments are as old as they seem.  Raises KafkaError.
 
-        Returns False if nothing was left to check.
+        A header may hide newer records (timestamp_check.py).  Returns False if nothing was left to check.
         """
         if not self.settings.delete or self.settings.retention_ms < 0:
             return False
@@ -534,7 +541,7 @@ class PartitionLog(SegmentedLog):
         A failed fsync is never retried: the kernel has dropped the pages, so a retry would falsely report success.
         """
         self._check_online()
-        target = self.mark()
+        target = self.mark()  # the log's present end; more may be appended during the fsyncs
         if full_only:
             target = target._replace(offset=self.active.base_offset)
         try:

@@ -9,7 +9,10 @@ An idempotent producer numbers its records per partition.  The log keeps each pr
     a newer epoch                           begins at sequence 0
     an unknown producer                     any sequence: its earlier records may have been deleted
 
-Five are enough because a client keeps at most five requests in flight on a connection.  Followers and recovery rebuild
+The last line has an exception.  If a new producer's first batch must wait or be retried, its second may already be
+on its way.  So the produce handler *announces* the first batch (`expect`), and no later one may overtake it.
+
+Five batches are enough, as a client keeps at most five requests in flight on a connection.  Followers and recovery rebuild
 the state from the batches, so it survives a change of leader.  They check nothing, because the leader already did.
 
 A snapshot has room for one batch of each producer, so `recall` finds the four before it in the log.  Otherwise a
@@ -97,7 +100,11 @@ class EndedTransaction(NamedTuple):
 
 @dataclass(eq=False)
 class Guard:
-    """Notices a marker of a producer that arrives while one of its batches is being verified."""
+    """Notices that a producer's transaction has ended while the leader waited for the coordinator.
+
+    Before a batch may open a transaction here, transactions/verification.py adds a guard and asks the coordinator whether
+    it knows that transaction.  A marker breaks the guard.  The response may then be outdated, so the leader asks again.
+    """
 
     producer_id: int
     broken: bool = False
@@ -135,16 +142,20 @@ class ProducerState:
         """
         if producer_id in self.producers:
             return
-        known = self._first_batches.get(producer_id, first)
+        known = self._first_batches.get(producer_id)
+        if known is None:
+            self._first_batches[producer_id] = first
+            return
         has_newer_epoch = first.epoch > known.epoch
         is_no_later = first.epoch == known.epoch and first.sequence <= known.sequence
         if has_newer_epoch or is_no_later:
             self._first_batches[producer_id] = first
 
     def check_epochs(self, batch: Batch, marker: Marker | None) -> None:
-        """Check a batch that a coordinator writes for a producer: offsets, or the `marker`.
+        """Check a batch that a coordinator writes for a producer: a group's committed offsets, or a `marker`.
 
-        Raises INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED if a successor of either has written here.
+        Raises INVALID_PRODUCER_EPOCH if the log has a newer epoch of the producer, and TRANSACTION_COORDINATOR_FENCED if it
+        has a marker from a newer coordinator.
         """
         producer = self.producers.get(batch.producer_id)
         if producer is None:
@@ -224,6 +235,7 @@ class ProducerState:
         attributes = batch.attributes
         delta = batch.last_offset_delta
         last_offset = base_offset + delta
+        # `expire` goes by this time.  A header whose largest timestamp is too low would let the producer expire early.
         producer.last_timestamp = batch.base_timestamp if batch.understates_max_timestamp else batch.max_timestamp
 
         # A marker ends a transaction.  Any other batch is remembered for its retries, and may begin a transaction.

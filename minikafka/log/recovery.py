@@ -7,7 +7,7 @@
     4  Load the leader epochs from their file and from the checked batches.
     5  Load the producers from the newest valid snapshot and from the batches after it.
 
-The order of writes makes this enough.  Everything below the recovery point, including indexes and epochs, was synced
+The *recovery point* is an offset in a checkpoint file.  Everything below it, including indexes and epochs, was synced
 before the point moved.  Above it, a power failure may have lost the tail of any file.  If a segment ends before the
 next one begins, the log has a hole, and the segments after the hole are removed.
 
@@ -92,7 +92,7 @@ def _open_log(
     from_kafka = made_by_kafka(log.disk, join(log.folder, METADATA))
     if topic_id is not None:
         _check_topic_id(log, topic_id)
-    check_all = not log.epochs.load()
+    check_all = not log.epochs.load()  # without their file, the epochs must be read from all batches
     epochs_before = log.epochs.entries
     if closed is not None:
         closed.check_size(log.disk, log.folder)
@@ -124,13 +124,15 @@ def _open_log(
     log.high_watermark = log.log_start_offset
     if log.active.size and log.log_start_offset == log.log_end_offset:
         log.active.full = True  # a new record in this segment would keep all deleted ones on the disk
-    log.epochs.truncate_from_end(log.log_end_offset + 1)
+    log.epochs.truncate_from_end(log.log_end_offset + 1)  # an epoch without records begins at the end, and stays
     _restore_first_epochs(log)
     log.epochs.truncate_from_start(log.log_start_offset)
     if log.epochs.entries != epochs_before:
         log.epochs.write()
     load_producers(log)
-    for segment in log.segments:  # a later flush would miss a rebuilt transaction index
+
+    # That has rebuilt the transaction indexes of the checked segments.  Sync them now, as a later flush would miss them.
+    for segment in log.segments:
         if segment.base_offset in log.recovered and segment.transactions.read():
             log.files.get(segment.transactions.path).fsync_now()
             log.files.close(segment.transactions.path)
@@ -187,15 +189,16 @@ def _load_segments(
 ) -> None:
     """Load or recover the segments with the base offsets `bases`, and set the log's end.
 
-    durable  the offset below which everything is durable, including the indexes
-    gaps     the log is known to be compacted: a segment may end before the next begins
-    closed   if given, a bad batch before its end offset raises BadBatch instead of ending the log
+    durable    the offset below which everything is durable, including the indexes
+    check_all  check the durable segments too, in order to rebuild the leader epochs and the transaction indexes
+    gaps       the log is known to be compacted: a segment may end before the next begins
+    closed     if given, a bad batch before its end offset raises BadBatch instead of ending the log
     """
     has_forgotten_epochs = False
     for index, base_offset in enumerate(bases):
         segment = log.new_segment(base_offset, now_ms)
         is_last = index == len(bases) - 1
-        next_base = durable if is_last else bases[index + 1]
+        next_base = durable if is_last else bases[index + 1]  # so the last one is checked after any crash
 
         # Check a segment that may not be durable, and trust the others.  A segment that ends exactly at the recovery
         # point may have been rolled after the flush, so its indexes may not be durable.
@@ -209,7 +212,7 @@ def _load_segments(
             is_whole, end_offset = _load_trusted(log, segment, is_last, closed)
         log.segments.append(segment)
         log.active = segment
-        if end_offset is None:
+        if end_offset is None:  # a full segment that was trusted without reading it
             continue
         if is_last:
             log.log_end_offset = end_offset
@@ -290,8 +293,9 @@ def load_producers(log: PartitionLog) -> None:
     end_offset = log.log_end_offset
     start_offset = log.segments[0].base_offset
 
-    # Find the snapshots that fit the log, and remove the others.
-    newest = min(log.recovered, default=end_offset)  # later snapshots may describe batches that were lost
+    # Find the snapshots that fit the log, and remove the others.  `log.recovered` has the base offsets of the segments
+    # that were checked.  A snapshot beyond the first of them may describe batches that were lost.
+    newest = min(log.recovered, default=end_offset)
     offsets = []
     for name in log.disk.listdir(log.folder):
         offset = offset_in(name) if name.endswith(SNAPSHOT) else None
@@ -323,7 +327,7 @@ def load_producers(log: PartitionLog) -> None:
     if replay_from < end_offset:
         for segment, _ in log.segments_from(replay_from):
             if log.recovered and segment.base_offset > log.snapshot_offset:
-                log.take_snapshot(segment.base_offset)
+                log.take_snapshot(segment.base_offset)  # in place of the one that was removed above
             for position, batch in segment.batches(segment.locate(replay_from)):
                 if batch.producer_id >= 0:
                     records = segment.batch_bytes(position) if batch.is_control else b""

@@ -3,6 +3,9 @@
 Records are deleted only on purpose: the topic was deleted while this broker knew it, or their retention has ended.  A
 log that is merely unknown is *set aside*: it is kept under a name that ends in `-stray`.
 
+A deletion has two steps.  To *delete* files is to rename them.  A later *sweep* removes them from the disk, when
+file.delete.delay.ms has passed.  Until then they are *doomed*.
+
 Source: Kafka `LogManager.asyncDelete`, `LogManager.cleanupLogs`.
 """
 
@@ -27,7 +30,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 SEGMENTS_IN_A_STEP = 4
-FREED_MAX = 10_000
+FREED_MAX = 10_000  # how many old paths of renamed logs are remembered for `make_name_durable`
 
 
 class Remover:
@@ -52,7 +55,7 @@ class Remover:
         path = self._rename_folder(log, DELETED)
         if path:
             self.remove_later(path, log.settings.file_delete_delay_ms, log.size + log.deleted_bytes)
-            # The log may wait long for the garbage collector, and these indexes can have megabytes.
+            # Free the indexes now: they can have megabytes, and the log may wait long for the garbage collector.
             log.active.index.start_afresh()
             log.active.time_index.start_afresh()
 
@@ -124,7 +127,7 @@ class Remover:
         now_ms = self.logs.clock.now_ms()
         for log in list(self.logs.log_dir_of):
             try:
-                while log in self.logs.log_dir_of and log.offline is None and log.remove_doomed(now_ms, 1):
+                while log in self.logs.log_dir_of and log.offline is None and log.remove_doomed(now_ms, count_max=1):
                     yield
             except OSError as error:
                 logger.warning("A deleted segment of %s cannot be removed: %s", log.name, error)
@@ -161,7 +164,7 @@ class Remover:
                 log = next(iter(self._to_check))
                 del self._to_check[log]
                 if self._check_step(log):
-                    self._to_check[log] = None
+                    self._to_check[log] = None  # back to the end of the queue
                     await self._delete_segments(log, needs_room=False, turns=turns)
                 await turns.give()
         finally:
@@ -184,7 +187,7 @@ class Remover:
                 log.roll_if_due(now_ms)
                 deleted = log.delete_due_segments(now_ms, SEGMENTS_IN_A_STEP, needs_room)
                 removed = log.remove_doomed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
-                may_have_more = SEGMENTS_IN_A_STEP in (deleted, removed)
+                may_have_more = SEGMENTS_IN_A_STEP in (deleted, removed)  # one of the two has reached its limit
             except KafkaError as error:
                 self._failed(log, error)
             await turns.give()

@@ -7,8 +7,12 @@
 This half of a log knows files and offsets.  Its subclass in partition_log.py knows what a batch means: producers,
 epochs, and who may write it.  Methods raise OSError, and the subclass decides what a failing disk means.
 
-A segment is appended when the active one is full.  Old ones are deleted from the front or replaced by the cleaner, and newer
-ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their readers can finish.
+When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced
+by the cleaner, and newer ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their
+readers can finish.  In between, they are *doomed*.
+
+An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
+created, renamed or removed files (`name_changes`), and syncs the directory only if there are new changes.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """
@@ -78,7 +82,7 @@ class SegmentedLog:
         self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
-        self._jitter_ms = 0
+        self._jitter_ms = 0  # a random time by which this log rolls early, so that not all logs roll at once
         self._truncations = 0
         self._to_remove: list[tuple[int, list[str], int]] = []  # (when, files, bytes) of deleted segments
 
@@ -138,7 +142,7 @@ class SegmentedLog:
         if segment.size and (
             segment.size + size > settings.segment_bytes
             or segment.full
-            or last_offset - segment.base_offset > RELATIVE_MAX
+            or last_offset - segment.base_offset > RELATIVE_MAX  # the offset would not fit into the indexes
             or segment.age(max_timestamp, now_ms) > settings.segment_ms - self._jitter_ms
         ):
             self.roll(now_ms)
@@ -155,7 +159,9 @@ class SegmentedLog:
 
         The directory is synced first, unless a flush has done so: no segment may survive a crash without its predecessor.
         """
-        if self.settings.compact or self.first_dirty_offset:  # recovery must not mistake a lost tail for compaction
+        # In a compacted log, an empty file marks the segment until it is durable.  Without it, recovery would mistake a
+        # tail that a crash has lost for records that the cleaner has removed.
+        if self.settings.compact or self.first_dirty_offset:
             self.disk.open(self.active.unflushed_path, "w").close()
             self.name_changes += 1
         if self.names_changed:
@@ -257,7 +263,7 @@ class SegmentedLog:
         while self.segments:
             self.drop(self.segments.pop())
         self.log_end_offset = offset
-        self.start_segment(offset, 0)
+        self.start_segment(offset, now_ms=0)
         self._after_truncation()
 
     def _after_truncation(self) -> None:

@@ -1,6 +1,7 @@
 """Finds records that are newer than their batch's header says, before their segment is treated as old.
 
-A leader reads few records (validation.py), so a log can have two kinds of wrong header:
+A leader reads few records (validation.py), so it may store a header with a wrong largest timestamp.  Two clients for Go
+put other values into that field:
 
     the time of the last record     kafka-go's `Conn` sends it, without a producer id; the header looks right
     a time before the first record  sarama 1.45.0 sends it, and releases up to 0.6.0 stored it unchanged

@@ -20,8 +20,8 @@ timestamp.  This broker checks less:
     compressed records                 the bytes must begin as the codec requires
 
 Records are decoded only if the topic needs keys, if `message.timestamp.before.max.ms` is finite, or if the header's
-largest timestamp is implausible: too far in the future, or below that of the first record (sarama 1.45.0 leaves it at -1).
-Whenever the records are read, that timestamp is corrected.
+largest timestamp is implausible: too far in the future, or below that of the first record (the Go client sarama 1.45.0
+leaves it at -1).  Whenever the records are read, that timestamp is corrected.
 
 Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyzeAndValidateRecords, `LogValidator.java`.
 Each response was compared with a running Kafka 4.1.1.  Next: partition_log.py.
@@ -64,11 +64,11 @@ SHOWN_ERRORS = 3
 FEW = 3  # in a produced batch of up to this many records, the length of each record is checked
 RECORD_MIN = 7  # bytes: length, attributes, two deltas, no key, no value, no headers
 VARLONG_BYTES = 10
-FIRST = Struct("<HBB")  # length (and attributes), attributes or timestamp delta, timestamp delta or offset delta
+FIRST = Struct("<HBB")  # the first four bytes of a record: two that hold its length, and two more
 _ONE_BYTE_MAX = 63  # the largest number that a zigzag varint holds in one byte
 _TWO_BYTES_MAX = 8191
 NO_TIMESTAMP = -1
-CODECS = 5
+CODECS = 5  # the codecs have the numbers 0 to 4
 NO_BATCH = Batch(0, LENGTH_MIN - 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)  # used if there are too few bytes for a header
 
 
@@ -95,7 +95,7 @@ class NoBatch(KafkaError):
 
 
 class NotVerified(KafkaError):
-    """The verification of a transactional batch has failed, before the log was asked.  The client is told `text`."""
+    """The coordinator has not confirmed a batch's transaction, so the log was not asked.  The client is told `text`."""
 
     def __init__(self, code: ErrorCode, text: str | None = None) -> None:
         super().__init__(code, text)
@@ -194,7 +194,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
             ErrorCode.INVALID_RECORD, "Produce requests are only allowed to contain record batches with magic version 2"
         )
     bytes_after = len(records) - length
-    if bytes_after >= PREFIX_SIZE and bytes_after >= _length(records, length):
+    if bytes_after >= PREFIX_SIZE and bytes_after >= _length(records, length):  # a whole second batch follows
         raise NoBatch(
             ErrorCode.INVALID_RECORD,
             "Produce requests are only allowed to contain exactly one record batch per partition",
@@ -254,7 +254,7 @@ def examine(records: Buffer, partition: str, settings: LogSettings, origin: Orig
 def _length(records: Buffer, position: int = 0) -> int:
     """Return the total size that the batch at `position` declares.  No format allows a length field below 14."""
     if len(records) - position < PREFIX_SIZE:
-        return HEADER_SIZE
+        return HEADER_SIZE  # more than is there, so the caller sees an incomplete batch
     _, length = PREFIX.unpack_from(records, position)
     if length < OLD_OVERHEAD:
         raise RecordsRefused(
@@ -328,7 +328,8 @@ def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
         high_byte = zigzag >> 7
         encoded_length = (high_byte << 8) | low_byte
 
-    # If only zeros follow that length, the record has the batch's base timestamp.
+    # If only zeros follow that length, the record has the batch's base timestamp.  After a length of one byte, the zero
+    # of the attributes is read as its high byte.
     if FIRST.unpack_from(records, HEADER_SIZE) == (encoded_length, 0, 0):
         return batch.base_timestamp
     return newest_by_steps(records, batch, partition)
@@ -337,7 +338,7 @@ def newest_of_few(records: Buffer, batch: Batch, partition: str) -> int:
 def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
     """Return the largest timestamp by stepping from record to record, without reading keys and values."""
     position = HEADER_SIZE
-    largest_delta = NO_TIMESTAMP - batch.base_timestamp
+    largest_delta = NO_TIMESTAMP - batch.base_timestamp  # so the result is never below NO_TIMESTAMP
     end = batch.size
     try:
         for _ in range(batch.record_count):
@@ -348,7 +349,7 @@ def newest_by_steps(records: Buffer, batch: Batch, partition: str) -> int:
                 position += 1
             else:
                 length, position = read_varint(records, position)
-            if length < RECORD_MIN - 1:
+            if length < RECORD_MIN - 1:  # a length does not count its own byte
                 raise ill_structured(partition)
 
             # The timestamp delta follows the attributes.  It is usually 0, which needs no decoding.

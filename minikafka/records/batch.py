@@ -40,6 +40,7 @@ STAMP = Struct(">qii")  # base offset, length, leader epoch: what a leader write
 CRC_FIELD = Struct(">I")
 ATTRIBUTES = Struct(">h")
 ATTRIBUTES_AT = 21
+LOW_ATTRIBUTES_AT = 22  # the lower byte of the attributes
 MAX_TIMESTAMP = Struct(">q")
 MAX_TIMESTAMP_AT = 35
 MAGIC = 2
@@ -47,7 +48,6 @@ MAGIC = 2
 CODEC_MASK = 0x07
 LOG_APPEND_TIME = 0x08
 TRANSACTIONAL = 0x10
-LOW_ATTRIBUTES_AT = 22  # the lower byte of the attributes
 CONTROL = 0x20
 DELETE_HORIZON = 0x40
 
@@ -105,9 +105,9 @@ class Batch(NamedTuple):
 
     @property
     def understates_max_timestamp(self) -> bool:
-        """Whether `max_timestamp` is below the first record's timestamp.  sarama 1.45.0 leaves it at -1.
+        """Whether `max_timestamp` is below the first record's timestamp.  The Go client sarama 1.45.0 leaves it at -1.
 
-        With either of the two attributes, `base_timestamp` is not the time of a record.
+        With the attribute LOG_APPEND_TIME or DELETE_HORIZON, `base_timestamp` is not the time of a record.
         """
         return self.max_timestamp < self.base_timestamp and not self.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
 
@@ -153,7 +153,7 @@ def read_records(data: Buffer, position: int = 0) -> Iterator[Record]:
     try:
         plain = unpack(batch.codec, payload)
         if batch.codec:
-            plain = bytes(plain)
+            plain = bytes(plain)  # from a bytearray, each key and value would be copied twice
         for record in decode_records(plain, batch.record_count, batch.base_offset, batch.base_timestamp):
             yield record._replace(timestamp_ms=batch.max_timestamp) if batch.is_log_append_time else record
     except (BadRecord, CompressionError) as error:

@@ -1,6 +1,6 @@
 """A follower copying its leaders: one fetcher for each leader, one fetch at a time, all partitions in it.
 
-    next_request()    -> Fetch (session, what has moved since)            to the leader
+    next_request()    -> Fetch (session, the changed offsets)             to the leader
     receive(response) -> one write for each partition that got records, watermarks, truncations
                          ... and the next request is ready in the same call
 
@@ -308,6 +308,7 @@ class Fetcher:
             records = response.records
             if records:
                 self.bytes_in += len(records)
+                # A fetch from the very start of either log may get a batch that begins earlier.
                 if max(response.log_start_offset, partition.log.log_start_offset) >= fetch_offset:
                     base_offset, _ = PREFIX.unpack_from(records)
                     self._begin_with_whole_batch(partition, base_offset)
@@ -334,7 +335,10 @@ class Fetcher:
             self.failed(partition, error)  # this may remove the partition
 
     def _begin_with_whole_batch(self, partition: Partition, base_offset: int) -> None:
-        """Restart our log at `base_offset` if it or the leader's log starts inside that batch, as DeleteRecords allows."""
+        """Restart our log at `base_offset` if the first fetched batch begins there, below our log's end.
+
+        DeleteRecords can put the start of a log inside a batch, but the leader always sends the whole batch.
+        """
         if base_offset < partition.log.log_end_offset:
             partition.log.truncate_fully_and_start_at(base_offset)
             self.truncated(partition)

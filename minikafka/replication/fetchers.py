@@ -1,7 +1,7 @@
 """The connections that replicas are copied over: one to each leader, kept busy by callbacks alone.
 
     connected -> fetch -> response: records written -> next fetch, in the same callback
-                             | with flush_counts: after the fsync of the records that the fetch acknowledges
+                             | if only durable records count (`flush_counts`): after their fsync
                              | nothing to ask for (all partitions back off): after a timer
 
 A task dials, and dials again when the connection is lost; no task waits for a response.
@@ -30,9 +30,9 @@ logger = logging.getLogger("minikafka.replication")
 
 Address = tuple[str, int]
 REDIAL_S = 0.02, 1.0  # the shortest and the longest pause between two attempts to connect
-NOTHING_TO_ASK_S = 0.05
-ANSWER_MARGIN_S = 2.0
-PARTITIONS_IN_A_TURN = 32  # each may open its files, and begin a leader epoch
+NOTHING_TO_ASK_S = 0.05  # the pause while all partitions back off
+ANSWER_MARGIN_S = 2.0  # a response is overdue this long after the fetch's `max_wait_ms`
+PARTITIONS_IN_A_TURN = 32  # in one turn of the event loop; each may have to open and write files
 LAST_WAIT_MS = 20  # the `max_wait_ms` of a broker that is about to stop
 
 
@@ -55,8 +55,8 @@ class LeaderLink:
         self._loop = asyncio.get_running_loop()
         self._awaits_response = False
         self._flushing = False
-        self._timer: asyncio.TimerHandle | None = None
-        self._overdue: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | None = None  # ends the pause before the next fetch
+        self._overdue: asyncio.TimerHandle | None = None  # checks whether the response is overdue
         self._applying: asyncio.Handle | None = None  # the rest of a large response
         self._received_bytes = 0  # the bytes of the overdue response that had arrived at the last check
         self._lost = asyncio.Event()
@@ -64,7 +64,7 @@ class LeaderLink:
         self._empty_responses = 0
 
     def finish(self) -> None:
-        """Begin to find out whether the leader has more records: see `expects_records`."""
+        """Shorten the fetches because this broker is about to stop.  `expects_records` then says if more may come."""
         self.fetcher.settings = replace(self.fetcher.settings, max_wait_ms=LAST_WAIT_MS)
         self._empty_responses = 0
 
@@ -174,7 +174,7 @@ class LeaderLink:
             self._apply(steps, self.fetcher.bytes_in)
 
     def _apply(self, steps: Iterator[None], bytes_before: int) -> None:
-        """Apply a response, and then fetch again.  One with many partitions takes turns, so that Raft's heartbeats go on."""
+        """Apply a response, and then fetch again.  A large one takes several turns of the loop, so that heartbeats go on."""
         self._applying = None
         for count, _ in enumerate(steps):
             if count == PARTITIONS_IN_A_TURN:
@@ -190,6 +190,8 @@ class Fetchers:
 
     address_of(leader)        returns the address to dial, or None if it is not known
     flush(partitions, then)   syncs their logs, then calls `then`
+
+    `Fetcher` explains the other callbacks.
     """
 
     def __init__(

@@ -36,7 +36,7 @@ OVERTAKEN = frozenset(
     }
 )
 """The errors that show that a proposal is outdated, so that it is not sent again."""
-ANSWER_S = 1.0  # the timeout of a request to the controller
+ANSWER_S = 1.0  # how long one controller may be silent before the next is asked
 RETRY_S = 0.05
 PROPOSALS_MAX = 200  # in one request: the controller sends no heartbeat while it decides on them
 
@@ -91,7 +91,7 @@ class IsrChanges:
         """Send one AlterPartition and apply its response.  Return the partitions whose proposals must be sent again."""
         request = self._build_request(proposals)
         try:
-            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)
+            response = await self.channel.call(request, 2 * ANSWER_S, try_s=ANSWER_S)  # time for two controllers
         except ControllerUnavailable:
             return list(proposals)
         if response.error_code:
@@ -139,7 +139,8 @@ class IsrChanges:
     ) -> bool:
         """Apply the response for one partition.  Return False if the proposal must be sent again.
 
-        Until the outcome is known, the larger of the two sets counts, because an earlier attempt may have succeeded.
+        After most errors the partition keeps its proposal, because an earlier attempt may have succeeded.  So its high
+        watermark goes on waiting for the members of both the old and the proposed set.
         """
         error = error_named(result.error_code)
         if error is ErrorCode.NONE:

@@ -145,6 +145,7 @@ class Partition:
             self.acknowledged_end = log.log_end_offset
 
         if len(self.isr) == 1:  # no follower is in sync, so no fetch may come that would raise the high watermark
+            # The full rule is needed if a follower may be joining, an fsync must come first, or somebody must be told.
             if self.followers or self.watchers or self.flush_counts or self.on_commit is not None:
                 self.advance_high_watermark(now_ms)
             elif not self.under_min_isr:  # a shortcut for a single broker: no follower, and nothing waits
@@ -181,7 +182,8 @@ class Partition:
         follower.fetched(offset, log_start, self.log.log_end_offset, broker_epoch, now_ms)
         if broker not in self.isr:
             self._expand(broker, follower)
-            self.advance_high_watermark(now_ms)  # a follower that has fallen back is no longer waited for
+            # If it was about to join but has fallen behind again, the high watermark no longer waits for it.
+            self.advance_high_watermark(now_ms)
         elif self.log.high_watermark < offset:
             self.advance_high_watermark(now_ms)
 
@@ -226,7 +228,10 @@ class Partition:
         return broker in self.followers and self._joins_soon(broker, self.followers[broker], now_ms)
 
     def _joins_soon(self, broker: int, follower: Follower, now_ms: int) -> bool:
-        """Return whether a follower outside the in-sync set keeps up, and its broker may join."""
+        """Return whether a follower outside the in-sync set keeps up, and its broker may join.
+
+        `caught_up_ms` may be as old as `lag_time_ms`.  `keeps_up` is stricter: it is about the follower's last fetch.
+        """
         return (
             follower.log_end_offset != NOT_KNOWN
             and now_ms - follower.caught_up_ms <= self.lag_time_ms

@@ -2,11 +2,14 @@
 
     follower                                  leader
       Fetch session 0, epoch 0, all partitions ->  a new session, id 7
-      Fetch session 7, epoch 1, what moved    ->  looks at those, and at what has changed since
+      Fetch session 7, epoch 1, new offsets    ->  reads those partitions, and those that have changed
            <- partitions with records, errors, or another watermark
 
 An append puts its partition on the session's list of changed partitions (`news`), and a fetch reads only that list.
 So a leader of a thousand partitions looks only at the few that have changed.
+
+The *session epoch* numbers the fetches of a session, so that a lost or repeated one is noticed.  A *throttle* limits the
+bytes per second for followers that are not in sync (throttle.py).
 
 Sessions of consumers (consumer_session.py) are in the same table, which is bounded.  If the table is full, a follower
 evicts another session.  A consumer only evicts a consumer that has been idle for two minutes.  Otherwise it is answered
@@ -28,6 +31,7 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 
 FINAL_EPOCH = -1  # the session epoch of a fetch that closes its session, or uses none
+_INITIAL_EPOCH = 0  # that of a fetch that opens a new session
 NO_SESSION = 0
 IDLE_MS = 120_000
 """The idle time after which one consumer may evict the session of another: min.incremental.fetch.session.eviction.ms."""
@@ -71,7 +75,8 @@ class Session:
     """The partitions that one follower copies from this broker.
 
     news      the partitions to read for the next response, in the order in which they changed
-    attempt   tries to answer the waiting fetch, and returns whether it did; None if no fetch waits
+    attempt   None if no fetch waits.  Otherwise `attempt(last)` tries to answer it, and returns whether it did.  If `last`
+              is true, the wait is over, and it must answer even without records
     throttle  the broker's limit as a leader, which all sessions share
     withheld  whether the throttle held records back when the news were last read
     """
@@ -91,9 +96,9 @@ class Session:
         """Put `partition` on the list of changed partitions, and try to answer the waiting fetch."""
         self.news[partition.topic_id, partition.index] = None
         if self.attempt is not None:
-            self.attempt(False)
+            self.attempt(False)  # not the last attempt: the fetch may go on waiting
 
-    moved = appended
+    moved = appended  # called if the partition has another leader or is gone, which the follower must learn too
 
     def committed(self, partition: Partition) -> None:
         """Put `partition` on the list of changed partitions.  A new high watermark alone does not wake the waiting fetch."""
@@ -115,7 +120,8 @@ class Session:
             for asked in topic.partitions:
                 key = topic.topic_id, asked.partition
                 followed = self.partitions.get(key)
-                # A replica that does not lead may have moved away, and a new one may have come back.
+                # Look our replica up unless we know it as the leader.  It may have been created since the last fetch, or a
+                # reassignment may have replaced it with a new object.
                 if followed is None or followed.partition is None or not followed.partition.leading:
                     followed = self._follow(key, find(*key))
                 followed.ask(asked)
@@ -191,9 +197,12 @@ class Session:
             else:
                 response = self._read(key, followed, room, is_first)
 
+            # Records that were too large or were throttled are tried again next time.
             size = len(response.records or b"")
             if not size and self._has_unsent_records(followed, response):
                 self.news[key] = None
+
+            # Send only what is new to the follower: records, an error, a divergence, or changed offsets.
             if (
                 size
                 or response.error_code
@@ -217,7 +226,7 @@ class Session:
         """Read one portion of a partition, or no records at all while the rate is exceeded."""
         if self.throttle.wait_ms(now_ms, self.broker):
             self.withheld = True
-            return self._read(key, followed, 0, False)
+            return self._read(key, followed, room=0, at_least_one=False)
         response = self._read(key, followed, min(room, self.throttle.portion()), at_least_one)
         self.throttle.count(response.records or b"", now_ms, self.broker)
         return response
@@ -286,11 +295,14 @@ class Sessions:
 
         Raises FETCH_SESSION_ID_NOT_FOUND or INVALID_FETCH_SESSION_EPOCH.
         """
-        if request.session_epoch == 0:
+        if request.session_epoch == _INITIAL_EPOCH:
             self.close(request.session_id)
             session = Session(broker, broker_epoch, self.throttle)
             if len(self._open) >= self.maximum:
-                self.close(self._least_used_consumer() or next(iter(self._open), NO_SESSION))
+                evicted = self._least_used_consumer()
+                if evicted == NO_SESSION:  # all sessions belong to followers
+                    evicted = next(iter(self._open), NO_SESSION)
+                self.close(evicted)
             self._register(session)
             return session
         found = self._open.get(request.session_id)
@@ -303,16 +315,20 @@ class Sessions:
     def consumer_session(self, request: FetchRequest, by_id: bool, now_ms: int) -> ConsumerSession:
         """Apply a consumer's request to the session that it continues, and return that session.
 
+        by_id  whether the request names its topics by id.  A session cannot change between ids and names
+
         Raises FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH or FETCH_SESSION_TOPIC_ID_ERROR.
         """
         found = self._open.get(request.session_id)
         if not isinstance(found, ConsumerSession):
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        # If the epoch is wrong too, `_continue` reports that instead.
         if found.by_id != by_id and found.epoch == request.session_epoch:
             raise KafkaError(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
         self._continue(found, request.session_epoch)
         found.used_ms = now_ms
         found.take(request)
+        # A session that has grown too large is evicted.  The error makes the consumer send a full fetch.
         if len(found.partitions) > PARTITIONS_MAX:
             self.close(found.session_id)
             raise KafkaError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
