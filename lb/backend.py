@@ -68,7 +68,7 @@ class Backend:
         self.private: dict[Hashable, IdleConnection] = {}  # those on which a client has logged in, by that client
         self.sessions: dict[IdleConnection, None] = {}  # all connections in HTTP/2
 
-        # Those that take new streams, by the client that is using them.  The idle ones are under None.
+        # The HTTP/2 connections that take new streams, by the client that is using them.  The idle ones are under None.
         self.sessions_by_client: dict[Hashable, dict[IdleConnection, None]] = {}
         self.streams_max = 0  # of one such connection, as the backend has last announced it
         self.tunnels: WeakSet[TunnelEnd] = WeakSet()
@@ -109,7 +109,10 @@ class Backend:
         return "ejected" if now < self.ejection.until else "up"
 
     def close_idle(self, keep: int = 0) -> None:
-        """Close unused connections, the oldest first, until `keep` are left.  Those in HTTP/2 finish their streams."""
+        """Close unused connections, the oldest first, until `keep` are left.
+
+        All HTTP/2 connections are closed too, but they first finish their streams.
+        """
         for session in list(self.sessions):
             session.retire()
         while len(self.idle) + len(self.private) > max(keep, 0):

@@ -6,6 +6,9 @@
      │ └── none is left: the fallback pool, or `unavailable`
      └── a subclass may seek again after a later failure
 
+To *blame* a backend is to count a failure against it, which may eject it from its pool for a while.  A failure after the
+request was sent only makes it *suspected*, since the request may be at fault (health/ejection.py).
+
 An attempt counts in `Backend.active` from `_begin_attempt` to `release`.  Every way out must pass `release`: a count that
 is not taken back makes least connections avoid a good backend forever.
 """
@@ -103,7 +106,7 @@ class Dispatch(ABC, Generic[Connection]):
         """Look for a backend one last time, and give up if the request is still in the queue then."""
         timer = self._pending
         self.wake()  # an ejection may have ended, which wakes nobody in a pool without other traffic
-        if self._pending is timer:
+        if self._pending is timer:  # leaving the queue would have replaced the timer
             self._stop_waiting()
             self._fall_back("no backend had room in time", self.frontend.now())
 
@@ -191,7 +194,7 @@ class Dispatch(ABC, Generic[Connection]):
         if self._ticket is not None:
             if self.settings.breaker is None or status not in self.settings.breaker.status:
                 self._report_to_breaker(backend, succeeded=True)
-            elif not self._has_blamed:
+            elif not self._has_blamed:  # as in `suspect`, a bad request must not count against several backends
                 self._has_blamed = True
                 self._report_to_breaker(backend, succeeded=False)
 

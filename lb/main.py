@@ -57,7 +57,7 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
         return lambda: configuration_of(document_of(settings), files_in(path), "the command line")
 
     for option in WITHOUT_A_FILE:
-        if option.name in settings.where:
+        if option.name in settings.where:  # the user has set it
             raise StartError(
                 f"--{option.name} is for a start without a file; with one, it belongs in listeners or pools"
             )
@@ -86,7 +86,7 @@ def build(process: Process[LbSettings]) -> Server:
         machine = real_machine(Path(process.config_file).parent, settings.access_log)
     except OSError as error:
         raise StartError(f"Cannot write the access log {settings.access_log}: {error.strerror}") from None
-    collect_seldom(shorter=4)
+    collect_seldom(shorter=4)  # tunes Python's garbage collector
     server = Server(settings, loader, machine, process.background)
     if settings.admin_port:
         from .admin.site import AdminSite  # aiohttp takes longer to import than all the rest

@@ -266,13 +266,15 @@ class Pool:
             return
         passed = trouble is None
 
-        # A passing check ends an ejection, if it could have seen the failure.  A frozen process passes a TCP check.
+        # A passing check ends an ejection, if it could have seen the failure.  A TCP check could not if the backend
+        # was silent, since a frozen process still passes it, or if it goes to another port.
         could_see = check.sends_request or not (ejection.silent or check.port)
         began_during_ejection = ejection.since < began and now < ejection.until
         if passed and could_see and began_during_ejection and backend.health.up:
             self.readmit(backend, now)
 
         # A backend that is down may get worse: it first says that it does not serve, and then freezes.
+        # So each new reason retires its connections again, which makes those in HTTP/2 test it with a PING.
         if not passed and not backend.health.up and backend.last_failure != f"check: {trouble}":
             backend.last_failure = f"check: {trouble}"
             backend.close_idle()
@@ -401,7 +403,7 @@ class Pool:
                 backend.health.is_new = self._built_from is not None  # None means that the pool is just starting
             if backend.name not in old or settings.breaker != before.breaker:
                 backend.breaker = _breaker(settings.breaker) if settings.breaker else None
-            if settings.check is None:  # a changed check must pass before a backend that is down comes back
+            if settings.check is None:  # without checks, nothing could bring a backend up again
                 backend.health = Health()
             self.backends[backend.name] = backend
 

@@ -82,9 +82,10 @@ class Server:
 
         steady_ms = machine.steady_ms or now_ms
 
-        # A request's id is a random number of this process, a dash, and a counter.  `__mod__` is the operator %.
-        id_format = b"%016x-%%d" % machine.random.getrandbits(64)
-        request_ids = map(id_format.__mod__, count(1))
+        # A request's id is a random number of this process, a dash, and a counter: 5f3a09c1d2e47b68-1.
+        process_id = b"%016x" % machine.random.getrandbits(64)
+        id_format = process_id + b"-%d"
+        request_ids = map(id_format.__mod__, count(1))  # a faster `id_format % number for number in count(1)`
 
         self.shared = Shared(
             now=machine.now,
@@ -139,12 +140,19 @@ class Server:
             await asyncio.sleep(POLL_SECONDS)
 
     def needed_peers(self) -> NeededPeers:
-        """Return the nodes of the registries that are down.  A majority of any one registry may end the wait."""
-        down = [pool.settings.registry for pool in self.pools.values() if pool.name in self.discovery.troubles]
-        registries = [url.nodes for url in down if url]
-        addresses = dict.fromkeys(node.path or (node.host, node.port) for nodes in registries for node in nodes)
-        majorities = [len(nodes) // 2 + 1 for nodes in registries]
-        return NeededPeers(list(addresses), min(majorities, default=0))
+        """Return the nodes for which `until_serving` waits.  A majority of any one registry may end that wait.
+
+        serving/program.py asks this, and writes the ready file early if too many of those nodes are not running.
+        """
+        addresses = []
+        majorities = []
+        for pool in self.pools.values():
+            registry = pool.settings.registry
+            if registry and pool.name in self.discovery.troubles:
+                addresses += [node.path or (node.host, node.port) for node in registry.nodes]
+                majorities.append(len(registry.nodes) // 2 + 1)
+        distinct_addresses = list(dict.fromkeys(addresses))
+        return NeededPeers(distinct_addresses, count=min(majorities, default=0))
 
     async def stop(self) -> None:
         """Accept nobody new, and give what is in flight `drain-seconds` to finish."""
@@ -191,7 +199,7 @@ class Server:
     async def _apply(self, configuration: Configuration) -> None:
         """Put `configuration` in place of the current one.  Raises ListenError, and has then changed nothing."""
         # New pools are filled now, since a new listener may get its first client while the next one is being opened.
-        pools: dict[str, tuple[Pool, PoolSettings]] = {}
+        next_pools: dict[str, Pool] = {}
         discovered = defaultdict(tuple, configuration.discovered)
         for name, settings in configuration.pools.items():
             pool = self.pools.get(name) or self._new_pool(name)
@@ -200,34 +208,48 @@ class Server:
             await _run_incrementally(pool.lay_out(settings, discovered[name]))
             if name not in self.pools:
                 pool.configure(settings, discovered[name], self.shared.now())
-            pools[name] = pool, settings
-        frontends = [self._new_frontend(config, pools) for config in configuration.listeners]
+            next_pools[name] = pool
+
+        pools_with_settings = {name: (pool, configuration.pools[name]) for name, pool in next_pools.items()}
+        frontends = [self._new_frontend(config, pools_with_settings) for config in configuration.listeners]
         listeners = await self._listen(frontends)
 
-        # Switch.
+        # Switch.  Nothing is awaited from here on, so no request sees half of the change.
         now = self.shared.now()
-        if any(pool.settings.tls is not settings.tls for pool, settings in pools.values()):
-            for leg in list(self.shared.upstreams):  # it was verified by other settings, or not at all
-                leg.drain()
+        self._drain_if_tls_is_reloaded(pools_with_settings.values())
         for name, pool in self.pools.items():
-            if name in pools:
+            if name in next_pools:
                 pool.configure(configuration.pools[name], discovered[name], now)
-        self.pools = {name: pool for name, (pool, _) in pools.items()}
+        self.pools = next_pools
         for listening, frontend in zip(listeners, frontends, strict=True):
             listening.switch(frontend)
         self.warnings = configuration.warnings
         for warning in self.warnings:
             logger.warning("%s", warning)
 
-        # Clear away what belonged to the old configuration alone.
+        self._keep_only_listeners(listeners)
+        self._update_probes()
+        self.discovery.follow(self.pools.values())
+        self._drop_unused_rate_limits(configuration)
+
+    def _drain_if_tls_is_reloaded(self, pools_with_settings: Iterable[tuple[Pool, PoolSettings]]) -> None:
+        """See that no connection to a backend is reused if it was verified by old TLS settings, or not at all."""
+        # Each reload reads the certificates again, into a new object.  So only a pool without TLS counts as unchanged.
+        if any(pool.settings.tls is not settings.tls for pool, settings in pools_with_settings):
+            for connection in list(self.shared.upstreams):  # they are not kept by pool, so all are drained
+                connection.drain()
+
+    def _keep_only_listeners(self, listeners: list[Listening]) -> None:
+        """Close all other listeners, and note the balancer's own ports, to which a forward proxy must not connect."""
         for listening in self.listeners:
             if listening not in listeners:
                 listening.close()
         self.listeners = listeners
         tcp_ports = [listening.address.port for listening in listeners if not listening.udp]
         self.shared.own_ports = {self.settings.admin_port, *tcp_ports}
-        self._update_probes()
-        self.discovery.follow(self.pools.values())
+
+    def _drop_unused_rate_limits(self, configuration: Configuration) -> None:
+        """Free the counters of the rate limits that are gone.  They get no more requests, so nothing else would."""
         store = self.shared.stores.limits
         if isinstance(store, MemoryStore):
             rules = [listener.rules for listener in configuration.listeners if listener.rules is not None]
@@ -310,4 +332,5 @@ async def _run_incrementally(steps: Iterable[None]) -> None:
 def _socket_of(frontend: Frontend) -> object:
     """Return a value that is equal for frontends that can use the same listening socket."""
     listen = frontend.settings.listen
-    return listen, type(listen), frontend.settings.mode == "udp", frontend.settings.socket_mode
+    kind = type(listen)  # `*:80` equals `0.0.0.0:80` as a tuple, but it also listens on IPv6
+    return listen, kind, frontend.settings.mode == "udp", frontend.settings.socket_mode

@@ -57,7 +57,7 @@ class AdminSite:
             ("POST", "/api/cache/purge", self._post_purge),
             ("POST", "/api/reload", self._post_reload),
         ]
-        # `_guard` is stricter, but lets every client ask for /health.
+        # Two guards share the paths.  The usual one against web pages checks only /health, and `_guard` all others.
         self._browsers = Guard(server.settings.allowed_hosts, is_exempt=lambda request: request.path != "/health")
         self.http = Admin(
             "lb", metrics_of(server), self._health_error, routes, guard=self._guard, browsers=self._browsers
@@ -69,7 +69,7 @@ class AdminSite:
         try:
             await self.http.start(settings.admin_bind, settings.admin_port)
         except AddressInUse as error:
-            if "admin-port" in settings.where:
+            if "admin-port" in settings.where:  # the user has set it
                 raise
             logger.warning("This balancer has no page and takes no commands, since %s.  Set admin-port", error)
         else:

@@ -26,7 +26,7 @@ SLOTS = 65537
 FREE = ""
 """The owner of a slot that no backend has claimed."""
 FREE_SLOTS_PER_CLAIM = 32
-"""One step of `lay_out` claims one of so many free slots."""
+"""Each step of `lay_out` fills a 32nd of the slots that are still free."""
 
 
 class Maglev(Algorithm):
@@ -36,7 +36,7 @@ class Maglev(Algorithm):
 
     @staticmethod
     def lay_out(weights: Mapping[str, int]) -> Generator[None, None, list[str]]:
-        """Return the name of each slot's owner.  The table of a pool without backends is empty."""
+        """Return the name of each slot's owner.  It yields after each short step, so that clients are served meanwhile."""
         names = sorted(weights)
         next_slot = {name: _offset_of(name) for name in names}
         skips = {name: _skip_of(name) for name in names}
@@ -56,7 +56,7 @@ class Maglev(Algorithm):
                 next_slot[name] = slot
             free_slots -= claims
             yield
-        return [name for name in owners if name != FREE]
+        return [name for name in owners if name != FREE]  # only a pool without backends has free slots left
 
     def prepare(self) -> None:
         """Turn the layout's names into backends."""

@@ -1,8 +1,8 @@
 """All caches of a balancer: which route uses which, what a reload keeps, and purging.
 
 Each `cache` table of the configuration is one store.  The listener's store serves the routes that have no table of their own.
-A reload keeps a store if its listener's own keys are the same.  A route that has changed gets a new number, and that number
-is part of every key.  So it never finds what was fetched under its old settings.
+A reload keeps a store if the settings of its listener, apart from the routes, are the same.  A route that has changed gets a
+new number, which is part of every cache key (variants.py).  So it never finds what was fetched under its old settings.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ class Cache:
     """A store as one route uses it."""
 
     store: Store
-    route: int  # stands for the route's settings
+    route: int  # the route's number, which changes with its settings
     name: bytes
     counts: Counter[str]
     names_client: bool  # an edit tells the backend who the client is
     trusts_proxies: bool
     is_cdn: bool  # the cache works for the backends, and not for the clients
     guesses: bool = False  # a response without a lifetime gets one
-    bypass_cookies: tuple[bytes, ...] = ()  # how the cookies begin with which a request goes past the cache
+    bypass_cookies: tuple[bytes, ...] = ()  # a request goes past the cache if a cookie has one of these prefixes
 
     def status(self, outcome: bytes) -> Field:
         """Return the Cache-Status field that reports `outcome`."""
@@ -82,9 +82,9 @@ class Caches:
 
     def _of_route(self, listener: ListenerSettings, route: Handling | None) -> Cache:
         """Return the cache of a route, or with None that of the listener.  Unchanged settings keep their cache."""
-        own_keys = replace(listener, routes=())
-        if (own_keys, route) in self._routes:
-            return self._routes[own_keys, route]
+        without_routes = replace(listener, routes=())
+        if (without_routes, route) in self._routes:
+            return self._routes[without_routes, route]
 
         owner = route if route and route.cache else None  # None means that the store is the listener's
         settings = (owner or listener).cache
@@ -94,7 +94,7 @@ class Caches:
         # The name "sessionid" gives the prefix "sessionid=", and "wp_*" gives "wp_".
         cookie_prefixes = [f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies]
         cache = Cache(
-            store=self._stores.setdefault((own_keys, owner), new_store),
+            store=self._stores.setdefault((without_routes, owner), new_store),
             route=next(self._numbers),
             name=settings.name.encode(),
             counts=self.counts,
@@ -104,7 +104,7 @@ class Caches:
             guesses=settings.guess_lifetimes,
             bypass_cookies=tuple(cookie_prefixes),
         )
-        self._routes[own_keys, route] = cache
+        self._routes[without_routes, route] = cache
         return cache
 
     def keep_only(self, listeners: Iterable[dict[int, Cache] | None]) -> None:

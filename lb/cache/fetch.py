@@ -5,11 +5,13 @@
                     ├─ it may be stored ────▶ the body is gathered, clients read along, and it is stored at its end
                     └─ it may not ──────────▶ it goes to the first client alone, and the others ask for themselves
 
-The *leader* is the request whose fields the backend sees.  A *waiter* gets nothing from the fetch that it could not also
-get from the store a moment later.
+The *leader* is the request whose fields the backend sees.  A *waiter* is a later request that hopes for the same response.
+It gets nothing from the fetch that it could not also get from the store a moment later.  Either becomes a *reader* when it
+is sent a body that is still arriving.
 
 A GET may be a long poll, whose response takes a message out of its user's mailbox.  So a fetch ends when its leader leaves,
-unless there is evidence that its response can be shared.
+unless there is *evidence* that its response can be shared: the new head, or the stored response before it, allows reuse.
+A fetch that then goes on without any client, only to fill the cache, is an *orphan*.
 
 Source: RFC 9111 §3.3 (incomplete responses), §4 (collapsing requests), §4.3.3 (responses to a validation).
 """
@@ -41,7 +43,7 @@ ORPHANS_MAX = 256
 
 
 class Fetch:
-    """The downstream neighbour of the step that reaches a backend.
+    """One fetch.  It sends its request through a Forward, which calls the `answer_` methods (l7/interfaces.py).
 
     stored      the response that the request validates or replaces, if there is one
     validates   the request has the cache's conditions, so a 304 speaks of `stored`
@@ -97,7 +99,7 @@ class Fetch:
         if self.leader or self.readers or self._is_over or (self.waiters and self.evidence):
             return
 
-        # An orphan is a fetch that goes on only to fill the cache.
+        # It may go on as an orphan.
         orphans = self._store.orphans
         is_useful = (self.is_shared or self.entry) and self.evidence
         has_room = self in orphans or len(orphans) < ORPHANS_MAX
@@ -111,7 +113,7 @@ class Fetch:
             waiter.start_again()
 
     def _may_still_store(self) -> bool:
-        """Return whether the response may still be stored.  An invalidation or a purge may have overtaken it."""
+        """Return whether the response may still be stored.  An invalidation or a purge takes the fetch off this list."""
         return self in self._store.fetches.get(self.request.url, ())
 
     # The head
@@ -238,7 +240,8 @@ class Fetch:
             self._complete(entry)
         if self.leader is not None:
             self.leader.fetched(head, entry.content, status, is_stored=True, is_validated=False)
-        if entry.content.length is not None:  # otherwise it may outgrow the cache, and only one client could go on
+        # A body of unknown length may outgrow the cache, and then only the leader can get it.  So waiters await its end.
+        if entry.content.length is not None:
             self._wake(entry)
         if body is not None:
             self._finish()

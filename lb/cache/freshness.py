@@ -1,7 +1,8 @@
 """Whether a response may be stored, how long it stays fresh, and which requests it may answer.
 
-    age 0                    lifetime       + stale-while-revalidate       + stale-if-error
-     ├────────── fresh ─────────┼───── served while it is fetched again ──┼── served if the fetch fails ──┤
+    age 0                    lifetime
+     ├────────── fresh ─────────┼── stale-while-revalidate ──┤               served while it is fetched again
+                                ├── stale-if-error ───────────────────┤      served if the fetch fails
 
 A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  `directives_of` reads those of a
 response, and the functions below it get them as the argument `said`.  To *validate* a stored response is to ask the backend
@@ -177,7 +178,8 @@ def _guessed_lifetime(head: ResponseHead, date: int) -> float:
 def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bool:
     """Return whether the backend asks for a response to be cached.  `freshness` must hold no guess.
 
-    It would not be safe to store the others and validate them each time: the pages of two users may have the same date.
+    It would not be safe to store the others and validate them each time.  The pages of two users may have the same
+    Last-Modified, so a 304 could confirm the wrong user's page.  Therefore only an ETag counts as a validator here.
     """
     asks_for_validation = not freshness.is_heuristic and b"etag" in head.values
     has_window = freshness.while_revalidating or freshness.if_error

@@ -5,6 +5,7 @@
                   ▼     └ waiters ──┤
                 Store ◀─────────────┘
 
+A request either is the *leader* of its own fetch, or waits for that of another; fetch.py explains both.
 Each response says in Cache-Status what the cache has done, such as `mini-lb; hit; ttl=58` or `mini-lb; fwd=uri-miss; stored`.
 
 Sources: RFC 9111 §4 (constructing responses from caches); RFC 9211 (Cache-Status).
@@ -171,7 +172,10 @@ class CachedRequest:
         return None
 
     def _is_worth_waiting(self, fetch: Fetch) -> bool:
-        """Return whether the response of `fetch` may suit this request.  Personal requests need evidence for that."""
+        """Return whether the response of `fetch` may suit this request.
+
+        If no response has shown yet that it can be shared, neither request may name its user.
+        """
         if fetch.evidence is not None:
             return self._may_get(fetch.evidence)
         return not self.is_personal() and not fetch.request.is_personal()
@@ -217,7 +221,7 @@ class CachedRequest:
 
         # The fetch has brought nothing for this request, which now goes on alone.
         self._fetch = None
-        self._waits = WAITS_MAX
+        self._waits = WAITS_MAX  # so that it waits for no other fetch
         if has_failed and self._serve_stale_on_error():
             return
         self.start()
@@ -290,7 +294,8 @@ class CachedRequest:
         # Let fast/repeated_hits.py give the same head to the next requests.
         is_plain_hit = outcome == b"hit" and not self._steering and len(content.data) <= PIECE_BYTES
         if is_plain_hit and self.exchange.frontend.shared.fast_paths:
-            head.block = encode_fields(head.fields)  # it has a Date and no request id, as a block must
+            # The fast path expects lines with a Date and without a request id.  Every stored head is like that.
+            head.block = encode_fields(head.fields)
             note_hit(entry, age, self.lines, head)
 
         self.cache.counts["hits" if age < lifetime else "stale"] += 1
@@ -305,7 +310,7 @@ class CachedRequest:
             wall = exchange.frontend.shared.wall_ms() / 1000
             if validation.is_not_modified(values, head, wall):
                 head = validation.not_modified(head)
-                part = range(0)
+                part = range(0)  # a 304 has no body
             elif content.length is not None and not self.is_head:
                 part = ranges.wanted_range(values, head, content.length, wall)
                 if part is not None:

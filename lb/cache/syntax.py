@@ -15,13 +15,29 @@ Directives = dict[bytes, bytes]
 SECONDS_MAX = 2**31
 DIGITS_MAX = 11
 """A number with this many digits is above SECONDS_MAX, so further digits need not be read."""
-MEMBER = re.compile(rb'((?:"(?:[^"\\]|\\.)*+"|[^",]++)*+)(".*)?')
-"""One member of a list, in which a comma between quotes does not count.  After an open quote comes all the rest."""
+
+_QUOTED = rb'"(?:[^"\\]|\\.)*+"'  # a text in quotes, in which a backslash escapes the next byte
+MEMBER = re.compile(rb'(?P<member>(?:%b|[^",]++)*+)(?P<unclosed>".*)?' % _QUOTED)
+"""One member of a list, such as `private="a, b"`.  It ends at a comma outside quotes.
+
+The group `unclosed` is normally empty.  If a quote is never closed, it holds that quote and all the rest of the list.
+"""
 
 _KEY = rb"[a-z*][a-z0-9_.*-]*+"
-_ITEM = rb'(?:-?\d++(?:\.\d++)?|"(?:[^"\\]|\\.)*+"|[A-Za-z*][\w!#$%&\'*+.^`|~:/-]*+|:[\w+/=]*+:|\?[01]|\([^()]*+\))'
+_ITEM_KINDS = (
+    rb"-?\d++(?:\.\d++)?",  # a number: 60, -1.5
+    _QUOTED,
+    rb"[A-Za-z*][\w!#$%&\'*+.^`|~:/-]*+",  # a token: text/html
+    rb":[\w+/=]*+:",  # bytes in Base64, between colons
+    rb"\?[01]",  # a Boolean: ?1
+    rb"\([^()]*+\)",  # an inner list: (a b)
+)
+_ITEM = rb"(?:%b)" % b"|".join(_ITEM_KINDS)
 DICTIONARY_MEMBER = re.compile(rb"(%b)(?:=(%b))?(?:; *%b(?:=%b)?)*+" % (_KEY, _ITEM, _KEY, _ITEM))
-"""One member of a dictionary of Structured Fields (RFC 8941 §3.2): its key, its value, and parameters."""
+"""One member of a dictionary of Structured Fields (RFC 8941 §3.2): `key=item;parameter=item`.
+
+The two groups are the key and its item.
+"""
 FALSE = b"?0"
 """The Boolean false of Structured Fields."""
 
@@ -46,15 +62,20 @@ def members(value: bytes) -> list[bytes]:
 
 def _members_with_quotes(value: bytes) -> Iterator[bytes]:
     """Yield the parts of `value` between the commas that are not inside quotes."""
-    for start, rest in MEMBER.findall(value):
-        # If a quote is never closed, no later one is.  Looking for the end of each would take quadratic time.
-        end, *others = rest.split(b",")
-        yield start + end
-        yield from others
+    for member, unclosed in MEMBER.findall(value):
+        # After an unclosed quote, every comma counts: `a="b,c` gives `a="b` and `c`.
+        # No later quote is closed either, and looking for the end of each would take quadratic time.
+        end_of_member, *later_members = unclosed.split(b",")
+        yield member + end_of_member
+        yield from later_members
 
 
 def directives(value: bytes) -> Directives:
-    """Read Cache-Control.  If a directive occurs twice, the first one counts, unless the second has no argument."""
+    """Read Cache-Control.  If a directive occurs twice, the first one counts, with two exceptions:
+
+    private=a, private=b   the names are joined, and likewise for no-cache
+    private=a, private     the one without an argument wins; here it forbids sharing the whole response
+    """
     found: Directives = {}
     for member in members(value.lower()):
         written_name, _, argument = member.partition(b"=")

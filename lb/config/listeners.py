@@ -1,4 +1,7 @@
-"""The settings of a listener in lb.toml: `[[listeners]]` and the tables inside it.  Times are in seconds."""
+"""The settings of a listener in lb.toml: `[[listeners]]` and the tables inside it.  Times are in seconds.
+
+Each setting is declared as `key(reader, default, help, modes in which it has an effect)`: see declaring.py.
+"""
 
 from dataclasses import asdict, dataclass, field
 from functools import cached_property
@@ -222,7 +225,8 @@ class ListenerSettings(Handling):
     tls: tuple[Certificate, ...] = key(Certificate, [], "Certificates with which TLS is terminated.", STREAMS)
     forward_proxy: ForwardProxy | None = key(ForwardProxy, None, "Makes the listener a forward proxy.", HTTP)
     routes: tuple[Route, ...] = key(Route, [], "The first route that matches counts.", STREAMS)
-    written_keys: frozenset[str] = field(default=frozenset(), compare=False)  # a gRPC call ignores default timeouts
+    # The keys that the file sets.  A gRPC call obeys only the timeouts among them, and not the defaults.
+    written_keys: frozenset[str] = field(default=frozenset(), compare=False)
 
     def route_numbers_for(self, host: str, path: str) -> list[int]:
         """Return the indexes in `routes` of those that may match a host in lower case and a normalised path."""

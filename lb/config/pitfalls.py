@@ -1,6 +1,7 @@
 """Settings that are valid, but probably do not do what was meant.  Most of them are habits from another proxy.
 
-A pitfall is a warning.  It is a mistake only in a route that is meant to close something and certainly does not.
+A route *closes* its paths if it refuses some or all clients, by `allow`, `deny` or a fixed error.  A pitfall is a warning,
+unless it certainly leaves open what such a route is meant to close.  Then it is a mistake, and the file is refused.
 The settings that come here may lack a required value, which has been reported already.
 """
 
@@ -42,7 +43,10 @@ UNSUPPORTED = {
 """Keys that people look for, and what they are told."""
 
 VARIABLE = re.compile(
-    rb"(?<![\w$])\$\{?[a-z][a-z_]{2,}\b(?!=)|\$(host|request_uri|uri)|%\[\w+|\{(http\.|remote|host\})"
+    rb"(?<![\w$])\$\{?[a-z][a-z_]{2,}\b(?!=)"  # $remote_addr or ${scheme}, but not a$word or $filter=
+    rb"|\$(host|request_uri|uri)"  # these three even after a word, as in example.org$uri
+    rb"|%\[\w+"  # %[src]
+    rb"|\{(http\.|remote|host\})"  # {http.request.uri}, {remote_host} or {host}
 )
 """Finds a variable of nginx, haproxy or Caddy."""
 OUR_VARIABLE = re.compile(rb"(?<!\$)\{(%b)\}" % "|".join(VARIABLES).encode())
@@ -71,7 +75,7 @@ def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
         if listener.forward_proxy is not None:
             yield from _destination_pitfalls((*key_path, "forward_proxy"), listener.forward_proxy.destinations or ())
 
-        earlier = LiteralIndex()
+        earlier = LiteralIndex()  # finds routes by their literals, the fixed texts that a matching request contains
         for number, route in enumerate(listener.routes):
             route_path = (*key_path, "routes", number)
             yield from _handling_pitfalls(route_path, route, listener)
@@ -108,7 +112,7 @@ def _handling_pitfalls(key_path: Place, handling: Handling, listener: ListenerSe
 def _edit_pitfalls(key_path: Place, edits: Edits) -> Pitfalls:
     """Yield a pitfall for each header field with a variable that is not replaced."""
     for name, value in (*edits.set, *edits.add, *edits.fill):
-        # Our own variables work only in `fill`.  Elsewhere they count as foreign ones, so `$host` stands in for them.
+        # Our own variables work only in `fill`.  Elsewhere they become `$host` here, so that VARIABLE finds them too.
         is_filled = (name, value) in edits.fill
         unreplaced = OUR_VARIABLE.sub(b"" if is_filled else b"$host", value)
         if VARIABLE.search(unreplaced):
@@ -225,7 +229,7 @@ def _condition_pitfalls(key_path: Place, route: Route) -> Pitfalls:
     """Yield a pitfall for each path and method of a route that probably misses the requests that were meant."""
     closes = _denies_access(route)
     for path in route.path:
-        if habit := path_habit(path):
+        if habit := path_habit(path):  # the path is written as for another proxy
             certainly_misses, advice = habit
             yield (*key_path, "path"), advice, closes and certainly_misses
 

@@ -1,4 +1,7 @@
-"""The settings of a pool in lb.toml: `[pools.NAME]` and the tables inside it.  Times are in seconds."""
+"""The settings of a pool in lb.toml: `[pools.NAME]` and the tables inside it.  Times are in seconds.
+
+Each setting is declared as `key(reader, default, help, modes in which it has an effect)`: see declaring.py.
+"""
 
 import ssl
 from dataclasses import dataclass, replace

@@ -12,9 +12,10 @@ from ratelimit.stores.redis_address import RedisAddress
 from ..wire.heads import RESERVED, Fields
 from ..wire.http1 import AUTHORITY
 
-TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
-LABELS = r"[\w-]{1,63}(?:\.[\w-]{1,63})*"
+TOKEN = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"  # the name of a header field or a cookie
+LABELS = r"[\w-]{1,63}(?:\.[\w-]{1,63})*"  # a host name, such as api.example.org
 HOST_AND_PORT = re.compile(rf"(?:(?P<name>{LABELS}\.?|\*?):|\[(?P<ipv6>.+)\]:)?(?P<port>\d{{1,5}})", re.ASCII)
+"""Matches 8080, :8080, *:8080, example.org:8080 and [::1]:8080."""
 PORT_MAX = 65535
 SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 BYTES = {"": 1, "b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
@@ -26,6 +27,7 @@ ADVICE = {
     b"host": "; use host to match it, and backend_host to change it",
     b"connection": "; timeouts.keep_alive = 0 in a pool gives each request a new connection",
 }
+"""What a user is told who tries to match or to edit one of these header fields."""
 
 
 class Address(NamedTuple):
@@ -301,7 +303,8 @@ def networks(value: Any) -> tuple[Network, ...]:
 
 def location(value: Any) -> bytes:
     """Read the URL of a redirect."""
-    return utf8(matching(r"([!-z|~]|\{host\}|\{target\})+", "a URL, which may hold {host} and {target}")(value))
+    pattern = r"([!-z|~]|\{host\}|\{target\})+"  # printable, with braces only in these two variables
+    return utf8(matching(pattern, "a URL, which may hold {host} and {target}")(value))
 
 
 def rate(value: Any) -> str:

@@ -21,7 +21,7 @@ logger = logging.getLogger("lb")
 
 POLL_SECONDS = 0.5
 PAUSE_SECONDS_MAX = 0.75
-"""A pause of the balancer takes at most this much from the leases."""
+"""If the balancer itself is frozen, the clock of the leases (leases.py) advances by at most this much."""
 
 
 class Discovery:

@@ -1,5 +1,8 @@
 """Which backends of a registry are alive.  There is no socket and no clock here.
 
+Each backend has an *entry* in the registry, with a counter and a time in seconds, its *lease*.  A *heartbeat* writes the
+entry again with a higher counter.  An entry with the lease 0 is a *deregistration*: the backend says that it leaves.
+
 A backend stays in the pool for one lease after its counter was last seen to change.  That time is measured by the
 balancer's own clock, so no other clock has to show the same time.  A backend sends four heartbeats in a lease, so its
 clock may even run at half the speed.
@@ -86,7 +89,8 @@ class Leases:
 
         has_left = lease.entry.lease_seconds == 0
         if has_left and 1 < entry.counter < lease.entry.counter:
-            # The registry has lost the deregistration.  A backend that runs again changes the counter, or begins at 1.
+            # The registry has lost the deregistration, and shows an older heartbeat.  That starts no lease.
+            # If the backend really runs again, it begins at 1, or its next heartbeat changes the counter.
             lease.entry = entry
         elif not is_leaving and entry.counter != lease.entry.counter:  # it is lower if the registry has lost data
             self._leases[address] = Lease(entry, seconds, ends_at=now + seconds)

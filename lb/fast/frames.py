@@ -30,16 +30,17 @@ SENDING = (StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE)
 ODD = 1
 """The streams that a client opens have odd ids."""
 SWEEP_IDS = 64
-"""Closed streams are swept out once in so many ids.  `h2` looks through all streams for each new one."""
+"""Closed streams are swept out whenever the ids have grown by this much.  `h2` would do it for each new stream."""
 
 
 class FastCodec(Codec):
     """The server's side of one connection, with the fast path."""
 
-    _swept_at = 0
+    _swept_at = 0  # the id of the stream at which the closed ones were last swept out
 
     def _feed(self, size: int) -> list[Event]:
         """Hand a usual HEADERS or DATA frame straight to its stream, and any other frame to `h2`.  Raises Violation."""
+        # `_headers_buffer` holds the frames of a header block that has not ended.
         if self.state_machine.state not in CONNECTED or self.incoming_buffer._headers_buffer:
             return super()._feed(size)
 

@@ -1,4 +1,7 @@
-"""A client's connection that serves a usual request without its reader.  A reader may skip this file."""
+"""A client's connection with a fast path around the parser of wire/reader.py.  A reader may skip this file.
+
+It is for *usual* heads, which usual_heads.py recognises, and whose field lines it keeps as one `block` of bytes.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +33,11 @@ class FastClientConnection(ClientConnection):
         frontend = self.port.frontend
         settings = frontend.settings
         size = len(data)
+
+        # The plain method is needed during a request, with input left over, under backpressure, and after our FIN.
         is_busy = self._exchange is not None or self._reader.buffer or self.held or self.is_crowded or self.eof_written
         head = None if is_busy or size > settings.max_head else usual_request(data)
+        # The bytes after the head must be its whole body, and nothing more.
         if head is None or size - head.size != head.length or len(head.target) > settings.max_target:
             ClientConnection.received(self, data)
             return

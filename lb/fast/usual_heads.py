@@ -28,14 +28,22 @@ SPECIAL = [
     b"forwarded", b"x-forwarded-[^:]*", b"x-real-ip",
     b"proxy-authorization", rb"authorization(?!: (?:basic|bearer) [^,\r]*\r)",
 ]  # fmt: skip
-"""The names of the fields that the balancer acts on.  A block has none of them, except one Content-Length.
+"""A pattern for the name of each field that the balancer acts on.  A block has none of them, except one Content-Length.
 
-`Connection: close` would drop a field named Close.  Authorization is special if it may log in a connection.
+Close is here because a proxy drops each field that Connection names, and `Connection: close` names that one.
+
+Authorization is ordinary if it holds one Basic or Bearer credential, which the look-ahead tests.  Any other value may be
+a scheme such as NTLM, which authenticates the whole connection, so that it cannot be shared (l7/forward.py).
 """
 
 
 def _first_letter_pattern() -> bytes:
-    """Return a pattern for the first letter of a name that is not special.  Most names need no further comparison."""
+    """Return a pattern for the first letter of a name that is not special.  Most names need no further comparison.
+
+    If only "host" and "te" were special, the choices would be these:
+
+        [a-gi-su-zA-GI-SU-Z]   h(?!(?i:ost):)   H(?!(?i:ost):)   t(?!(?i:e):)   T(?!(?i:e):)
+    """
     initials = bytes(sorted({name[0] for name in SPECIAL}))
     other_letters = ascii_letters.encode().translate(None, delete=initials + initials.upper())
     choices = [b"[%b]" % other_letters]
@@ -43,33 +51,48 @@ def _first_letter_pattern() -> bytes:
     # The initial of a special name matches only if the rest of that name does not follow.
     for initial in initials:
         rests = b"|".join(name[1:] for name in SPECIAL if name[0] == initial)
-        for letter in bytes([initial]), bytes([initial]).upper():  # `re` skips a wrong letter quicker than a wrong set
+        lower_case = bytes([initial])
+        for letter in lower_case, lower_case.upper():  # `re` rejects the choices `h` and `H` quicker than one `[hH]`
             choices.append(b"%b(?!(?i:%b):)" % (letter, rests))
     return b"(?:%b)" % b"|".join(choices)
 
 
 # In these patterns, `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
+# The bounds on repetitions are no rules of HTTP.  A head that exceeds one of them just takes the plain path.
 
-ORDINARY = rb"(?:%b[-0-9A-Za-z]*+: [!-~][ -~]*+(?<! )\r\n){0,64}" % _first_letter_pattern()
-"""Lines whose names are not special, and whose values are printable and have no space at either end."""
+_NAME = _first_letter_pattern() + rb"[-0-9A-Za-z]*+"
+_VALUE = rb"[!-~][ -~]*+(?<! )"  # printable, and without a space at either end
+ORDINARY = rb"(?:%b: %b\r\n){0,64}" % (_NAME, _VALUE)
+"""Up to 64 lines whose names are not special."""
 
-LINES = rb"(%b(?:(?i:content-length): ([0-9]{1,18}+)\r\n%b|))" % (ORDINARY, ORDINARY)
+_LENGTH_LINE = rb"(?i:content-length): ([0-9]{1,18}+)\r\n"  # wire/http1.py refuses more digits
+LINES = rb"(%b(?:%b%b|))" % (ORDINARY, _LENGTH_LINE, ORDINARY)
 """Ordinary lines, with at most one Content-Length among them.  The groups are all these lines, and the length."""
 
-KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"
-HOPS = rb"%b(?:(?i:connection: (close)|transfer-encoding: (chunked))\r\n%b|)" % (KEEP_ALIVE, KEEP_ALIVE)
+KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"  # a head may have both lines
+_CLOSE_OR_CHUNKED = rb"(?i:connection: (close)|transfer-encoding: (chunked))\r\n"
+HOPS = rb"%b(?:%b%b|)" % (KEEP_ALIVE, _CLOSE_OR_CHUNKED, KEEP_ALIVE)
 """The hop-by-hop lines, which are not passed on.  The groups are "close" and "chunked"."""
 
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
-FIELDS = rb"%b(?:\r\n|(?=(?i:connection|keep-alive|transfer-encoding):)%b(?:\r\n|%b\r\n))" % (LINES, HOPS, LINES)
-"""LINES, perhaps followed by HOPS and further LINES, and then the empty line."""
+_HOP_IS_NEXT = rb"(?=(?i:connection|keep-alive|transfer-encoding):)"
+FIELDS = rb"%b(?:\r\n|%b%b(?:\r\n|%b\r\n))" % (LINES, _HOP_IS_NEXT, HOPS, LINES)
+"""LINES, perhaps followed by HOPS and further LINES, and then the empty line.  The code below names its six groups:
 
-USUAL_REQUEST = re.compile(
-    rb'((GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) (/[!"$-~]*+) HTTP/1\.1)\r\n'
-    rb"[Hh]ost: ([-.0-9A-Za-z_]++(?::[0-9]++|))\r\n" + FIELDS
-)
-USUAL_RESPONSE = re.compile(rb"HTTP/1\.1 ([2-5][0-9][0-9]) ([ -~]*+)\r\n(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )" + FIELDS)
-"""A usual response has a Date, since the balancer would have to add one otherwise."""
+    LINES                   HOPS              LINES
+    before, early_length    close, chunked    after, late_length
+"""
+
+_METHOD = rb"GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS"
+_TARGET = rb'/[!"$-~]*+'  # printable, but without the space and the #, which wire/http1.py refuses
+_REQUEST_LINE = rb"(?P<line>(?P<method>%b) (?P<target>%b) HTTP/1\.1)\r\n" % (_METHOD, _TARGET)
+_HOST_LINE = rb"[Hh]ost: (?P<authority>[-.0-9A-Za-z_]++(?::[0-9]++|))\r\n"
+USUAL_REQUEST = re.compile(_REQUEST_LINE + _HOST_LINE + FIELDS)
+
+_STATUS_LINE = rb"HTTP/1\.1 (?P<digits>[2-5][0-9][0-9]) (?P<reason>[ -~]*+)\r\n"
+_HAS_DATE = rb"(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )"  # otherwise the balancer would have to add one
+USUAL_RESPONSE = re.compile(_STATUS_LINE + _HAS_DATE + FIELDS)
+
 STATUSES = {b"%d" % status: status for status in range(200, 600)}
 _uninitialised = object.__new__  # the constructor of a head would ask for `fields` and `values`
 

@@ -5,6 +5,9 @@
 
 A call may rightly be silent for hours, and its client sets its own deadline.  So only the timeouts that are written in
 lb.toml apply to an open call, and the defaults do not.
+
+A call's outcome is the trailer `grpc-status`.  A response of *trailers only* has no body, and that status in its head.
+A half-open circuit breaker lets a call through as a *trial*, whose outcome decides whether the backend gets others.
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ class CallStream(Stream):
 
     @property
     def has_short_deadline(self) -> bool:
-        """Whether the call's deadline can explain a rapid reset."""
+        """Whether the call's deadline is so near that an early reset is no sign of a flood.  See deadlines.py."""
         return has_short_deadline(self._head)
 
     def is_rapid_reset(self) -> bool:
@@ -127,7 +130,7 @@ class CallExchange(Exchange):
 
     def answer_abort(self, failure: Failure) -> None:
         """End the call with a status.  Unlike the status of HTTP, it can follow a part of the response."""
-        if not self._status:
+        if not self._status:  # the response has not begun
             self.answer(ResponseHead(failure.status, b"", (), {}), b"", failure.reason)
             return
         trailers = own_trailers(failure.status, failure.reason)
@@ -211,7 +214,7 @@ class CallForward(Http2Forward):
             super().answered(now, status)
             return
         ticket = self._ticket
-        self._ticket = None
+        self._ticket = None  # without a ticket, the base class tells the breaker nothing
         super().answered(now, 503 if self._is_unavailable else 200)  # a quick error must not attract more calls
         self._ticket = ticket
 

@@ -49,8 +49,8 @@ BLOCK_BYTES_PER_TURN = 16 * 1024
 UNREAD_BYTES_MAX = 8 * 1024 * 1024
 """The connection ends if this much output waits.  Backpressure stops only DATA, and not heads or acknowledgements."""
 RESETS_MAX = 500
-"""A connection is replaced after we have reset so many streams.  Backends guard against rapid resets too, and `h2` must
-still remember each of these streams when a frozen backend wakes up and responds."""
+"""A connection is replaced after we have reset this many streams.  A backend may take more for a flood.  And the library
+`h2` remembers only a limited number of closed streams, on which a frozen backend may still respond when it wakes up."""
 LAST_STREAM_ID = 2**31 - 1
 NOBODY = None
 """The client of an idle connection."""
@@ -83,7 +83,7 @@ class BackendSession(Leg):
         self.had_reset = False  # by either side
         self._resets = 0
         self._idle_deadline = inf
-        self._resolve_at = inf
+        self._resolve_at = inf  # when the backend's name is looked up again, since its address may change
         self._is_draining = False
         self._client = client
         backend.sessions[self] = None
@@ -232,12 +232,12 @@ class BackendSession(Leg):
                 self._fail("the backend does not speak HTTP/2", Fault.BACKEND)
             return False
         if found:
-            self._dispatch(found[0])  # the other events only repeat the frame's flags
+            self._dispatch(found[0])  # further events, such as StreamEnded, are also attributes of the first
         return found is not None
 
     def _dispatch(self, event: events.Event) -> None:
         """Hand an event to its stream, or act on it if it concerns the whole connection."""
-        stream = self._streams.get(getattr(event, "stream_id", 0))
+        stream = self._streams.get(getattr(event, "stream_id", 0))  # the id 0 is the connection itself
         if stream is not None:
             stream.event_received(event)
         elif isinstance(event, events.ConnectionTerminated):
@@ -309,6 +309,7 @@ class BackendSession(Leg):
             self.flush_soon()
 
     def relieved(self) -> None:
+        """Go on writing, since the backend has read enough of the waiting output."""
         self.flush_soon()
 
     # Deadlines
@@ -403,7 +404,7 @@ def find_session(backend: Backend, settings: PoolSettings, client: Hashable) -> 
     """
     for session in reversed(backend.sessions_by_client.get(client, {})):
         assert isinstance(session, BackendSession)
-        if session.has_room and session.settings.tls is settings.tls:
+        if session.has_room and session.settings.tls is settings.tls:  # a reload makes new TLS settings
             return session
     return None
 

@@ -261,7 +261,8 @@ class BackendStream:
     def timed_out(self) -> None:
         """Fail the attempt, unless a slow client is still reading.  The backend is blamed only if it was its turn."""
         if self.deadline >= self._forward.deadline:
-            # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
+            # The queue, other backends or a long body may have used up the time.  So this backend is blamed only if it
+            # has been silent for more than half of the total.
             is_slow = self.awaits_head and self.deadline - self._forward.began > self._timeouts.total / 2
             self.fail(504, "the total timeout has passed", Fault.BACKEND if is_slow else Fault.NOT_THE_BACKEND)
         elif self._paused and self._forward.client_is_reading():
@@ -296,5 +297,5 @@ class BackendStream:
     def _close(self, reset: bool) -> None:
         if self.id and not self._closed:
             self._session.remove(self, reset)
-            self._refill_window()  # that of the connection
+            self._refill_window()  # the stream's bytes have also used the window of the whole connection
         self._closed = True

@@ -16,7 +16,7 @@ request lower it.  Time and complete responses raise it.  When it is used up, th
 A client pays only for what it has caused.  It may answer our DATA with a PING, or with a WINDOW_UPDATE whenever it reads,
 even long after the stream has ended.  So DATA earns *free frames*.  They do not expire, and they pay for no reset.
 A reset after the response has begun is free: the client has waited for the backend, and only does not want the body.
-So is the reset with which a deadline ends a gRPC call (grpc/deadlines.py), and DATA that has crossed our own reset.
+So is the reset with which a deadline ends a gRPC call (grpc/deadlines.py), and DATA that was sent before our reset arrived.
 
     the connection waits for ...                         for at most       and then
     its first request, or the rest of a header block     head_timeout      it is closed
@@ -66,6 +66,7 @@ UNREAD_BYTES_MAX = 1024 * 1024
 BACKPRESSURE = "the client does not read its output"
 """The reason for which the session pauses reading.  The leg reads again when no reason is left."""
 LAST_FRAMES_SECONDS = 1.0
+"""After all output is delivered, the socket stays open this long for the client's last frames."""
 
 
 class Session:
@@ -75,12 +76,12 @@ class Session:
         self.leg = leg
         self.caller = Caller(leg.endpoints, secure=leg.tls is not None)
         self._shared = leg.port.frontend.shared
-        block_bytes_max = 2 * leg.port.frontend.settings.max_head  # up to here, a long head gets 431
+        block_bytes_max = 2 * leg.port.frontend.settings.max_head  # a longer head ends the connection, without a 431
         is_fast = self._shared.fast_paths and FITS_H2 and leg.port.frontend.has_http2_pool
         codec_type = FastCodec if is_fast else Codec
         self.codec = codec_type(block_bytes_max, self._shared.fast_paths)
         self.streams: dict[int, Stream] = {}  # the one that has sent DATA most recently is last
-        self.expiries = Expiries()
+        self.expiries = Expiries()  # counts the gRPC calls that a short deadline has ended
         self._turns: dict[Stream, None] = {}  # the streams that want to send, in the order of their turns
 
         # The defence against floods.
@@ -148,8 +149,8 @@ class Session:
         """Act on the events of one frame, and return whether the frame was of use to a request."""
         if not found:
             return False
-        event = found[0]  # the others only repeat its flags
-        stream = self.streams.get(getattr(event, "stream_id", 0))
+        event = found[0]  # further events, such as StreamEnded, are also attributes of the first
+        stream = self.streams.get(getattr(event, "stream_id", 0))  # the id 0 is the connection itself
         match event:
             case events.RequestReceived():
                 self._open(event.stream_id, has_body=event.stream_ended is None)
@@ -157,7 +158,7 @@ class Session:
                 stream.data_received(event.data, event.flow_controlled_length)
                 if event.stream_ended is None:
                     return bool(event.data)
-                if stream.id in self.streams:
+                if stream.id in self.streams:  # the data may have caused a reset
                     stream.end_received(())
             case events.TrailersReceived() if stream is not None:
                 stream.end_received(self.codec.decoder.fields)
@@ -186,7 +187,7 @@ class Session:
             self.codec.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)  # this tells the client that it may try again
             return
 
-        if self.streams:
+        if self.streams:  # each stream after the first counts for max-connections: see `admit`
             self._shared.extra_streams += 1
         is_call = self.leg.port.frontend.has_http2_pool and is_grpc(self.codec.decoder.fields)
         stream_type = CallStream if is_call else Stream
@@ -208,11 +209,11 @@ class Session:
             host = host_of(head).decode().lower()
             if certificate_for(host) != certificate_for(leg.server_name):
                 raise BadMessage(421, "this host has another certificate, so it needs another connection")
-        if head.block is None and logs_in_on_connection(head.values):
+        if head.block is None and logs_in_on_connection(head.values):  # as NTLM does; a fast path's head never does
             raise StreamError("a login of the whole connection needs HTTP/1.1", ErrorCodes.HTTP_1_1_REQUIRED, 505)
 
     def expect_frames(self, size: int) -> None:
-        """Let the client send, for free, the frames that `size` bytes of a body may cause."""
+        """Let the client send, for free, the frames that `size` bytes of a body may cause.  Even 0 bytes earn some."""
         self._free_frames += FREE_FRAMES_MIN + size // BYTES_PER_FREE_FRAME
 
     def _pay_for_frame(self) -> None:
@@ -309,7 +310,10 @@ class Session:
         self.leg.resume(BACKPRESSURE)
 
     def deliveries(self) -> int:
-        """Return a number that grows while the client takes output.  Unlike `is_delivering`, every stream may ask it."""
+        """Return a number that grows while the client takes output.
+
+        `is_delivering` reports progress only to the first who asks.  With this number, each stream can see it.
+        """
         if self.leg.is_delivering():
             self._delivery_progress += 1
         return self._delivery_progress
@@ -327,7 +331,7 @@ class Session:
         """Act on the deadlines that have passed, and set the leg's one timer to the earliest of the others."""
         leg = self.leg
         now = self.leg.now()
-        if self._stopped:
+        if self._stopped:  # the socket is open only for the rest of the output: see `_linger`
             if leg.is_delivering() and leg.undelivered:
                 self._linger()
             elif leg.undelivered:
@@ -356,7 +360,7 @@ class Session:
         self._forget(stream)
 
     def reset(self, stream: Stream, code: ErrorCodes | int, blameless: bool = False) -> None:
-        """End a stream with RST_STREAM, unless it has ended.  If it is `blameless`, the client pays for no code."""
+        """End a stream with RST_STREAM, unless it has ended.  If it is `blameless`, it costs the client no credit."""
         if stream.id in self.streams:
             if blameless or code in BLAMELESS:
                 # The end of the request, or refills of its window, may be on their way.

@@ -1,6 +1,7 @@
 """One stream: a request and its response.  To its Exchange it is what a whole HTTP/1 connection is (l7/interfaces.py).
 
 HTTP/1 slows a peer down by not reading its socket.  Here the socket is shared, so each stream has two flow-control windows.
+A *window* is the number of bytes that one side may still send.  The other side *refills* it with a WINDOW_UPDATE.
 
     the backend does not read ──▶ pause_request ──▶ the body waits here ──▶ the client's window is not refilled
     the client refills no window ──▶ the response waits here ──▶ pause_answer ──▶ the backend's socket is not read
@@ -117,7 +118,7 @@ class Stream:
 
     def _start(self, exchange: Exchange, block: Fields) -> None:
         """Start the exchange of a valid request, or hold it back until its body can be measured."""
-        if self._trailers is None and is_grpc(block):
+        if self._trailers is None and is_grpc(block):  # a listener that can carry gRPC makes a CallStream instead
             self._refuse_grpc(exchange)
         elif self._head.length is None and not self._head.expects_continue and self._needs_length(exchange):
             self._measuring = True
@@ -148,7 +149,7 @@ class Stream:
         self._measuring = False
         self.body_deadline = inf
         body = None
-        if self._trailers == ():
+        if self._trailers == ():  # the body has ended, without trailers
             body = bytes(self._input)
             self._head = with_length(self._head, len(body))
             self._refill_window()
@@ -239,7 +240,7 @@ class Stream:
             return
         self.response_began = True
         self._response_ended = body is not None and not body  # an empty body needs no DATA frame
-        self._session.expect_frames(0)  # a reset may cross the end of the stream, or come with a PING
+        self._session.expect_frames(0)  # the client may still send a reset and a PING, and they are no flood
         self._send_head(head.status, fields_in(block) + fields, self._response_ended)
         if body:
             self._queue(body)
@@ -255,8 +256,9 @@ class Stream:
         self._ending = trailers
         self.body_deadline = inf
         self._refill_window()
-        if self._trailers is None:  # a client that has its response may stop reading, and would miss further refills
-            with suppress(StreamClosedError):  # the frame that we are refusing may be the last one
+        # A client that is still uploading gets one huge window.  With its response it may stop reading, and miss refills.
+        if self._trailers is None:
+            with suppress(StreamClosedError):  # the frame that has caused this response may have closed the stream
                 self._codec.increment_flow_control_window(LAST_WINDOW_BYTES, self.id)
         if self._response_ended:
             self._close_if_done()

@@ -7,6 +7,9 @@ close it without notice.
 
 A busy connection would stay at its address forever.  So a backend's name is resolved again from time to time, and the
 connection is closed if the name has moved.  No request waits for that lookup, and a failed one changes nothing.
+
+The base class in legs/leg.py has the deadline and the backpressure.  A connection `is_crowded` while too much of its output
+waits, and `held` while its reading is paused.  To `give_way` is to leave the rest of the input for the loop's next turn.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ def take_idle(backend: Backend, used_since: float, caller: Caller | None = None)
     """Take the most recently used connection of `backend`, unless it was last used before `used_since`.
 
     Taking the newest one lets the surplus connections of a past burst grow old and be closed.  A connection on which
-    `caller` has logged in comes first.
+    the client `caller` has logged in, as with NTLM, is private to it and comes first.
     """
     if backend.private and caller in backend.private:
         backend.idle[backend.private.pop(caller)] = None  # the loop below takes it out again at once
@@ -105,7 +108,7 @@ class BackendConnection(Leg):
     def __init__(self, shared: Shared, backend: Backend) -> None:
         super().__init__(shared.upstreams, shared.now)
         self._backend = backend
-        self._reader = response_reader()
+        self._reader = response_reader()  # its `trailers` are None exactly while a body is being read
         self._forward: Forward | None = None  # the request that it carries
         self._sending = False  # the request's body has not ended
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
@@ -344,7 +347,7 @@ class BackendConnection(Leg):
             return
 
         paused = self.held and not self.giving_way  # by backpressure from the client
-        in_time = self.deadline < forward.deadline
+        in_time = self.deadline < forward.deadline  # the request's total timeout has not passed
         if in_time:
             is_moving = forward.client_is_reading() if paused else self.is_delivering()
             if is_moving:
@@ -356,9 +359,10 @@ class BackendConnection(Leg):
         elif self._sending and not self.is_crowded:
             self._fail(408, "the request came too slowly", Fault.NOT_THE_BACKEND)
         elif not in_time:
-            # The queue, other backends or a long body may have used up the time.  Otherwise this backend is slow.
-            silent = not self._sending and self._reader.trailers is not None
-            slow = silent and self.now() - forward.began > forward.settings.timeouts.total / 2
+            # The queue, other backends or a long body may have used up the time.  So this backend is blamed only if it
+            # has been silent for more than half of the total.
+            awaits_head = not self._sending and self._reader.trailers is not None
+            slow = awaits_head and self.now() - forward.began > forward.settings.timeouts.total / 2
             self._fail(504, "the total timeout has passed", Fault.BACKEND if slow else Fault.NOT_THE_BACKEND)
         else:
             self._fail(504, "the backend did not answer in time", Fault.BACKEND)

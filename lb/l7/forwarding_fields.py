@@ -80,6 +80,7 @@ class Caller:
         """Return the address of the client behind all trusted proxies, and the fields of `head` for a backend."""
         block = self.block(head, frontend)
         self._fields = self._fields or fields_in(block)
+        # CLAIMS finds the name of a forwarding field after a line feed, so one search covers all names.
         claims_a_client = head.values and CLAIMS.search(b"\n" + b"\n".join(head.values))
         if not claims_a_client:
             return self.address, head.fields + self._fields

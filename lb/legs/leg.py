@@ -69,7 +69,7 @@ class Newcomers:
         self.legs = {}
         self.will_look = False
         for leg in legs:
-            if leg._timer is None and leg._timer_at < inf:  # it has never had one
+            if leg._timer is None and leg._timer_at < inf:  # it still relies on the shared timer
                 leg._timer_at = inf
                 leg.expire_at(leg.deadline)
 
@@ -142,7 +142,7 @@ class Leg(Connection):
         self.giving_way = False
         if not self.closing:
             self.go_on()
-        if not self.giving_way:
+        if not self.giving_way:  # `go_on` may have given way again
             self.resume(GIVING_WAY)
 
     # What the kernel holds
@@ -166,7 +166,7 @@ class Leg(Connection):
 
     def spare_timer(self, newcomers: Newcomers, now: float) -> None:
         """Set no timer during the next second, unless the deadline is that near.  Call this before `expire_at`."""
-        self._timer_at = now + NEWCOMER_SECONDS
+        self._timer_at = now + NEWCOMER_SECONDS  # so `expire_at` takes the shared timer for this leg's own
         newcomers.legs[self] = None
         if not newcomers.will_look:
             newcomers.will_look = True
@@ -195,7 +195,10 @@ class Leg(Connection):
     # The tunnel
 
     def sender(self) -> Callable[[bytes], None]:
-        """Return the cheapest function that sends bytes of the stream.  A tunnel does too little work to gain by `post`."""
+        """Return the cheapest function that sends bytes of the stream.
+
+        `post` would put off the write to the end of the loop's turn.  A tunnel does too little work to gain by that.
+        """
         return self.write
 
     def join(self, other: Leg, timeouts: Timeouts) -> None:
@@ -250,8 +253,8 @@ class Leg(Connection):
     def _check_tunnel(self, partner: Leg) -> None:
         """End a tunnel that has been silent for too long.
 
-        A half-closed tunnel gets the shorter time, unless output waits in it.  A socket at its end is no longer read, so
-        nobody would see it die.
+        The limit is `timeouts.tunnel`.  After a FIN it is at most `timeouts.idle`, unless output is still waiting.  That is
+        because a socket is no longer read after its FIN, so nobody would notice if its peer died.
         """
         now = self.now()
         seconds = self._timeouts.tunnel
@@ -267,7 +270,7 @@ class Leg(Connection):
             if is_delivering or partner_is_delivering:
                 self._active_at = now
                 deadline = now + seconds
-            elif self._unsent or partner._unsent:
+            elif self._unsent or partner._unsent:  # the bytes that those calls have found waiting
                 deadline = min(now + seconds, active_at + self._timeouts.tunnel)
         if now < deadline:
             self.expire_at(deadline)
