@@ -6,6 +6,9 @@
                     │             │
                  bitcask/     node.state
 
+node.state has an *inventory* of the data files, by which a start notices lost records.  After a loss, the node *refills*
+from the other members.  It also *withholds* its older copies until they confirm them, since a delete may be among the lost.
+
 Disk, clock and random generator are handed in, so whole clusters run in the simulator.  Next: server.py opens the ports.
 """
 
@@ -100,7 +103,7 @@ class Node:
 
         # The parts that talk to other nodes.
         self.peers = peers = Peers(view, settings, process, self.background, self.counts)
-        new_until = peers.now()
+        new_until = peers.now()  # while it is new, a cluster that knows its name may take it in
         if not self._has_data():
             new_until += FOUND_WITHIN_S
         peers.is_new = lambda: peers.now() < new_until or not self._has_data()
@@ -129,7 +132,7 @@ class Node:
         view = self.view
         folder = f"{self.settings.dir}/bitcask"
         refuses_loss = view.is_alone and not settings.accept_data_loss
-        had_data_files = bool(view.ring.version)
+        had_data_files = bool(view.ring.version)  # 0 until a ring is saved, which is after the first data file
         if had_data_files and not (disk.exists(folder) and disk.listdir(folder)):
             if refuses_loss:
                 raise UnusableFolder(LOST.format(what=f"{folder} is missing or empty"))
@@ -174,7 +177,7 @@ class Node:
             if view.ring.version:
                 view.save()
                 if not view.unsaved:
-                    self.store.remove_markers()
+                    self.store.remove_markers()  # of merged files, which the saved inventory no longer lists
 
     def _has_data(self) -> bool:
         """Return whether this node holds any key, or any property that a client has set."""

@@ -1,8 +1,10 @@
 """The copies that one node holds.  Every change goes through here, so the files and the Merkle trees always agree.
 
 A *copy* is the encoded vector clock and siblings of one key (versions.py), and its *digest* is a hash of key and copy.
+The digest 0 stands for no copy.  The store's *keydir* is its index in memory, with a packed *entry* for each key.
 
-This file also keeps dots unique.  The entry a:5 in a vector clock claims that all earlier writes of the actor a were seen.
+A *dot* names one write by a counter and an *actor*, a number that stands for the writing node.  This file keeps dots unique.
+The entry a:5 in a vector clock claims that all earlier writes of the actor a were seen.
 So a node may go on under an actor only while it still holds all that it wrote under it.  It takes a new actor at its first
 write of a key since it started, or since it last dropped that key.  Actors are kept in memory only, so a wiped disk, an old
 backup or a lost tail cannot repeat a dot.
@@ -234,7 +236,7 @@ class Replica:
         return True
 
     def restore(self, key: bytes) -> None:
-        """Hold the withheld copy of `key` again, if there is one.  Raises Unavailable if the disk refuses."""
+        """Serve the copy of `key` again if it was set aside after a loss (repair/withheld.py).  Raises Unavailable."""
         entry = self.store.withheld.get(key)
         if entry is None:
             return

@@ -78,6 +78,7 @@ class Versions(NamedTuple):
         if len(self.siblings) < 2:
             return self
         newest = max(self.siblings, key=lambda each: (each.stamp_us, each.counter))
+        # The client's next write replaces the hidden siblings too, so `context` protects their entries from pruning.
         return Versions(self.context(), (newest,))
 
 
@@ -228,7 +229,7 @@ def merge_encoded(one: bytes, other: bytes) -> bytes:
 
 def may_have_siblings(start: bytes) -> bool:
     """Return False if the first bytes of an encoded copy show that it has only one sibling."""
-    unpacker = msgpack.Unpacker(max_buffer_size=len(start) + 1)
+    unpacker = msgpack.Unpacker(max_buffer_size=len(start) + 1)  # never 0, which would mean no limit
     unpacker.feed(start[1:])
     try:
         unpacker.read_array_header()  # of [vector, siblings]

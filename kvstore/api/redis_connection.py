@@ -18,7 +18,7 @@ from .redis_commands import Keyspace, Session
 COMMANDS_PER_TURN = 200
 READ_AHEAD_BYTES = 256 * 1024
 LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024 * 1024)
-"""No further command runs while this many bytes of replies are unread."""
+"""With `crowded_bytes` of unread replies, the connection `is_crowded` and runs no command.  0 turns the other limit off."""
 
 
 class RedisConnection(Connection):

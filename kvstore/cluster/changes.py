@@ -8,6 +8,9 @@ Only one member makes new versions of the ring.  As in Riak, it is called the *c
     4  The claimant makes the ring in which the new owners answer alone.
     5  The old owners' copies are hints now.  A leaving node is gone when it has delivered all of them.
 
+A *range* is a group of keys with the same owners.  `ring.before` and `ring.after` are the nodes that own ranges before and
+after the move.  A node is *refilling* if it has lost data and not got it back yet, so it may lack acknowledged writes.
+
 Every node works out its part from the ring alone, so a change goes on after any crash.  While the claimant is down,
 changes wait; reads and writes do not.  Sources: Dynamo §4.9; Riak's riak_core_claimant.
 """
@@ -86,7 +89,7 @@ class Changes:
 
         claimant = ring.without(names).claimant  # the present claimant may be among the dead
         try:
-            news = await self._peers.ask(claimant, CHANGE, "remove", names, {})
+            news = await self._peers.ask(claimant, CHANGE, "remove", names, {})  # a removal needs no rumours
             self._view.learn(news)
         except Unavailable as error:
             raise Unavailable(f"{error}; start {claimant}, or remove it in the same command") from None
@@ -133,7 +136,7 @@ class Changes:
             if view.ring.before != owners:  # ranges have moved, so some of this node's copies may be hints now
                 owners = view.ring.before
                 self._peers.background.start(self._hints.round(), "handoff")
-            if view.ring.version and not view.is_dismissed:
+            if view.ring.version and not view.is_dismissed:  # it has found its cluster, and is not out of it again
                 with suppress(KvError):  # a step that fails is tried again
                     await self._step(view.ring)
 
@@ -210,7 +213,10 @@ class Changes:
     # The claimant
 
     async def _on_change(self, action: str, names: Names, rumours: dict[str, Any]) -> Any:
-        """Begin a change if this node may, and return the cluster state.  If that lacks the change, the sender asks again."""
+        """Begin a change if this node may, and return the cluster state.  If that lacks the change, the sender asks again.
+
+        rumours    the sender's table of members, from which this node learns the address of one that joins
+        """
         view = self._view
         name = names[0]  # only a removal can have several names
         if action == "remove":

@@ -87,7 +87,7 @@ class Gossip:
         """Log that `target` has answered neither this node nor the `helpers`."""
         # A node that has left the ring gets no replies at all, so its suspicions are not worth a line.
         me = self._view.name
-        if me in self._view.ring.after:
+        if me in self._view.ring.after:  # the members that stay after the current change
             through = f", even via {listed(helpers)}" if helpers else ""
             logger.info("%s suspects %s: no reply%s", me, target, through, extra={"event": "suspected"})
 

@@ -4,7 +4,10 @@
     a seed has a ring                        the node takes that ring; changes.py then asks to become a member
     all seeds look for a ring, and ask us    the one with the smallest name bootstraps it
 
-So all nodes may be given the same list.  A node that cannot reach its seeds waits; it never bootstraps a second cluster.
+A node without a ring has the ring version 0.  It is *unattached*, and so is one that has always been alone in its own ring.
+Only such a node may enter a cluster.
+
+All nodes may be given the same list.  A node that cannot reach its seeds waits; it never bootstraps a second cluster.
 A member asks its seeds again while others are down, since their addresses may have changed.  Source: Dynamo §4.8.2.
 """
 
@@ -22,7 +25,8 @@ from .ring import Ring
 def check_options(settings: KvSettings, ring: Ring) -> None:
     """Raise Conflict if the user has asked for another placement than the cluster has."""
     for option, value in (("n-val", ring.n_val), ("virtual-nodes", ring.points)):
-        if ring.version and option in settings.where and settings.text(option) != str(value):
+        is_set_by_user = option in settings.where
+        if ring.version and is_set_by_user and settings.text(option) != str(value):
             raise Conflict(
                 f"The cluster was founded with --{option} {value}, so it cannot be {settings.text(option)} here"
             )
@@ -44,7 +48,7 @@ async def ask_seeds(peers: Peers, settings: KvSettings) -> None:
     # All seeds have answered, and none has a ring.  This node may be one of its own seeds.
     others = [seed.name for seed in greetings if seed and seed.process != peers.process]
     has_smallest_name = all(view.name < name for name in others)
-    all_have_asked_us = peers.seekers.issuperset(others)
+    all_have_asked_us = peers.seekers.issuperset(others)  # seekers have greeted us, and had no ring either
     if has_smallest_name and all_have_asked_us:
         view.bootstrap()
 
@@ -90,7 +94,7 @@ async def _greeting_at(peers: Peers, address: Address) -> Greeting | None:
 
 async def _check_name(peers: Peers, seed: Greeting) -> None:
     """Raise Conflict if another running process is a member under this node's name."""
-    rumour = rumours_in(seed.news).get(peers.name)
+    rumour = rumours_in(seed.news).get(peers.name)  # what the seed has heard of a member with our name
     if rumour:
         host, port = Rumour(*rumour).address
         other = seed if seed.name == peers.name else await _greeting_at(peers, (host, port))

@@ -4,6 +4,9 @@
     node.state = | CRC-32 u32 | msgpack map: format, name, since, ring, addresses, catalog, leaving, refilling,
                                              place, generation, inventory, trusted_from, stopped |
 
+A *rumour* has a member's address, and says whether it is alive (membership.py).  The *catalog* has a row for each property
+of a bucket.  It also has each member's *lineage*, the list of the data folders that the member has had (identity.py).
+
 Each part of the cluster state merges in any order and any number of times.  So nodes send it at every opportunity: in a
 greeting, in gossip, and ahead of the first request after a change.  Source: Dynamo §4.8.1.
 """
@@ -49,10 +52,10 @@ class View:
     last_address   where this node listened before this start, unless its folder is in a new location
     refusal        why this node must not go on as a member, or None
     inventory      the data files as they were last listed
-    trusted_from   the data file before which copies are withheld, or 0
+    trusted_from   the number of the first data file after a loss, or 0; older ones are in doubt (repair/withheld.py)
     stopped        whether the inventory was made at a graceful shutdown
     unsaved        whether the view has changes that node.state lacks
-    version        the version of the ring
+    version        the version of the ring; it is 0 until the node has found its cluster
     is_alone       whether this node is the only member, and so needs no votes
     fingerprint    a hash of ring and catalog
     preference     returns the preference list of a partition and an N under the current ring
@@ -239,7 +242,7 @@ class View:
     def _derive(self) -> None:
         """Compute what follows from the ring and the catalog."""
         if self.ring.version:
-            self.catalog.merge(announcement(self.catalog, self._settings))
+            self.catalog.merge(announcement(self.catalog, self._settings))  # our options, for the others to compare
         self.version = self.ring.version
         self.is_alone = self.ring.members == (self.name,)
         self.preference = cache(self.ring.preference)

@@ -4,6 +4,9 @@
     the operator leads the node to the original cluster    it becomes the member, or stops if the original still runs
     anything else                                          it works only with the folders that were copied with it
 
+A copy has a higher *generation* than its original.  The *catalog* in a node's greeting lists the folders that each member
+has had, so two catalogs show which node knows a later folder.
+
 The copy makes all these decisions.  The original only refuses to talk to it, and so is never disturbed.
 """
 
@@ -35,7 +38,7 @@ async def look_for_original(peers: Peers, address: Address) -> None:
     if not view.last_address or view.last_address == address:
         return
     if await _member_at(peers, view.last_address, view.name, view.generation):
-        view.become_copy(address_text(address))
+        view.become_copy(address_text(address))  # the new address stands in for a new location
         view.save()
 
 
@@ -58,7 +61,8 @@ async def replace_original(peers: Peers, other: Greeting) -> None:
     if other.name != view.name and not _is_up_to_date(theirs, ours, other.name):
         return  # this node has met a copy of `other`, and stays with that
 
-    # The cluster state of this node would replace every member whose copy it has met.  So none of those may be running.
+    # Our catalog names a copied folder for this member, and perhaps for others.  Once it spreads, the cluster refuses
+    # their original folders.  So none of those originals may be running.
     for name, rumour in rumours_in(other.news).items():
         host, port = Rumour(*rumour).address
         if _is_up_to_date(theirs, ours, name):

@@ -28,6 +28,7 @@ Callback = Callable[[str, Any], None]
 
 BATCH_BYTES = 256 * 1024
 LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=256 * 1024 * 1024)
+"""With 0, unread output never pauses reading.  Instead, a connection that is *crowded* with it refuses new requests."""
 
 
 class Channel(Connection):
@@ -53,7 +54,7 @@ class Channel(Connection):
                     self.heard = True
                     self.frame_received(time, content)
         except (ValueError, TypeError, LookupError):
-            has_greeted = self.reader.size_max == FRAME_BYTES_MAX
+            has_greeted = self.reader.size_max == FRAME_BYTES_MAX  # only an accepted greeting raises this limit
             if has_greeted:  # between nodes of one cluster, this error is a bug
                 raise
             self.abort("it does not speak the protocol of the peer port")
@@ -100,7 +101,7 @@ class Asking(Channel):
         self._open_requests: dict[int, tuple[Callback, float]] = {}  # by number: the callback, and when it was sent
 
     def request(self, message: str, version: int, arguments: tuple[Any, ...], callback: Callback) -> None:
-        """Queue a request under the next number, and keep `callback` for the reply with that number."""
+        """Queue a request under the next number, and keep `callback` for its reply.  `version` is that of the ring."""
         now = uptime_s()
         self._number += 1
         self._open_requests[self._number] = callback, now
@@ -186,7 +187,7 @@ class Answering(Channel):
         self._reply(number, self.peers.greeting(to=sender))
         if not self.peers.rejection_reason(sender):
             self._sender = sender
-            self.reader.size_max = FRAME_BYTES_MAX
+            self.reader.size_max = FRAME_BYTES_MAX  # only an accepted node may send such large frames
 
     def _reply(self, number: int, result: Any) -> None:
         """Queue the result or the KvError of the request `number`."""

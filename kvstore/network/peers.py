@@ -2,6 +2,12 @@
 
 A request to this node itself takes the same path without a connection, so callers need not tell the two apart.  A request
 may name the version of the ring that it was planned with.  A node that knows a newer ring refuses it with StaleRing.
+
+Gossip, clients' requests and bulk transfers each have a *lane*: a connection of their own to each node, kept by a Route.
+Timeouts are checked in *ticks*, the periodic calls of `tick`.
+
+A connection begins with *greetings*, which carry each node's cluster state, its *news*.  They also keep a copied data folder
+apart from its original, by the *generation* and the *lineage* that cluster/identity.py explains.
 """
 
 import asyncio
@@ -209,7 +215,8 @@ class Peers:
     def greeting(self, to: Greeting | None = None) -> Greeting:
         """Return this node's greeting, or its reply to the greeting `to`."""
         view = self.view
-        # A node of an older version cannot tell folders apart.  It stays away if it does not know our protocol.
+        # An older release cannot tell a copied folder from its original.  Where that matters, we name a protocol that
+        # such a node does not know, so that it refuses us.
         is_copy = view.generation != 0
         keeps_apart = is_copy or (to and self.is_of_this_cluster(to) and self._folder_rejection_reason(to))
         protocol = PROTOCOL_WITH_FOLDERS if keeps_apart else PROTOCOL
@@ -339,7 +346,8 @@ class Peers:
         generation = self.view.generation
         channel, other = await self.greet(self.address_of(name), name)
         rejection = await self.meet(other, is_named=name in self._dial)
-        if self.view.generation != generation:  # the other node has refused the greeting, and will accept the next
+        # `meet` may have made this copied folder the member.  We have greeted as a copy then, and must greet again.
+        if self.view.generation != generation:
             channel.abort()
             return await self.connect(name)
         if other.name != name:
@@ -348,7 +356,7 @@ class Peers:
             channel.abort()
             self.warn_once(rejection)
             raise Unavailable(rejection)
-        channel.reader.size_max = FRAME_BYTES_MAX
+        channel.reader.size_max = FRAME_BYTES_MAX  # only an accepted node may send such large frames
         return channel
 
     def warn_once(self, warning: str) -> None:
@@ -391,7 +399,7 @@ class Peers:
             if not view.membership.is_up(name):
                 if not route.is_open:
                     self.down.add(name)
-                elif not route.silence(now):
+                elif not route.silence(now):  # no reply is awaited, so an empty request asks for one
                     route.request(NUDGE.name, ANY_RING, (), ignore)
 
     # Former names

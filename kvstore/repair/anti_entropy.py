@@ -177,7 +177,11 @@ class AntiEntropy:
         return shared
 
     async def _on_hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
-        """Return the hashes below `parents`, as soon as each key is in the tree of its present N."""
+        """Return the hashes below `parents`.
+
+        Keys with different numbers of replicas, N, have separate trees.  If a bucket's N has changed, its keys must first
+        move to their new trees, which is called regrouping.
+        """
         await finish_regrouping(self._replica)
         return self._hashes(name, depth, parents)
 

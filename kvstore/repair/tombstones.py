@@ -65,7 +65,8 @@ class Tombstones:
 
     async def _removable(self, digests: Mapping[bytes, int], version: int) -> dict[bytes, int]:
         """Return the tombstones of which every member says that it holds nothing older and no hint."""
-        members = self._view.up if digests else []  # even with nobody to ask, `ask_all` lets other tasks run
+        # An empty batch goes to nobody.  `ask_all` still lets other tasks run, or many such batches would hold up clients.
+        members = self._view.up if digests else []
         replies = await self._peers.ask_all(members, REMOVABLE, digests, version=version)
         if len(replies) < len(self._view.ring.members) or self._view.ring.version != version:
             return {}
@@ -79,7 +80,7 @@ class Tombstones:
         removable = []
         for key, digest in digests.items():
             is_owner = view.name in view.ring.preference(partition_of(key), n_of(key)).owners
-            expected_digest = digest if is_owner else 0
+            expected_digest = digest if is_owner else 0  # 0 stands for no copy
             if self._replica.digest(key) == expected_digest:
                 removable.append(key)
         self._replica.store.when_durable(partial(reply, removable))  # or a power failure could bring the value back

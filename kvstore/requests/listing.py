@@ -2,6 +2,9 @@
 
 Keys are spread by their hashes, so every node must look through all its keys.  That is done a few partitions at a time.
 Other requests go on in between, and the client can read the first names before the last are found.
+
+A node that has lost data is *refilling* until anti-entropy has brought it back, so its list may lack keys.  It may also
+*withhold* old copies, which the lost records may have deleted (repair/withheld.py).  Then it refuses to list their bucket.
 """
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
@@ -56,7 +59,7 @@ class Listing:
             failed.update(asked - replies.keys())
             if not local:
                 self._check_owners(prefix, partitions, set(replies), complete)
-            elif not replies:
+            elif not replies:  # this node has refused its own request, in `_on_list`
                 raise NoQuorum("this node has lost records and withholds copies, so the list would be incomplete")
 
             names = await self._existing_names(prefix, properties, replies.values())

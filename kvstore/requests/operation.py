@@ -31,7 +31,7 @@ class Operation:
 
     reply             the callback that answers the client; it is None once the client has its reply
     version           the version of the ring, which each request carries
-    tally             which nodes are still awaited, and which were given up
+    tally             the sets of nodes `waiting` and `given_up`; a slow node is in both, since it may still answer
     agreed            the nodes that have stored a write; for a read, the owners that have answered and lost nothing
     votes_needed      R or W
     primary_needed    PR or PW

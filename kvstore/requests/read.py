@@ -2,7 +2,7 @@
 
 An owner that holds nothing knows that the key does not exist.  A fallback that holds nothing knows nothing, and neither does
 an owner that has lost its disk.  Such a node counts only if it holds a copy.  Otherwise two empty fallbacks would outvote
-the one living owner, and answer "not found".
+the one living owner, and answer "not found".  An owner that has lost data is called *refilling* until it has it back.
 
 Source: Dynamo §4.5, and §5 for read repair.
 """
@@ -48,7 +48,7 @@ class Read(Operation):
     def ask(self, name: str) -> None:
         """Ask the node `name` for its copy.  If this node has read its own already, that counts as its reply."""
         if name == self.peers.name and self._own:
-            self.on_answer(name, (None, self.peers.view.refilling))
+            self.on_answer(name, (None, self.peers.view.refilling))  # None means "the same copy as yours"
         else:
             self.peers.call(name, GET, self.version, self._arguments, self.on_answer)
 

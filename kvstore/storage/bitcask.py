@@ -7,7 +7,12 @@ A write is one append and a read is one pread.  A record is *written* when `put`
 *durable*, and survives a power failure, after the next fsync.  A file is durable before the next one begins, so only the
 active file can have a torn tail.
 
-Next: inventory.py notices lost files, merge.py frees the space of old records, and reserve.py keeps room for that.
+A record holds a VALUE or a TOMBSTONE, or says that its key was DROPPED from this node.  Its *digest* is a hash of key and
+value (record.py).  Three other files build on this one:
+
+    merge.py       the *merge* frees space: it appends the live records of an old file again, and deletes that file
+    reserve.py     the *reserve* is a file that keeps room for deletes and the merge, and shrinks when the disk is full
+    inventory.py   the *inventory* lists the data files and their sizes, so that the next start notices a loss
 """
 
 import asyncio
@@ -64,7 +69,7 @@ class Bitcask:
     keydir          for each partition, the entry of each key, packed as `record.ENTRY` to save memory
     files           the open data files by their numbers; `active` is the number of the one that is written to
     live_bytes      the size of the records that the keydir points to; the rest of `total_bytes` is dead
-    withheld        the entries that `withhold` has taken out of the keydir
+    withheld        entries that were taken out of the keydir, since lost records may have deleted their keys
     damaged         whether records are lost, even if an earlier start has reported that
     trusted_from    the number of the first file after a newly found loss, or 0 if there is no such loss
     on_broken       called if an fsync fails; nothing is written after that
@@ -164,7 +169,7 @@ class Bitcask:
 
     def _append(self, kind: int, key: bytes, value: bytes, digest: int, old_digest: int) -> tuple[bytes, int]:
         """Append a record to the log, and note it for the hint file.  Return its entry and size.  Raises OSError."""
-        if self._appender.written >= self._prepared_until:
+        if self._appender.written >= self._prepared_until:  # up to there, the file and the reserve are large enough
             self._prepare(is_new_value=kind == VALUE and digest != old_digest)
         position = self._appender.written
         encoded = record.encode(kind, key, value, digest, position)
@@ -212,7 +217,7 @@ class Bitcask:
         headroom = max(1024, to_move // 8)  # so that not every write must resize the reserve
         self.reserve.resize(to_move + headroom)
         if self.reserve.error:
-            self._prepared_until = 0
+            self._prepared_until = 0  # so every append goes through `_prepare`
         else:
             self._prepared_until = min(written + headroom, self.file_bytes)
 
