@@ -243,5 +243,5 @@ PLANTED_BUGS = [
     ("a connection's output", FIXED_ORDER),
     ("three nodes: a channel's prefetch", Change(ChannelStandIn.wake, "wake_in_turn(stalled)", "wake(stalled)")),
     ("three nodes: an outbox, for two targets", Change(transit._has_room, "unanswered_bytes < OWN_BYTES", "False")),
-    ("three nodes: the work of held dead letters", Change(Member.let_time_pass, "ROTATE if rotates else 0", "0")),
+    ("three nodes: the work of held dead letters", Change(Member.let_time_pass, "ROTATE if rotates else DOWN", "0")),
 ]
