@@ -21,11 +21,12 @@ if TYPE_CHECKING:
 ALARM = "alarm"
 STARTING = "starting"
 CLUSTER = "cluster"
-"""The three reasons for which reading from a client is paused."""
+"""Why a client is held: memory or disk is low, the server still recovers, or a method waits for other nodes.  `hold` stops
+handling its input, and with `deaf` also stops reading its socket, so that TCP holds the client back."""
 LATELY_MS = 20
 PUBLISHES_A_TURN = 50
 """A consumer with a prefetch limit gets at most that many messages in a turn, so long turns of a publisher would starve it.
-If such a consumer was served lately, a publisher gives way as soon as one read has brought more than this many messages."""
+If one was served within LATELY_MS, a publisher waits for the next turn once a read has brought more than PUBLISHES_A_TURN."""
 CROWDED_BYTES = 1024 * 1024
 SLOW_READER_BYTES = 16 * 1024 * 1024
 LARGE_PIECE_BYTES = 4096
@@ -52,10 +53,12 @@ class Client(Connection):
 
     here, there            both ends of the connection, each a host and a port
     octets_in, octets_out  how many bytes were received and sent
+    heard, spoke           whether bytes came, or left, since the last check of heartbeats (connections/heartbeats.py)
     """
 
     unsliced_bytes = slice_bytes = slice_bytes_min = 16 * 1024
-    """Less than in other servers: the slice is a publisher's share of a turn, beside consumers that acknowledge."""
+    """A large read is handled in slices, so that other clients are served in between.  They are smaller than in the
+    other servers, because consumers' acks wait behind a publisher's slice."""
     slice_bytes_max = 256 * 1024
     """A whole read, so that large messages are not copied into slices.  AMQP has no requests as tiny as those of Redis."""
 
@@ -96,7 +99,7 @@ class Client(Connection):
         if self.held or len(data) > self.unsliced_bytes:
             if not self.server.in_turn:  # the other clients were served since our last read
                 self.forget_work()
-            self.receive_in_slices(data)
+            self.receive_in_slices(data)  # calls this method again with each slice
             return
 
         server = self.server
@@ -128,7 +131,7 @@ class Client(Connection):
     def flush_session(self) -> None:
         """Write the session's output, and close the connection if the session has ended."""
         session = self.session
-        if session.share.jobs:  # a reply would say that all earlier methods are done
+        if session.share.jobs:  # a method is only partly done, and a reply would say that it is finished
             return
         delivered_bytes = session.unsent_bytes
         pieces = session.take_output()

@@ -1,5 +1,7 @@
 """What the broker does when a test has moved its clock forward (serving/advancing.py).
 
+Suppose that a message expires after an hour, and its dead letter after another hour in the next queue:
+
     one jump of 2 h       ──────────────────────────────────▶ expires, and its second hour begins too late
     a step to each timer  ───────────────▶ expires ─────────▶ expires again
 
@@ -34,7 +36,7 @@ class Follower:
     def __init__(self, server: Server) -> None:
         self._server = server
         self._broker = server.broker
-        self._counts: object = None
+        self._counts: object = None  # the queues' counts at the last step, to see whether anything has moved
         self._retry_until_ms = 0  # a later retry needs no step, because nothing has changed since the one before
 
     async def catch_up(self) -> CaughtUp:
@@ -54,6 +56,7 @@ class Follower:
                 await self._sync_with_peers(member)
             if not self._has_work(moment_ms):
                 break
+        # If one of these counts changes, this node may have given new work to another one.
         progress = sum(queue.dead_lettered for queue in broker.real_queues()), broker.queue_count
         return CaughtUp(self._next_step_ms(), hash(progress))
 
@@ -94,10 +97,11 @@ class Follower:
         if not member.home.is_idle:
             await self._server.make_durable()
         self._server.begin_turn()
+        # Closing no channel does nothing, but its answer comes after those of all earlier commands.
         answers = [outbox.ask("close", ()) for outbox in member.forwarder.outboxes.values() if not outbox.is_idle]
         await _wait_until(lambda: not member.serving or all(answer.done for answer in answers))
 
-        # A proposal and a read are lost if there is no leader at the moment.
+        # A Raft read ends when all committed entries are applied.  Without a leader it is lost, so it is repeated.
         is_read = asyncio.Event()
         while member.serving and not is_read.is_set():
             next_ms = member.replica.services.timers.next_at

@@ -62,12 +62,14 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
     """Restore the state of earlier runs, apply `load_definitions`, and log the warnings.  Raises CannotStart."""
     path = broker.settings.dir
     source = broker.settings.load_definitions
+    # A folder without an identity (store/stamps.py) may come from a release that stored operator policies but ignored them.
     policies_are_new = folder is not None and not folder.had_identity and not broker.settings.accept_data_loss
     try:
         left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
         if folder is not None:
-            has_high = any(isinstance(queue.waiting, WeightedLines) for queue in broker.all_queues())
-            set_guard(disk, path, broker.version.has_quorum_priorities or has_high)
+            # Old releases would misread the priorities of quorum queues, so a guard file keeps them away (store/guard.py).
+            has_high_messages = any(isinstance(queue.waiting, WeightedLines) for queue in broker.all_queues())
+            set_guard(disk, path, broker.version.has_quorum_priorities or has_high_messages)
     except (OSError, DamagedLog, WouldDrop) as error:
         raise unusable(path, error) from error
     except BadDefinitions as error:
@@ -86,7 +88,7 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
                 "Definitions may have been lost, so check the users, their passwords and their permissions.  "
                 f"These users exist now: {', '.join(broker.users.by_name) or 'none'}"
             )
-        folder.pair(broker.random)
+        folder.pair(broker.random)  # marks the definitions and the message log as belonging together
 
     if folder is not None and folder.had_identity:
         queues = list(broker.all_queues())
@@ -104,8 +106,10 @@ def start_warnings(broker: Broker) -> Iterator[str]:
     # The default user and virtual host are created only at the first start, and only without definitions.
     has_user = users.log_in(settings.default_user, settings.default_pass, from_loopback=True) is not None
     has_vhost = settings.default_vhost in broker.virtual_hosts
-    holds = {"default_user": has_user, "default_pass": has_user, "default_vhost": has_vhost}
-    unused = [f"{name} ({settings.where[name]})" for name in holds if name in settings.where and not holds[name]]
+    is_applied = {"default_user": has_user, "default_pass": has_user, "default_vhost": has_vhost}
+    unused = [
+        f"{name} ({settings.where[name]})" for name in is_applied if name in settings.where and not is_applied[name]
+    ]
     if unused:
         if settings.load_definitions:
             why = "load_definitions turns the defaults off"

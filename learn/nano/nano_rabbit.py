@@ -82,7 +82,7 @@ class Code(IntEnum):
 class AmqpError(Exception):
     def __init__(self, code: Code, text: str) -> None:
         self.code = code
-        self.text = f"{code.name} - {text}"[:250]
+        self.text = f"{code.name} - {text}"[:250]  # it is sent as a `str` field, whose length must fit into one byte
 
 
 def require(condition: object, otherwise: Code, text: str) -> None:
@@ -639,6 +639,7 @@ METHODS = {
     "confirm_select_ok": (85, 11, ""),
 }  # fmt: skip
 METHOD_NAMES = {(class_id, method_id): name for name, (class_id, method_id, _) in METHODS.items()}
+# The layout of a message's properties, up to the last one that the broker needs.  It ignores those named "_".
 FIRST_PROPERTIES = "_:str _:str _:bytes delivery_mode:u8 _:u8 _:str _:str expiration:str"
 
 
@@ -708,6 +709,7 @@ def decode_arguments(table: bytes) -> dict[str, str]:
         is_known = name in ("x-dead-letter-exchange", "x-dead-letter-routing-key", "x-queue-type")
         require(is_known and is_string, Code.NOT_IMPLEMENTED, f"queue argument {name!r}")
         arguments[name] = decode("bytes", source).decode("latin-1")
+        # A delivery carries its exchange and its routing key as `str` fields, whose length must fit into one byte.
         require(len(arguments[name]) < 256, Code.PRECONDITION_FAILED, f"{name} is too long")
 
     queue_type = arguments.setdefault("x-queue-type", "classic")

@@ -6,6 +6,9 @@ A single node calls the functions of `CHANGES` at once.  In a cluster, other cha
 its own change.  So a function checks again that its user or virtual host exists, and raises KeyError before it changes
 anything.  All nodes must reach the same state, so it uses no random numbers: a password is hashed before it is proposed.
 
+A *join* is the entry with which a node enters the cluster at each start.  It holds a change too (`JOINS`): the definitions
+that this node's settings ask for.
+
 A change is stored as a field table, {"change": [name, argument, ...]}.  Old logs must stay readable, so never rename a
 row of `CHANGES` or reorder its arguments.  A new row needs a new format (log_format.py).
 """
@@ -140,7 +143,7 @@ CHANGES: dict[str, Callable[..., Any]] = {
     "set_vhost_limit": _set_vhost_limit,
     "set_user_limit": _set_user_limit,
     "import": _import,  # its policies take effect one by one
-    "import_batch": _import_batch,
+    "import_batch": _import_batch,  # they take effect together, at its end
 }
 """Each change by its name in the log.  The function takes the catalog, and then the arguments of the change."""
 
@@ -170,6 +173,7 @@ def pieces_of(catalog: Catalog, items: list[Item]) -> list[Entries]:
     The policies of a virtual host take effect together, so a piece grows until it has all of them.
     """
     entries = _entries_of(catalog, checked(catalog, items))
+    # The virtual host of each policy, by its index among the entries.
     vhost_at = {
         index: value["vhost"]
         for index, (section, _, value) in enumerate(entries)
@@ -283,7 +287,7 @@ process that has only paused, and so still has its transient queues (replica.py)
 
 
 class Trial(Catalog):
-    """A catalog that refuses what cannot be stored, and stores nothing."""
+    """A catalog for the dry run of an import.  It refuses what cannot be stored, and stores nothing."""
 
     def new_virtual_host(self, name: str, metadata: Mapping[str, Any] | None = None) -> VirtualHost:
         """Return a host without reading `fast_paths`, which is not among the settings of a join.  It routes nothing."""
@@ -320,7 +324,10 @@ def _copy_of(catalog: Catalog) -> Catalog:
 
 
 def _join(catalog: Catalog, is_new: bool, cluster_name: str, defaults: Entries, files: list[Any] | None) -> list[str]:
-    """Apply the definitions of a join: its files if it has any, or else the defaults in a new cluster."""
+    """Apply the definitions of a join: its files if it has any, or else the defaults in a new cluster.
+
+    files  the entries of `load_definitions` and the digest of its files, or None
+    """
     if cluster_name and "cluster_name" not in catalog.global_parameters:  # all nodes then show the same name
         catalog.put_global_parameter("cluster_name", cluster_name)
     if files is not None:

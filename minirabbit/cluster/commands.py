@@ -14,7 +14,7 @@ A queue is named by its number, which is never used again.  So a late command ca
         close       channels
         purge       queue
         count       queue
-    only to a home node (home.py)
+    only to a classic queue's home, the one node that has its messages (home.py)
         limit       channel, limit of the channel
         delete      queue, if_unused, if_empty
         reply       vhost, reply name, and the address, header and body if there is a reply
@@ -24,7 +24,7 @@ A queue is named by its number, which is never used again.  So a late command ca
         change      a change by the management API (changes.py)
         remove      queue
         disconnect  connection
-        forwarded   queue, position of a held dead letter, the classic queue that has it now
+        forwarded   quorum queue, position of a dead letter that it still holds, the classic queue that has stored it
         leave
 
 An event goes back to the node that sent the commands:

@@ -1,6 +1,9 @@
 """The member's Raft node (raft/), which talks over the links and applies its log to the replica.
 
-A member with an empty folder abstains, for the reason that raft/refill.py gives.  It is stricter than a node there, and
+replica.py draws an entry.  A *join* is the first entry that a member proposes after each start.  The *backlog* is the
+messages of all quorum queues, which make up most of a snapshot.
+
+A member with an empty folder may have forgotten votes and entries, so it must not vote at once (raft/refill.py).  It
 first waits until all other members have told their terms:
 
     all say 0    nobody has ever voted, so the cluster is bootstrapped now, and the member is a voter
@@ -78,7 +81,7 @@ class Consensus:
         self._space = space or DiskSpace(disk, member.settings.dir, 0, lambda: None)
 
         self._store = Store(disk, f"{member.settings.dir}/raft", on_broken=on_failed)
-        self._storage = self._store.group(0)
+        self._storage = self._store.group(0)  # the store can hold many Raft groups, and the cluster has only group 0
         if self._storage.is_new:
             self._storage.found(Membership.of(*member.names))
         self._saved = self._storage.take()
@@ -96,7 +99,7 @@ class Consensus:
             member.replayed = file.stopped_at or last.index
 
         self.driver: Driver | None = None
-        self._held: dict[int, AppendEntries] = {}  # by follower
+        self._held: dict[int, AppendEntries] = {}  # by follower: the message that `_send` holds back
         self._holding: asyncio.TimerHandle | None = None
         self._peak_bytes = member.replica.backlog.size_bytes  # the largest backlog since the last snapshot
         self._applying_us = 0  # the CPU time that the entries since then took
@@ -119,13 +122,13 @@ class Consensus:
         for entry in saved.entries:
             if entry.index <= saved.hard_state.commit and entry.kind is EntryKind.COMMAND:
                 node, incarnation, number = SENDER.unpack_from(entry.data, TIME.size)
-                if node != LEADER and number == 0:
+                if node != LEADER and number == 0:  # a join
                     return int(incarnation)
         return 0
 
     def journal_cluster_ids(self) -> list[int]:
         """Return the id of the cluster that has written the journal, if that says so."""
-        return [group for group in self._store.groups() if group]
+        return [group for group in self._store.groups() if group]  # see `on_caught_up`
 
     def start_if_safe(self) -> None:
         """Start the Raft node, unless the folder was empty and the term of some member is still unknown."""
@@ -134,7 +137,8 @@ class Consensus:
         if self.driver is not None or (None in terms and not self._file.may_vote):
             return
         saved = self._saved
-        self._save(may_vote=self.may_vote)  # `stopped_at` holds no longer, and older versions cannot read what follows
+        # Saving resets `stopped_at`, the record of a clean stop.  It also updates the file's format.
+        self._save(may_vote=self.may_vote)
         if not self._file.may_vote:
             known_terms = [term for term in terms if term is not None]
             term = max([self.term, *known_terms])
@@ -142,9 +146,10 @@ class Consensus:
                 self._save(may_vote=True)
             else:
                 logger.info("%s has no complete log, and votes only when it has caught up", member.name)
+                # It may have voted in this term before.  A vote for itself keeps it from voting for another node.
                 saved = replace(saved, hard_state=HardState(term, member.id, saved.hard_state.commit))
 
-        self._saved = type(saved)()  # the node keeps what it needs
+        self._saved = type(saved)()  # an empty one frees the memory; the node keeps what it needs
         random = Random(member.broker.random.getrandbits(64))
         node = Node(member.id, saved, SETTINGS, random, saved.snapshot.index, self.may_vote)
         self.driver = Driver(
@@ -179,7 +184,7 @@ class Consensus:
         """Stop the node, and close its files."""
         if self.driver is not None:
             self.driver.stop()
-            if self._member.replayed < inf:
+            if self._member.replayed < inf:  # otherwise it is unknown how far earlier runs have applied the log
                 with suppress(OSError):  # then the next start is like one after a crash
                     self._file.save(stopped_at=max(self._member.replica.applied, int(self._member.replayed)))
         self._store.close()
@@ -240,7 +245,7 @@ class Consensus:
                 self._on_failed(error)
 
     def _send(self, message: Message) -> None:
-        """Send a message.  One that only tells a commit is held back for a moment, since the next entry may tell it too."""
+        """Send a message.  One without entries waits a moment, since the next entry may carry its commit index too."""
         if isinstance(message, AppendEntries):
             self._held.pop(message.to, None)
             if not message.entries:
@@ -277,8 +282,9 @@ class Consensus:
         replica = member.replica
         clock = member.broker.clock
 
-        # Applying takes a while.  The proposer and the nodes with consumers need the commit now, and a leader our reply.
-        proposer = data[TIME.size]
+        # Applying takes a while, so first send what others wait for.  A leader sends the commit index to the proposer and
+        # to the nodes with consumers.  A follower sends its reply to the leader.
+        proposer = data[TIME.size]  # the byte after the time
         if self._held:
             with_channels = [node for node, each in replica.incarnations.items() if each.channels]
             self._send_held([proposer, *with_channels])

@@ -6,6 +6,8 @@ must be written before that.  So a member keeps room for both in a reserve file,
     the reserve          RESERVE_BYTES and half of the backlog.  While it is not whole, the disk alarm blocks publishers
     during a disk alarm  a snapshot is taken as soon as it frees some space, and the journal has small segments
     at any time          no snapshot is begun that cannot fit
+
+The *backlog* is the messages of all quorum queues.  A snapshot is about as large as that.
 """
 
 from __future__ import annotations
@@ -27,8 +29,9 @@ LOG_SHARE = 0.98
 class DiskSpace:
     """The reserve of one member, and the rules for its snapshots.
 
-    disk        writes through this Disk use the reserve if they find no room
-    free_bytes  returns the free space, or None if that is unknown.  Then no reserve is begun
+    disk         writes through this Disk use the reserve if they find no room
+    least_bytes  the size of the reserve while the queues are empty
+    free_bytes   returns the free space, or None if that is unknown.  Then no reserve is begun
     """
 
     def __init__(self, disk: Disk, folder: str, least_bytes: int, free_bytes: Callable[[], int | None]) -> None:
@@ -43,10 +46,15 @@ class DiskSpace:
         self.disk = ReservingDisk(disk, [folder], self._file.size(), share_of)
 
     def adapt(self, journal: Journal, backlog_bytes: int, stored_bytes: int, *, is_low: bool) -> None:
-        """Resize the reserve and the next segments.  A drained backlog keeps its reserve while it is still stored."""
+        """Resize the reserve and the next segments.
+
+        stored_bytes  the size of the journal and the saved snapshot.  A drained backlog keeps its reserve until they shrink
+        is_low        whether the disk alarm is on
+        """
         if self._free_bytes() is None and not self.disk.is_short:  # a short reserve must be refilled, to end the alarm
             return
-        journal.segment_bytes = self._least_bytes // 32 if is_low else SEGMENT_BYTES  # the last one is never deleted
+        # A snapshot cannot free the journal's last segment, so that must be small while space is low.
+        journal.segment_bytes = self._least_bytes // 32 if is_low else SEGMENT_BYTES
 
         before = self.disk.reserve_bytes
         for_backlog = backlog_bytes // 2

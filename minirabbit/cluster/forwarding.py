@@ -3,6 +3,9 @@
 A publish does not wait: its confirm follows later.  Any other method that needs an answer stops its whole connection until
 the answer is there.  So a client's methods take effect in the order in which it sent them, as on a single node.
 RabbitMQ stops only the channel.
+
+Work leaves as commands, through one outbox for each *queue server*.  That is the Raft log (LOG) for definitions and quorum
+queues.  For a classic queue it is its *home*, the one node that has its messages.
 """
 
 from __future__ import annotations
@@ -58,16 +61,16 @@ class Forwarder:
         result = handler(self, channel, method)
         if not isinstance(result, Generator):
             reply_to(channel, method, result)
-        elif not advance(channel, method, result, Answer.of(None)):
+        elif not advance(channel, method, result, Answer.of(None)):  # sending None starts the generator
             raise Waiting
         return True
 
     def queue(self, channel: Channel, name: str) -> QueueProxy:
         """Return the queue of that name.  Raises NotFound, and ResourceLocked if it is exclusive to another connection."""
-        connection = self._connections.get(channel.session, 0)
+        connection = self._connections.get(channel.session, 0)  # 0: it has declared no exclusive queue
         owner = self.member.replica.owners.get((self.member.id, connection))
         if owner is not None:
-            owner.name = cast("Session", channel.session).name
+            owner.name = cast("Session", channel.session).name  # for the management API
         return cast(QueueProxy, channel.vhost.queue(owner, name))
 
     def define(self, channel: Channel, method: Any) -> Answer:
@@ -142,6 +145,7 @@ class Forwarder:
     def outbox_for_replies(self, name: str) -> Outbox | None:
         """Return the outbox of the other node whose client waits for direct replies under this name, or None."""
         for home in self.member.names:
+            # `ClusterBroker.make_name` puts the node's id into the name: amq.rabbitmq.reply-to.g2-...
             if home != self.member.id and name.startswith(f"{PREFIX}g{home}-"):
                 return self.outboxes[home]
         return None

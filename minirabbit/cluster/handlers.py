@@ -6,6 +6,8 @@ A handler here is a generator.  It yields the answer that it waits for, and gets
     return QueuePurgeOk(count)
 
 Meanwhile the connection's later methods wait (forwarding.py).  The user's rights are checked before a handler runs.
+
+A classic queue's `home` is the one node that has its messages.  A quorum queue lives in the Raft log, so its home is LOG.
 """
 
 from __future__ import annotations
@@ -115,7 +117,8 @@ def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:
     """
     member = node.member
     queue = cast("QueueProxy | None", channel.vhost.queues.get(name))
-    deadline_ms = member.now_ms + member.settings.cluster_pause_after  # only the link to the home may be broken
+    # The wait has a limit: if only our link to the home is broken, the queue never goes.
+    deadline_ms = member.now_ms + member.settings.cluster_pause_after
     if queue is None or queue.durable:
         return
     while queue.is_down and not queue.deleted and member.now_ms < deadline_ms:
@@ -163,7 +166,7 @@ def consume(node: Forwarder, channel: Channel, asked: m.BasicConsume) -> Steps:
     if queue.home == LOG:
         if limit:
             raise NotImplemented_(f"queue '{queue.name}' in vhost '{channel.vhost.name}' does not support global qos")
-        prefetch = prefetch or QUORUM_PREFETCH  # the log has the number, so every version replays it alike
+        prefetch = prefetch or QUORUM_PREFETCH  # the command names the default, so every release replays it alike
 
     tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")
     consumer = RemoteSubscription(channel, tag, asked, queue)
@@ -200,13 +203,13 @@ def qos(node: Forwarder, channel: Channel, asked: m.BasicQos) -> Method:
 def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
     """Fetch one message, if there is one."""
     queue = node.queue(channel, asked.queue)
-    number = 0 if asked.no_ack else queue.outbox.number_of(channel)
+    number = 0 if asked.no_ack else queue.outbox.number_of(channel)  # the queue needs the channel only for the ack
     got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
     if got is None:
         queue.get_empty += 1
         return m.BasicGetEmpty()
 
-    ready, delivery, redelivered, *fields = got
+    ready, delivery, redelivered, *fields = got  # the fields are the address, the header and the body
     entry = Delivery(Message(*fields), queue, number, delivery)
     entry.redelivered = redelivered
     if asked.no_ack:

@@ -1,5 +1,8 @@
 """The classic queues whose home is this node.  Their messages are in this node's message log, and nowhere else.
 
+Below, "the log" alone means the Raft log.  A queue has two numbers: one in the cluster, which commands and proxies use, and
+one in the message log.  A stored record links the two, as {"queue": the first, "number": the second}.
+
 The replicated definitions say which classic queues exist, and where.  A node that starts does not know them yet, and its
 replay of the log passes through old states.  So the home waits until the node has joined, and then reconciles: it opens
 the queues that it should have, and drops those that were deleted while it was away.
@@ -38,7 +41,7 @@ logger = logging.getLogger("minirabbit")
 class Home(QueueServer):
     """The server of this node's classic queues.
 
-    origins        each member, this one included, by its id
+    origins        by the id of each member, this one included: its clients' channels, and the events for it
     is_reconciled  whether the queues here are those that the definitions name
     """
 
@@ -54,7 +57,8 @@ class Home(QueueServer):
         self.is_reconciled = False
         # The commands of each node that have come too early, as the arguments of `receive`.
         self._early: dict[int, deque[tuple[int, bytes]]] = {node: deque() for node in member.names}
-        self._undurable: deque[tuple[int, Origin, int, list[bool]]] = deque()  # batch, origin, ticket and answer
+        # The publishes that wait for an fsync: the batch of the message log, then who gets which answer under which ticket.
+        self._undurable: deque[tuple[int, Origin, int, list[bool]]] = deque()
         # The durable queues of earlier runs, by their number in the cluster: key, number in the message log, messages.
         self._unopened: dict[int, tuple[tuple[str, ...], int, Recovered]] = {}
         # The queues that are deleted here and not yet in the log, and for each whether that is stored.
@@ -65,11 +69,11 @@ class Home(QueueServer):
         stored: list[Any] = [(key, value) for kind, key, value in self._definitions.everything() if kind == "queue"]
         held = self._store.recover([value["number"] for _, value in stored])
         for key, value in stored:
-            number_in_log = value["number"]
-            if "target" in value:  # these are dead letters in transit
-                self._member.transit.recover(value["target"], number_in_log, held[number_in_log])
+            store_number = value["number"]
+            if "target" in value:  # no real queue, but dead letters on their way to one (transit.py)
+                self._member.transit.recover(value["target"], store_number, held[store_number])
             else:
-                self._unopened[value["queue"]] = key, number_in_log, held[number_in_log]
+                self._unopened[value["queue"]] = key, store_number, held[store_number]
 
         deleted = [key for kind, key, _ in self._definitions.everything() if kind == "deleted"]
         self._deleted = {int(number): True for (number,) in deleted}
@@ -92,9 +96,9 @@ class Home(QueueServer):
         for number in [number for number in self.queues if number not in own]:
             self.drop(number)
         for number in [number for number in self._unopened if number not in own]:
-            key, number_in_log, _ = self._unopened.pop(number)
+            key, store_number, _ = self._unopened.pop(number)
             self._definitions.drop("queue", key)
-            self._store.drop_queue(number_in_log)
+            self._store.drop_queue(store_number)
 
         known = self.queues.keys() | self._unopened.keys()
         missing = [proxy.name for proxy in own.values() if proxy.durable and proxy.number not in known]

@@ -4,6 +4,8 @@ A queue gets the time and its timers from its host, and sends its dead letters t
 node's own clock.  A quorum queue must do the same on every node, so its host has the time of the log, and timers that run
 only while an entry is applied.  Both hosts share the exchanges and bindings.
 
+A classic queue's *home* is the one node that has its messages; a quorum queue has the home LOG.
+
     a dead letter   to a quorum queue                  to a classic queue
     from classic    through transit.py                 directly if both have one home, else through transit.py
     from quorum     directly, in the same log entry    each node applies the entry, and the home takes the letter
@@ -57,7 +59,7 @@ class ClusterHost(VirtualHost):
     def __init__(self, member: Member, name: str, metadata: Any = None) -> None:
         super().__init__(member.broker, name, metadata)
         self._member = member
-        # Nodes may differ in this setting: both paths find the same queues, and `QuorumHost` sorts them.
+        # Nodes may differ in `fast_paths`: routing finds the same queues, and `QuorumHost` sorts them.
         self.routing = ClusterRouting(member.settings.fast_paths)
         self._quorum_host = QuorumHost(member, self)
 
@@ -113,7 +115,8 @@ class QuorumHost(VirtualHost):
         super().__init__(member.replica.services, shared.name)
         self._member = member
         self.routing = shared.routing
-        self._under_way: set[tuple[int, int, int]] = set()  # the held letters that this node's home is storing
+        # The letters that a classic queue of this node is storing: the source queue, the position there, and the target.
+        self._under_way: set[tuple[int, int, int]] = set()
 
     @property
     def wall_ms(self) -> int:
@@ -141,10 +144,12 @@ class QuorumHost(VirtualHost):
         if not isinstance(target, QueueProxy):
             target.publish(letter, properties)
         elif target.home == member.id and member.replica.applied > member.replayed:
-            member.transit.send(target, copy_of(letter, letter.header), properties)  # the message log numbers it
+            # An earlier run has sent the letters of the entries up to `replayed`.  This one is new.  It is copied, because
+            # the message log will set its `number`.
+            member.transit.send(target, copy_of(letter, letter.header), properties)
 
     def _offer_letter(self, source: Queue, target: Queue, letter: Message, properties: Properties) -> str:
-        """Offer a held letter to a target.  A classic queue has it only when its home has said so in the log."""
+        """Offer an at-least-once dead letter.  A classic queue has it only when its home has said so in the log."""
         if not isinstance(target, QueueProxy):
             return super()._offer_letter(source, target, letter, properties)
         assert source.held_letters is not None

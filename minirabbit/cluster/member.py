@@ -2,8 +2,11 @@
 
     starting ── its join is applied ──▶ joined ── a read succeeds ──▶ serving
         ▲                                                                │
-        └── clients get 320 ◀── its lease ends, it is declared down, ────┘
+        └── clients closed ◀─── its lease ends, it is declared down, ────┘
                                 or it needs a snapshot
+
+**The join.**  A member enters the cluster by an entry in the Raft log, its join.  That begins an *incarnation*: one life of
+the member, with a random id.  Its clients' consumers and deliveries belong to that incarnation, and end with it.
 
 **The lease.**  Twice a second a member does a Raft read, which succeeds when it has applied all that was committed before.
 It serves only for `cluster_pause_after` from the start of its last successful read.  So a node in a minority pauses by
@@ -34,7 +37,7 @@ from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, may_batch
 from minirabbit.cluster.log_time import DIFFERENCE_MIN_MS, LogTime
 from minirabbit.cluster.proposals import SENDER, Proposals
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import CLOCK, LEADER, ROTATE, Replica, join_settings
+from minirabbit.cluster.replica import CLOCK, DOWN, LEADER, ROTATE, Replica, join_settings
 from minirabbit.cluster.transit import Transit
 from minirabbit.definitions.document import BadDefinitions, items_of_files
 from minirabbit.errors import ConnectionForced
@@ -58,7 +61,7 @@ LEASE_DRIFT = 0.05
 OWN_PAUSE_MS = 750
 """If this node stands still, no more than this time counts as the silence of the others."""
 BACKLOG = "room for quorum queues"
-"""The resource that is low when the backlog has reached its limit."""
+"""The resource that is low when the backlog, the messages of all quorum queues, has reached its limit."""
 
 
 class Network(Protocol):
@@ -140,21 +143,21 @@ class Member:
         self.is_stopping = False
         self.refusal = ""
         self.replayed = inf
-        self.on_question: Callable[[bytes], bytes] = bytes
+        self.on_question: Callable[[bytes], bytes] = bytes  # a placeholder until the server sets it
         self.next_tick = Answer()
         self.document: Any = None  # the definitions that the first join loads
 
-        self.forwarder = Forwarder(self)
-        self.replica = Replica(self)
-        self.home = Home(self, definitions)
-        self.transit = Transit(self, definitions)
+        self.forwarder = Forwarder(self)  # sends the commands of this node's clients
+        self.replica = Replica(self)  # the definitions and the quorum queues
+        self.home = Home(self, definitions)  # this node's classic queues
+        self.transit = Transit(self, definitions)  # dead letters on their way to a queue
         self.log_time = LogTime(broker.clock.now_ms, self.replica)
         broker.cluster = self
         broker.forwarder = self.forwarder
 
-        self._proposals = Proposals(self.id, 0, lambda entry: None)
+        self._proposals = Proposals(self.id, 0, lambda entry: None)  # a placeholder until `join`
         self._waiting_join = b""  # the changes of a join that is not proposed yet
-        self._log_events: deque[Event] = deque()
+        self._log_events: deque[Event] = deque()  # the replica's answers and deliveries for this node's clients
         self._lease_ends_ms = 0
         self._leads_since_ms = 0  # when the present leader became known
         self._last_change = 0  # the index of the replica's last change
@@ -456,15 +459,16 @@ class Member:
         stays_unlinked = not peer.is_linked and now_ms - peer.heard_ms > UNLINKED_MS
         if lease_left_ms <= 0 or stays_unlinked:
             down = (node, incarnation.id, max(lease_left_ms, 0))
-            self.log.propose(SENDER.pack(LEADER, 0, 0) + pack([down]))
+            self.log.propose(SENDER.pack(LEADER, 0, DOWN) + pack([down]))
 
     def let_time_pass(self) -> None:
         """On the leader, propose an empty entry, because a timer of a quorum queue is due.
 
-        The first queue with dead letters may use up each entry's work.  So they take turns, if all members know how.
+        One entry forwards only a limited number of dead letters, and the first queue could use all of that each time.  ROTATE
+        lets the next queue be first.  It is written only if the releases of all members can apply it.
         """
         rotates = self.replica.has_competing_letters() and not self.members_before(REJOIN_FORMAT)
-        kind = ROTATE if rotates else 0
+        kind = ROTATE if rotates else DOWN  # with an empty list, no member is declared down
         self.log.propose(SENDER.pack(LEADER, 0, kind) + pack(()))
 
     def update_alarms(self) -> bool:

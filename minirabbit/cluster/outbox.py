@@ -4,8 +4,10 @@ A node has one outbox for the Raft log, and one for each member as the home of c
 gather during a turn, and leave together at its end.  If the other side is lost, everything that was expected of it ends:
 publishes are nacked, requests fail, and consumers are cancelled.
 
-The outbox applies backpressure to publishers.  After every MARK_BYTES of publishes it asks for an answer, and it is
-full while FULL_BYTES are unanswered.
+A command that needs an answer carries a *ticket*, a number that the answer repeats.  The ticket 0 asks for none.
+
+The outbox applies backpressure to publishers.  After every MARK_BYTES of publishes it sends a *mark*: a command that does
+nothing but get an answer.  The outbox is full while the marks for FULL_BYTES are unanswered.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ RETURNS_MAX = 250
 PUBLISHES_MAX = 1000
 """One entry of the log has at most this many messages.  Every node applies it in one turn, while its clients wait."""
 END_OF_BATCH = ("close", 0, ())
-"""A command without effect."""
+"""The command at which `take` ends a batch.  It closes no channel, and so has no effect."""
 
 
 class Receiver(Protocol):
@@ -98,7 +100,7 @@ class Outbox:
                 on_answer(False)
             return
 
-        # A command is ("publish", ticket, queues, messages).  The ticket 0 asks for no answer.
+        # A command is ("publish", ticket, queues, messages).
         messages = None
         if self.commands and self.commands[-1][0] == "publish":
             _, ticket, last_queues, last_messages = self.commands[-1]

@@ -1,7 +1,8 @@
 """The clients' port of a member.  It is open only while the member serves, so a plain TCP check finds the right nodes.
 
 In between, its addresses are bound, but nothing listens on them.  So clients are refused, no other process takes the port,
-and a port that is taken is noticed at the start.  macOS would let such clients wait, so there the addresses are only tried.
+and a port that is taken is noticed at the start.  macOS would let such clients wait, so there the addresses are bound
+only for a moment, to see that they are free.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Port:
         for position, endpoint in enumerate(self._endpoints):
             if not isinstance(endpoint, Tcp):
                 continue
-            host = endpoint.host.removeprefix("-")
+            host = endpoint.host.removeprefix("-")  # a leading dash marks an address that the machine may lack
             bind_host = EVERYWHERE.get(host, host)
             port = endpoint.port or chosen
             try:
@@ -55,7 +56,7 @@ class Port:
                 raise listen_error(error, f"{host}:{port}") from None
 
             self._reserved.append(server)
-            for each in server.sockets:  # with this option, Linux would let another server have the port
+            for each in server.sockets:  # while SO_REUSEADDR is on, Linux would let another server have the port
                 each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
             if not endpoint.port:
                 _, chosen, *_ = server.sockets[0].getsockname()

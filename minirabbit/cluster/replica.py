@@ -7,9 +7,12 @@ node of that consumer writes the delivery to a socket.  A new leader therefore h
 
 Each start of a node is a new incarnation.  Its entry with the number 0 joins the cluster, and the later ones are numbered
 without gaps.  A node sends an entry again until it sees it applied, and `apply` takes only the next number.  This one rule
-keeps the order and removes duplicates.  An entry of the node 0 comes from the leader itself: it names the incarnations that
-are down, or it is empty and only lets time pass.  With the number CLOCK it holds `ahead_ms`.  With ROTATE, it also lets the
-next queue be the first to forward its dead letters.
+keeps the order and removes duplicates.  The leader's own entries have the node 0 and the incarnation 0, and their number
+says their kind:
+
+    DOWN     names the incarnations that are down.  If it names none, it only lets time pass
+    CLOCK    says how far the log's time is ahead of the leader's wall clock
+    ROTATE   lets time pass, and lets the next queue be the first to forward its dead letters
 
 A publish reaches its queue through three layers, which is why its call stack is deep.  Raft's driver hands over a committed
 entry, and knows nothing of queues.  This module and queue_server.py turn the entry into commands.  The queue is the same
@@ -60,7 +63,8 @@ logger = logging.getLogger("minirabbit")
 
 TIME = struct.Struct(">Q")
 LEADER = 0
-"""The node of an entry that the leader makes itself.  The number of such an entry says its kind: 0, or one of these."""
+"""The node of an entry that the leader makes itself.  The number of such an entry says its kind, which is one of these."""
+DOWN = 0
 CLOCK = 1
 ROTATE = 2
 JOIN_SETTINGS = ("vhost_max", "cluster_queue_limit", "default_queue_type", "cluster_pause_after")
@@ -150,7 +154,7 @@ class Replica(QueueServer):
             batch = unpack(memoryview(data)[TIME.size + SENDER.size :])
             self._apply_batch(incarnation, number, batch)
         except UnknownEntry as unknown:
-            self.applied = index - 1  # the next start must not take this entry's dead letters for sent
+            self.applied = index - 1  # or the next start would assume that this entry's dead letters were sent
             raise UnknownEntry(f"entry {index} of the log has {unknown}, which is unknown.  {NEWER}") from None
         except MemoryError:
             raise
@@ -204,7 +208,7 @@ class Replica(QueueServer):
             self.ahead_ms = content
         elif kind == ROTATE:
             self._rotate_held_letters()
-        elif kind == 0:
+        elif kind == DOWN:
             for node, incarnation, lease_ms in content:
                 if self.incarnations[node].id == incarnation and self._take_down(node):
                     self.member.on_down(node, incarnation, lease_ms)
@@ -235,11 +239,12 @@ class Replica(QueueServer):
         if node in self.incarnations:
             self._take_down(node, has_only_paused=kind == "join_again")
         self.cluster_id = self.cluster_id or incarnation
-        if kind == "join_batch":
+        if kind == "join_batch":  # release 0.5.0 shows its format only in this way (log_format.py)
             settings = {"log_format": BATCH_FORMAT, **settings}
         self.add_incarnation(node, incarnation, settings)
 
-        # The version changes when every member has joined with it.  At the bootstrap it counts for the definitions too.
+        # The version of RabbitMQ changes when every member has joined with it.  While some have never joined, it holds only
+        # for the definitions of this join, and is set back below.
         before = self.services.version
         versions = {each.settings.rabbitmq_version for each in self.incarnations.values()}
         if len(versions) == 1:
@@ -316,7 +321,7 @@ class Replica(QueueServer):
 
         # The handler needs only two things of a channel: its virtual host, and a session that can own exclusive queues.
         key = (self.proposer, connection)
-        owner = self.owners.setdefault(key, Owner(key)) if connection else None
+        owner = self.owners.setdefault(key, Owner(key)) if connection else None  # 0 owns no exclusive queue
         channel = SimpleNamespace(vhost=host, session=owner)
         version = host.routing.version
         with self._with_proposer_settings(new_name):

@@ -140,7 +140,8 @@ class _Survivor:
             ClusterBroker(settings, clock=clock, random=random, store=classic.log), classic.definitions
         )
 
-        # The records of home.py and transit.py say whose messages the message log holds.
+        # The records of home.py and transit.py say whose messages the message log holds under each "number": those of
+        # a classic "queue", or dead letters on their way to a "target".  Both are numbers of queues in the cluster.
         self._records: list[Any] = [
             (key, value) for kind, key, value in classic.definitions.everything() if kind == "queue"
         ]
@@ -148,7 +149,7 @@ class _Survivor:
         self._at_home = {value["queue"]: value["number"] for _, value in self._records if "queue" in value}
         self._in_transit = {value["target"]: value["number"] for _, value in self._records if "target" in value}
         self._unacked: dict[int, list[Entry]] = defaultdict(list)
-        self._uncertain = 0
+        self._uncertain = 0  # how many entries were applied that may not be committed
 
     def replay(self) -> None:
         """Bring the replica to the end of the log.  Raises CannotRescue."""
@@ -185,14 +186,14 @@ class _Survivor:
         """Yield the messages of a queue in their order, and then the dead letters that were on their way to it."""
         if (queue := self.member.replica.queues.get(proxy.number)) is not None:
             ready = [queue.take() for _ in range(queue.ready)]  # in the order that their priorities give them
-            yield from self._quorum_entries(chain(self._unacked[queue.number], ready), 0)
+            yield from self._quorum_entries(chain(self._unacked[queue.number], ready), priority=0)
             if queue.held_letters is not None:
                 yield from self._quorum_entries(queue.held_letters.in_memory(), HELD)
         yield from self._stored_entries(self._at_home.get(proxy.number))
         for letter in self._letters_for(proxy.number):
             properties = properties_of(letter.header)
             expires_at_ms = proxy.rules.expiry_of(properties, self.member.broker.now_ms)
-            yield _Row(letter, expires_at_ms, min(properties.priority, proxy.max_priority), 0)
+            yield _Row(letter, expires_at_ms, min(properties.priority, proxy.max_priority), deliveries=0)
 
     def _quorum_entries(self, entries: Iterable[Entry], priority: int) -> Iterator[_Row]:
         """Yield the entries of a quorum queue.  Those that were delivered have a place, and come first."""

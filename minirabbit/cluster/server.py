@@ -1,8 +1,13 @@
 """A member's server: that of a single node, with the links, the Raft log and their timers around it.
 
+One turn of the event loop has three steps:
+
 1  bytes arrive from clients and links, and the log is applied      commands gather in the outboxes
 2  this node's classic queues carry out its own commands            the message log is written
 3  events reach the sessions; commands and events leave             then each client gets its output
+
+A member that may follow RabbitMQ 4.2 is *guarded*: its links and its folder have a version that old releases refuse, because
+they would apply the log under other rules (log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
 """
 
 from __future__ import annotations
@@ -139,7 +144,8 @@ class ClusterServer(Server):
         """Return when the clients' port is open.  Raises StartError if the cluster refuses `load_definitions`."""
         await self._start_ended.wait()
         if refusal := self.broker.cluster.refusal:
-            await self._wait_until(lambda: False)  # nodes that start with the same file need this one to be refused too
+            # Stay for a moment.  Nodes that start with the same file need a majority to learn that they are refused too.
+            await self._wait_until(lambda: False)
             await self.stop()
             raise StartError(f"{self.settings.load_definitions}: {refusal}")
 

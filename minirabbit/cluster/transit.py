@@ -1,5 +1,7 @@
 """Dead letters on their way to a queue.  They wait in this node's message log until that queue has them.
 
+The letters for one target wait in its *line*, a queue that no client sees.
+
     source queue ── one batch of the message log ──▶ the target's line ── a command ──▶ target queue
                                                             ▲── the answer settles the letter ──┘
 
@@ -38,7 +40,7 @@ OWN_BYTES = 64 * 1024
 class Transit:
     """The dead letters that this node has to pass on.
 
-    lines         for the number of each target, a queue that no client sees
+    lines         by the number of their target
     is_backed_up  at the last `forward`, letters had to wait for room in an outbox
     """
 
@@ -71,7 +73,7 @@ class Transit:
                 record: Value = {"number": number, "target": target.number, "cluster": member.replica.cluster_id}
                 self._definitions.put("queue", ("", name), record)
         line.publish(letter, properties)
-        if line.ready == 1:
+        if line.ready == 1:  # the line was empty
             self._due[target.number] = None
 
     @property
@@ -113,7 +115,7 @@ class Transit:
                     return True
             if not line.ready:
                 del self._due[number]
-        return work_left < TURN_WORK  # the next turn writes what has changed
+        return work_left < TURN_WORK  # if a letter has moved, the next turn writes that
 
     def _send_to_target(self, entry: Entry, target: QueueProxy) -> None:
         """Publish a letter to its target.  Unless that is a classic queue of this node, the line waits for the answer."""

@@ -284,7 +284,8 @@ class Session:
     def _handle_without_channel(self, number: int, payload: bytes) -> None:
         """Handle a method without an open channel: a connection method, Channel.Open, or a late one for a closed channel."""
         kind = payload[:4]
-        is_number_free = self.closed_channels.get(number, True)  # not while only we have closed its channel
+        # After our Channel.Close, the number stays in use until the client has replied, or has closed the channel too.
+        is_number_free = self.closed_channels.get(number, True)
         if number == 0 and kind == ConnectionClose.ID:
             self._release()
             self._await_end()  # the client closes the socket
@@ -482,8 +483,8 @@ class Session:
         # The consumers are removed last, so that a single active consumer's successor gets the returned messages first.
         for consumer in consumers:
             consumer.paused = True
-        self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))
-        self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))
+        self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))  # only requeues
+        self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))  # only removes consumers
         if forwarder is not None:
             self.released = forwarder.end_channels(self, channels)
         self.broker.counts.channels_closed += len(channels)

@@ -49,7 +49,10 @@ DESTINATIONS_MAX = 10_000
 
 
 def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> None:
-    """Carry out a Basic.Publish with its content.  Raises Postponed if it has several queues, and must wait."""
+    """Carry out a Basic.Publish with its content.
+
+    `share.spend` and the cluster's forwarder may raise Postponed.  The session then repeats this call in a later turn.
+    """
     # Find the queues, usually in the cache.
     destinations = channel.session.destinations
     if destinations.version != channel.vhost.routing.version:
@@ -57,7 +60,7 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     destination = destinations.get(payload) or find_destination(channel, payload)
     properties = properties_of(header)
     message = Message(destination.address, header, body, properties.persistent)
-    queues = destination.queues
+    queues = destination.queues  # None if the route depends on the message's properties
     if queues is None or not properties.plain:
         queues, properties = examine(channel, destination, message, properties)
 
@@ -67,7 +70,8 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     elif channel.forwarder is not None:
         channel.forwarder.publish(channel, message, properties, queues, destination.mandatory)
     else:
-        if len(queues) != 1:  # a wide fanout is much work, which must not hold up other clients (fair_share.py)
+        # Many queues are much work, which must not hold up other clients (fair_share.py).  The usual single queue is free.
+        if len(queues) != 1:
             channel.session.share.spend(ROUTE_WORK * len(queues))
         accepted = enqueue(channel, message, properties, queues, destination.mandatory)
         if channel.confirms is not None:
@@ -75,7 +79,10 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
 
 
 def confirm(channel: Channel, confirms: Confirms, message: Message, accepted: bool) -> None:
-    """Decide whether the publisher gets a nack, a confirm at once, or a confirm after the next fsync."""
+    """Decide whether the publisher gets a nack, a confirm at once, or a confirm after the next fsync.
+
+    `session.to_confirm` is a dict used as an ordered set.  Its channels send their confirms when this read is handled.
+    """
     session = channel.session
     session.broker.counts.received_confirm += 1
     if not accepted:
@@ -102,10 +109,11 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     # Find the exchange.  If it is new, or if anything is unusual, decode and check the whole method.
     size = len(payload)
     bits = payload[-1]
-    key_at = EXCHANGE_AT + 1 + payload[EXCHANGE_AT] if size > EXCHANGE_AT else size
+    name_size = payload[EXCHANGE_AT] if size > EXCHANGE_AT else 0  # a payload that is cut short fails `has_right_size`
+    key_at = EXCHANGE_AT + 1 + name_size  # where the byte with the key's length is
     encoded_name = payload[EXCHANGE_AT:key_at]
     exchange = destinations.exchanges.get(encoded_name)
-    has_right_size = key_at < size and size == key_at + payload[key_at] + 2  # the length and the bits are a byte each
+    has_right_size = key_at < size and size == key_at + payload[key_at] + 2  # 2: that byte, and the bits
     is_regular = has_right_size and payload.startswith(BasicPublish.ID)
     if exchange is None or not is_regular or bits & IMMEDIATE:
         exchange = find_exchange(channel, payload)
@@ -156,7 +164,8 @@ def examine(
     if properties.reply_to == PSEUDO_QUEUE:  # direct reply-to: the reply must find this channel (direct_replies.py)
         message.header = with_reply_name(channel, message.header)
         properties = properties_of(message.header)
-    if not channel.session.broker.version.continues_x_death:  # RabbitMQ 4 does not count on from a client's x-death
+    if not channel.session.broker.version.continues_x_death:
+        # RabbitMQ 4 replaces a history of dead-lettering (x-death) that a client has sent.  So mark it as the client's.
         message.header = marked_as_published(message)
         properties = properties_of(message.header)
 

@@ -1,7 +1,8 @@
 """Rates: how fast the counters of queues, connections and of the whole broker grow.
 
 No rate is computed on the path of a message.  As in RabbitMQ, the site samples the counters every five seconds, and the
-difference from the last sample gives the rate.  It samples 5,000 queues in slices, so that clients do not have to wait.
+difference from the last sample gives the rate.  Many queues are sampled in slices, so that clients do not have to wait.
+In the names below, a *look* is a sample.
 """
 
 from __future__ import annotations

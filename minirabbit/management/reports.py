@@ -6,6 +6,8 @@ classic queue.  So the node that got a request first asks the others for their r
     question   ["queues", prefix]               a subject, and how the keys of the wanted objects begin
     answer     [{key: view, ...}, ticket]       at most PIECE views.  If there are more, ask ["more", ticket]
 
+A *view* is an object as the API shows it, and a *tally* has only the counts of a queue (views.py).
+
 A long report takes several questions, so that it does not block the node that answers.  A node that does not answer in
 time is left out.  A node may have no management port, so this file must not import aiohttp.
 """
@@ -40,7 +42,7 @@ PATIENCE_SECONDS = 1.0
 FORGET_SECONDS = 5.0
 """How long the rest of a report waits for its question."""
 OF_CONSUMERS = {"consumers", "waiting"}
-"""The subjects for which a node also asks itself, because its proxies of queues know no consumers."""
+"""The subjects for which a node also asks itself: the queues in its virtual hosts are proxies, which list no consumers."""
 BY_QUEUE = {"queues", "tallies", *OF_CONSUMERS}
 """The subjects whose keys begin with a virtual host and a queue."""
 
@@ -50,7 +52,10 @@ Report = Iterator[tuple[str, Callable[[], Any]]]
 
 
 def key_of(*names: str) -> str:
-    """Return the key of an object in a report.  The key of a virtual host is a prefix of the keys of its queues."""
+    """Return the key of an object in a report.  For example, the queue "jobs" in "/" has the key "1:/4:jobs".
+
+    Because of the lengths, the key of a virtual host is a prefix of the keys of its own queues, and of no others.
+    """
     return "".join(f"{len(name)}:{name}" for name in names)
 
 

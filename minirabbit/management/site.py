@@ -3,8 +3,9 @@
     request ── authenticate ── check user tags ── a function of this package ── the change is durable ── JSON
                   401             401                     404, 400, 503                  503
 
-routes.py has the table of all routes.  This file takes each request through the steps above.  In a cluster, the other
+routes.py has the table of all routes, each with its function, which is called `answer` here.  In a cluster, the other
 nodes are asked before the function runs (reports.py), and a change is answered when it holds on all nodes.
+A node that has not heard from a majority for too long is *paused* (cluster/member.py), and responds with 503.
 
 What differs: statistics are those of this moment, and there are no fields about Erlang's processes.  And a page of another
 site cannot use the login that a browser remembers: a request that changes something is refused if its `Origin` is not this
@@ -41,13 +42,15 @@ from minirabbit.management.views import as_json, cluster_view
 from serving.site import Guard, Site
 
 if TYPE_CHECKING:
+    from minirabbit.cluster.member import Member
     from minirabbit.server import Server
 
 logger = logging.getLogger("minirabbit")
 
 CHANGING = {"PUT", "POST", "DELETE"}
 NOT_WRITTEN = {clients.close_connection, clients.close_connections_of_user, messages.get}
-"""The changing routes that do not wait for the disk.  A failure after Get would hide messages that it has removed."""
+"""The routes that change something, but do not wait until it is durable.  Connections are not stored.  And `messages.get`
+may have removed messages from a queue: if a full disk turned its response into an error, nobody would ever see them."""
 PAUSED = "Node '{}' is paused until it has caught up with a majority of the cluster.  An empty node needs all members"
 UNKNOWN = {"error": "Object Not Found", "reason": "Not Found"}
 PROTECTIVE_HEADERS = {
@@ -112,7 +115,7 @@ def handler(
             return refusal(error.status, error.error, error.reason)
         except ConnectionForced as error:
             return refusal(503, "service_unavailable", f"The request may still take effect: {error.explanation}")
-        except AccessRefused as error:
+        except AccessRefused as error:  # RabbitMQ gives the full text for Get, and a short one otherwise
             return refusal(401, "not_authorised", error.text if answer is messages.get else "Access refused.")
         except Deprecated as error:
             return refusal(400, "bad_request", error.explanation)
@@ -134,7 +137,7 @@ def open_check(server: Server, check: Callable[[Server], None]) -> Callable[[web
     """Return the handler of a health check that needs no authentication."""
 
     async def handle(_: web.Request) -> web.Response:
-        server.begin_turn()  # this pauses the node if its lease has ended
+        server.begin_turn()  # this checks whether the node must pause
         try:
             check(server)
         except node.Unhealthy as error:
@@ -148,9 +151,10 @@ async def respond(
     server: Server, rates: Rates, needs: Needs, answer: Answer, request: web.Request
 ) -> web.StreamResponse:
     """Take one request through its steps.  Raises what `handler` turns into a refusal."""
-    # Collect what the function needs: the body, and the reports of other nodes.
     if authorised_user(server, request, needs) is None:
         return login_wanted(request)
+
+    # Collect what the function needs: the body, and the reports of other nodes.
     changes = request.method in CHANGING
     body = await body_of(request) if changes else {}
     reports = await reports_for(server, answer, request)
@@ -159,16 +163,17 @@ async def respond(
         return login_wanted(request)
 
     # Run the function, and wait until its changes hold.
-    server.begin_turn()
+    server.begin_turn()  # the end of this turn writes and sends what the function changes
     call = Call(server, rates, user, request, body)
     call.reports |= reports
     try:
         value = answer(call)
         if isinstance(value, Awaitable):
             value = await value
-        await call.finish()
-    finally:  # a refusal waits too: the 404 for a repeated DELETE must not say that the first one is durable
-        call.close()
+        await call.finish()  # in a cluster, this waits for the other nodes
+    finally:
+        call.close()  # ends the AMQP session, if the function has opened one
+        # A refusal waits for the disk too.  A client takes the 404 for a repeated DELETE as proof that the first one holds.
         if changes and answer not in NOT_WRITTEN and server.broker.cluster is None:
             await make_durable(server)
     return await answered(request, value)
@@ -181,32 +186,40 @@ async def reports_for(server: Server, answer: Answer, request: web.Request) -> d
         return {}
     names = [request.match_info[part] for part in ("vhost", "name") if part in request.match_info]
     prefix = key_of(*names)
-    timeout_s = PATIENCE_SECONDS / 2 if answer is summary.summary else PATIENCE_SECONDS  # it is asked every second
+    # Status displays poll the summary every second, so it waits less long for a silent node.
+    timeout_s = PATIENCE_SECONDS / 2 if answer is summary.summary else PATIENCE_SECONDS
     return await gather(server, member, REPORTS[answer], prefix, timeout_s)
 
 
 def authorised_user(server: Server, request: web.Request, needs: Needs) -> User | None:
     """Return the user of a request, or None if authentication fails.  Raises Refused if it lacks the level.
 
-    A paused node may have outdated users, so it refuses every request.  A login only adds its view of the cluster.
+    A paused node may have outdated users, so it refuses every request.
     """
     login = login_of(request)
     user = server.broker.users.log_in(*login, from_loopback=is_local(request)) if login is not None else None
 
     if (member := server.broker.cluster) is not None:
-        server.begin_turn()  # this pauses the node if its lease has ended
+        server.begin_turn()  # this checks whether the node must pause
         if not member.serving:
-            is_monitor = user is not None and has_access(user, Needs.MONITORING)
-            cluster = cluster_view(member)
-            if not is_monitor:
-                cluster["nodes"] = []
-            may_know = is_monitor or is_local(request)  # an empty node has no users yet
-            reason = f"Node '{member.name}' is paused: {waits_for(member)}" if may_know else PAUSED.format(member.name)
-            raise node.Unhealthy(reason, error="service_unavailable", cluster=cluster)
+            raise _paused_error(member, user, request)
 
     if user is not None:
         check_access(user, needs)
     return user
+
+
+def _paused_error(member: Member, user: User | None, request: web.Request) -> node.Unhealthy:
+    """Return the refusal of a paused node.  Only a monitoring user gets the list of nodes."""
+    is_monitor = user is not None and has_access(user, Needs.MONITORING)
+    cluster = cluster_view(member)
+    if not is_monitor:
+        cluster["nodes"] = []
+
+    # A node that starts with an empty folder has no users yet.  So this machine learns the cause without a login.
+    may_know_cause = is_monitor or is_local(request)
+    reason = f"Node '{member.name}' is paused: {waits_for(member)}" if may_know_cause else PAUSED.format(member.name)
+    return node.Unhealthy(reason, error="service_unavailable", cluster=cluster)
 
 
 async def make_durable(server: Server) -> None:
@@ -299,14 +312,18 @@ def file_of_page(name: str, kind: str) -> Callable[[web.Request], Awaitable[web.
 
 
 def make_site(server: Server) -> Site:
-    """Return the application behind its guard.  Every web page knows guest's password, so that login is no secret."""
+    """Return the application behind its guard.
+
+    A foreign web page can reach a loopback port under its own host name (DNS rebinding).  The guard refuses unknown names,
+    except for a request that is useless without a secret password.
+    """
 
     def needs_secret(request: web.BaseRequest) -> bool:
         login = login_of(cast(web.Request, request))
         if login is None:
-            return True
+            return True  # it will be asked to log in
         name, _ = login
-        return name != "guest"
+        return name != "guest"  # every web page knows guest's password
 
     guard = Guard(
         server.settings.allowed_hosts,

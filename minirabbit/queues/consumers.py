@@ -193,7 +193,10 @@ class Subscribers:
         self.join(self.active)  # if it holds nothing, this replaces it at once
 
     def join(self, consumer: Consumer) -> None:
-        """Put a consumer at the end of the line of its priority: it is new, or it has room again."""
+        """Put a consumer at the end of the line of its priority: it is new, or it has room again.
+
+        A yielding consumer does not get back into its line.  When it holds nothing more, its successor is activated.
+        """
         if not self.is_yielding:
             consumer.stalled = False
             self._line(consumer.priority)[consumer] = None
@@ -241,7 +244,11 @@ def wake_in_turn(consumers: Collection[Consumer]) -> None:
 
 
 def _waiting_order(consumer: Consumer) -> float:
-    """Return a consumer's sort key.  One that cannot use its turn comes last, or its queue would always be the first."""
+    """Return a consumer's sort key.
+
+    `wake` serves each queue at the position of its first consumer.  One that cannot take a message keeps its old stall
+    number, and would put its queue first every time.  So it comes last.
+    """
     return consumer.stall_number if consumer.stalled and consumer.has_room() else inf
 
 

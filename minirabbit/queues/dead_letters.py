@@ -116,7 +116,8 @@ def _new_letter(message: Message, header: bytes, exchange: str, routing_key: str
         routing_key = message.routing_key
     letter = Message(address_of(exchange, routing_key), header, message.body, message.persistent)
     letter.dead_letter = True
-    letter.body_of = message.body_of or message.number  # so the log need not write the body again
+    # `body_of` is the number of the logged message that has this body, so the log need not write the body again.
+    letter.body_of = message.body_of or message.number
     return letter
 
 

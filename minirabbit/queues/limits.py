@@ -28,7 +28,8 @@ DEAD_LETTER_WORK = 32768
 FULL_DISK_MS = 250
 """How long a queue puts off dead-lettering if the disk refuses writes, or the cluster is busy."""
 TRICKLE_WORK = 16 * DEAD_LETTER_WORK
-"""What a queue may drop at a time while a cluster's letters are slow.  They may be those of another queue, and never end."""
+"""What a queue may drop at a time while dead letters pile up for another node of the cluster.  It must not stop
+altogether: the pile may come from another queue, and may never end."""
 
 
 def enforce(queue: Queue, spare: int = 0) -> bool:
@@ -83,7 +84,7 @@ def after_publish(queue: Queue, message: Message) -> None:
 
 
 def on_expiry(queue: Queue) -> None:
-    """Drop the head, whose time to live has ended.  This timer is separate, so that it does not replace `catch_up`."""
+    """Drop the head, whose time to live has ended.  A queue has one timer for each function, hence this second one."""
     catch_up(queue)
 
 
@@ -93,7 +94,7 @@ def catch_up(queue: Queue) -> None:
         return
     timers = queue.timers
     now_ms = queue.host.now_ms
-    far_bytes = queue.far_bytes
+    far_bytes = queue.far_bytes  # of the ready messages that are only on the disk
     has_dead_letter_exchange = queue.rules.dead_letter_exchange is not None
 
     if has_dead_letter_exchange and (queue.store.refusing or timers.letters_must_wait):

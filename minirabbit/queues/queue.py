@@ -10,7 +10,8 @@ After each call, no message is ready or no consumer has room.  So if a consumer 
 waiting, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
 
 The first three sections follow a message: it is published, delivered, and settled.  They are the heart of the broker.
-consumers.py says whose turn it is, and ready_messages.py keeps the ready messages in order.
+consumers.py says whose turn it is, and ready_messages.py keeps the ready messages in order.  The checks of limits are
+skipped unless `rules.limits_messages` says that the queue has a maximum length or a time to live for messages.
 
 A queue's `host` is the virtual host that it belongs to: a named group of exchanges and queues.  The queue gets the time and
 the log from there, and calls only its consumers and its host.  A dead letter may be published to this same queue, so the
@@ -260,6 +261,7 @@ class Queue(DeclaredQueue):
         """Record in the log that this queue no longer holds the message."""
         if entry.number and not self.deleted:
             self.store.settle(entry.number, self.number)
+            # Paging also logs transient messages, and those of a transient queue, whose count stays 0.
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
 

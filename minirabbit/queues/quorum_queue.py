@@ -15,6 +15,8 @@ channel held comes first in any case.
 With `x-dead-letter-strategy: at-least-once` the queue holds its dead letters until their targets have them (held_letters.py).
 
 The calls of `_leniency` change nothing.  They log a warning where RabbitMQ would have been stricter (leniency.py).
+For example, RabbitMQ lets a queue expire that is only declared again and again.  `check_expiry` warns of that when such a
+queue gets a consumer, is asked for a message, or dead-letters one.
 
 Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` of RabbitMQ 3.13's rabbit_fifo.erl.
 """
@@ -49,6 +51,8 @@ logger = logging.getLogger("minirabbit")
 
 QUORUM_PREFETCH = 2000
 """The prefetch of a consumer of a quorum queue that has set none, as in RabbitMQ."""
+NORMAL = 0
+"""The priority of every waiting message that is not HIGH."""
 
 
 def gives_up(failures: int, limit: int | None) -> bool:
@@ -71,7 +75,7 @@ class QuorumQueue(Queue):
         # Every message is written, whatever its delivery mode, and a confirm waits for that.  A classic queue that gets the
         # same message after this one keeps it over a restart too, which does no harm.
         message.persistent = True
-        if self.rules.overflow == DROP_HEAD:
+        if self.rules.overflow == DROP_HEAD:  # such a queue is never too full, so `_leniency` has nothing to watch
             return Queue.publish(self, message, properties)  # faster than `super()`
         self._leniency.before_publish()
         accepted = super().publish(message, properties)
@@ -84,7 +88,7 @@ class QuorumQueue(Queue):
             raise NotImplemented_(f"queue '{self.name}' in vhost '{self.host.name}' does not support global qos")
         consumer.prefetch = consumer.prefetch or QUORUM_PREFETCH
         self._leniency.check_expiry()
-        self._leniency.idle_since_ms = None
+        self._leniency.idle_since_ms = None  # RabbitMQ counts a consumer as a use too
         super().add_consumer(consumer)
 
         # In RabbitMQ 4, the single active consumer gives way to one with a higher priority.
@@ -104,16 +108,18 @@ class QuorumQueue(Queue):
         return super().consumer_count if self.active is None else 1
 
     def _choose_line(self, priority: int) -> int:
-        """Return the priority with which a new message waits.  RabbitMQ 4 has two: HIGH, and 0 for normal.
+        """Return the priority with which a new message waits.  RabbitMQ 4 has two: HIGH and NORMAL.
 
-        The message keeps that priority, even if the broker follows another version later.
+        The log stores this choice, so a later change of `rabbitmq_version` does not affect the waiting messages.
         """
         if priority <= NORMAL_MAX or not self.host.version.has_quorum_priorities:
-            return 0
+            return NORMAL
         if isinstance(self.waiting, Line):
-            # The first high message needs a second line.  The lines take turns, counted by the messages that have left.
+            # The first high message needs a second line.  Two of three turns go to that line, and the third to the oldest
+            # message.  Each message that has left the queue so far has used one turn.
             published_before = self.published - 1
-            self.waiting = WeightedLines(self, self.waiting, turn=published_before - self.ready)
+            turns_used = published_before - self.ready
+            self.waiting = WeightedLines(self, self.waiting, turn=turns_used)
         return HIGH
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
@@ -129,9 +135,9 @@ class QuorumQueue(Queue):
             entry.place = self._last_position
             super()._put_back(entry, lost)
         else:
-            # No limit would stop a poison message, so it goes to the end, where it does not hold up the others.
-            entry.place = 0
-            entry.priority = 0
+            # No limit would stop a poison message, so it goes to the end of the normal line, and holds up no others.
+            entry.place = 0  # it has no position until its next delivery, like a new message
+            entry.priority = NORMAL
             self._note_return(entry)
             self._append(entry)
         entry.message = counted(entry.message, entry.deliveries)
@@ -164,9 +170,9 @@ class QuorumQueue(Queue):
         by_priority = dict(recovered.numbers)  # the numbers that the messages have in the log
         ready_bytes = recovered.bytes
 
-        # The log marks held dead letters by a priority of their own.
+        # The log marks held dead letters by a priority of their own.  Here they move into a queue of their own.
         if HELD in by_priority:
-            held = Recovered({0: by_priority.pop(HELD)}, recovered.bytes_by_priority[HELD])
+            held = Recovered(numbers={NORMAL: by_priority.pop(HELD)}, bytes=recovered.bytes_by_priority[HELD])
             self.held_letters = HeldLetters(self)
             self.held_letters.recover(held)
             ready_bytes -= held.bytes
@@ -174,10 +180,10 @@ class QuorumQueue(Queue):
         high = by_priority.pop(HIGH, None)
         if high:
             self.waiting = WeightedLines(self, Line(self), turn=0)
-            self.waiting.recover_high(high, normal=by_priority.get(0, ()))
+            self.waiting.recover_high(high, normal=by_priority.get(NORMAL, ()))
             self.ready = len(high)
 
-        # Only the normal messages are left.
+        # The base class adds the normal messages to `ready`.  It sets `ready_bytes`, so it gets the bytes of both lines.
         super().recover(Recovered(by_priority, ready_bytes))
 
     @property

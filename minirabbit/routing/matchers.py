@@ -26,7 +26,7 @@ D = TypeVar("D")
 
 
 class Asked(Protocol):
-    """The message properties that routing may read.  `wire.properties.Properties` has them."""
+    """The properties of a message that a matcher may ask for.  `wire.properties.Properties` has them."""
 
     @property
     def headers(self) -> Mapping[str, object]: ...
@@ -83,29 +83,29 @@ class DirectMatcher(Generic[Q]):
     by_key = True
 
     def __init__(self, exchange: Exchange) -> None:
-        self._by_key: dict[str, Destinations[Exchange | Q]] = {}
+        self._destinations_of_key: dict[str, Destinations[Exchange | Q]] = {}
 
     def check(self, binding: Binding[Q]) -> None:
         """Accept the binding: any key is allowed."""
 
     def add(self, binding: Binding[Q]) -> None:
         """Add a binding, in O(1)."""
-        self._by_key.setdefault(binding.key, Destinations()).add(binding.destination)
+        self._destinations_of_key.setdefault(binding.key, Destinations()).add(binding.destination)
 
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding, in O(1)."""
-        destinations = self._by_key[binding.key]
+        destinations = self._destinations_of_key[binding.key]
         destinations.remove(binding.destination)
         if not destinations:
-            del self._by_key[binding.key]
+            del self._destinations_of_key[binding.key]
 
     def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
         """Return the destinations bound with one of the keys: one dict lookup for each key."""
         if len(keys) == 1:
-            return self._by_key.get(keys[0], ())
+            return self._destinations_of_key.get(keys[0], ())
         found: dict[Exchange | Q, int] = {}
         for key in keys:
-            found.update(self._by_key.get(key, ()))
+            found.update(self._destinations_of_key.get(key, ()))
         return found
 
 

@@ -7,7 +7,7 @@
 The last value wins:  files, then RABBITMQ_*, then MINI_RABBIT_*, then arguments.
 
 No variable that begins with RABBITMQ_ is ignored in silence.  It takes effect, or it refuses the start because a
-protection would be missing, or the log names it as without effect.
+protection (a password, TLS or a limit) would be missing, or the log names it as without effect.
 
 Source: https://www.rabbitmq.com/docs/configure; RabbitMQ 3.13, `rabbit_env.erl` and `cuttlefish_generator.erl`.
 """
@@ -40,21 +40,22 @@ LACKING = {
     r"RABBITMQ_DEFAULT_(USER|PASS)_FILE=": "name the file in rabbitmq.conf, as in `default_pass = $(< /path)`",
     r"RABBITMQ_(MANAGEMENT_)?SSL_(CERTFILE|KEYFILE)=": "TLS is set up in rabbitmq.conf: see ssl_options and management.ssl",
     r"RABBITMQ_VM_MEMORY_HIGH_WATERMARK=": "write vm_memory_high_watermark.relative or .absolute into rabbitmq.conf",
+    # For example: RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-rabbit channel_max 100"
     r"RABBITMQ_SERVER_\w+_ARGS=.*-rabbit\w* +(default_|auth_|ssl_|loopback_|load_def|tcp_listeners|\w+_max\b)": ERLANG_TERMS,
 }
 """Variables that ask for a protection and are not read here: a pattern for `NAME=value`, and the remedy."""
 
 LACKING_FILES = {
-    "RABBITMQ_ADVANCED_CONFIG_FILE": (r"^[^%\n]*\{", ERLANG_TERMS),
+    "RABBITMQ_ADVANCED_CONFIG_FILE": (r"^[^%\n]*\{", ERLANG_TERMS),  # an Erlang tuple outside of a % comment
     "RABBITMQ_CONF_ENV_FILE": (
-        r"^[^#\n]*(DEFAULT_(USER|PASS)|CONFIG_FILES?|NODE_IP_ADDRESS)=",
+        r"^[^#\n]*(DEFAULT_(USER|PASS)|CONFIG_FILES?|NODE_IP_ADDRESS)=",  # outside of a comment
         "this shell script is not run here: set its variables in the environment",
     ),
 }
 """Variables that name a file which is not read here: a pattern for the lines that may protect something, and the remedy."""
 
-REFERENCE = re.compile(r"\$\( *([A-Za-z_][\w.-]*) *\)")
-FILE_REFERENCE = re.compile(r"\$\(< *(.+?) *\)")
+REFERENCE = re.compile(r"\$\( *([A-Za-z_][\w.-]*) *\)")  # $(NAME)
+FILE_REFERENCE = re.compile(r"\$\(< *(.+?) *\)")  # $(< /path)
 
 
 # -- which files are read -------------------------------------------------------------------------------------------------

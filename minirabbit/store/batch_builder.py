@@ -5,6 +5,9 @@ keep(m1, queue 3)   keep(m1, queue 5)   settle(9, queue 3)   keep(m2, queue 3)  
 ->   rows    m1 queue 3 | m1 queue 5 AGAIN            m2 was settled before anybody wrote it: nothing of it is written
      notes   queue 3 settled 9
      data    address, header and body of m1, once
+
+A *row* says that a queue holds a new message, and a *note* is about earlier ones (batch.py).  Queues and messages are known
+by numbers.  Below, "a, b, ..." stands for a flat array of such pairs, so `values[::2]` has the first of each pair.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ class Gathering:
     emptied   queue -> it holds no message with a lower number any more
     returned  queue -> number, how often it was delivered, ...
     groups    (queue, priority or TRANSIENT) -> number, bytes of the body, ...
-    owners    queue -> its owner, if this batch is the first of its segment to name it
+    owners    queue -> the hash of its name (OWNER in batch.py), if this batch is the first of its segment to name it
     messages  how many messages are written
     letters   number, queue and `body_of` of the dead letters that share a body
     """
@@ -168,7 +171,7 @@ class Gathering:
                 if message.body_of and size >= SHARE_FROM and message.persistent:
                     if sharable is None:
                         sharable = let_go(self)
-                    is_in_this_batch = written.get(message.body_of) == 0
+                    is_in_this_batch = written.get(message.body_of) == 0  # and has a body of its own
                     if message.body_of in sharable or is_in_this_batch:
                         body_of = message.body_of
                 written[message_number] = body_of

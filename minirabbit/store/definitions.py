@@ -6,12 +6,16 @@ Each declaration is one record of a `durable.Journal`, and replaces what was dec
                "v" is missing in the record that says that something is not declared any more
 
 The journal can delete only its oldest segments.  So the valid declarations of the oldest segment are written again at the
-end, and that segment is deleted.  The files thus stay about as small as the current declarations.  A segment grows to
-twice the size of those before that happens again, so many declarations are not copied at every change.
+end, and that segment is deleted.  The files thus stay about as small as the current declarations.  After such a compaction,
+a segment may grow to twice the size of what is left.  Otherwise a broker with many declarations would fill each new segment
+with the copies alone, and would compact again at every change.
+
+The message log knows a queue by a number, which a later queue may get again.  So the log also stores the number's *owner*,
+a hash of the queue's name.  A start compares it with the declarations, so that no queue gets the messages of another.
 
 The message log calls a message durable only when all declarations that were written before it are durable.
 
-The journal holds the hashes of passwords, so only its owner may read it.
+The journal holds the hashes of passwords, so only the server's user may read it.
 """
 
 from __future__ import annotations
@@ -30,10 +34,13 @@ from minirabbit.wire.types import Table, check_table, decode_table, encode_table
 logger = logging.getLogger("minirabbit")
 
 Key = tuple[str, ...]
+"""What identifies a declaration, such as ("/", "jobs").  A *full key* begins with the kind: ("queue", "/", "jobs")."""
 Value = dict[str, object]
 
 Record = tuple[Key, bool, bytes]
-"""Kind and key, whether they are declared from now on, and the bytes of the record."""
+"""A change to write: the full key, _DECLARED or _DROPPED, and the bytes of its record."""
+_DECLARED = True
+_DROPPED = False
 
 SEGMENT_BYTES = 1024 * 1024
 IDENTITY = "identity"
@@ -58,7 +65,7 @@ def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
 
 
 def owner_of(key: Key) -> int:
-    """Return a hash of a queue's virtual host and name, with which the message log says whose messages it holds."""
+    """Return the owner that the message log stores for the queue with this key."""
     encoded = encode_table({"k": list(key)})
     digest = blake2b(encoded, digest_size=8).digest()
     return int.from_bytes(digest, "little")
@@ -88,7 +95,7 @@ class Definitions:
         """
         self.on_durable: Callable[[], None] = lambda: None
         self.waiting: list[Record] = []  # for the next flush
-        self._records: dict[Key, tuple[int, bytes]] = {}  # kind and key -> its position in the journal, the record
+        self._records: dict[Key, tuple[int, bytes]] = {}  # full key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
         self._disk = disk
@@ -107,26 +114,27 @@ class Definitions:
             durable_up_to=durable_up_to,
             opens_when_full=True,
         )
-        if not make_private(disk, folder):
+        if not make_private(disk, folder):  # again, for a file that the journal has just created
             logger.warning("Other users may read the hashes of passwords: cannot change the permissions of %s", folder)
 
     def _replay(self, position: int, record: bytes) -> None:
         """Apply one record of the journal, at the start."""
         table = decode_table(record, DEPTH_MAX)
-        name = tuple(cast("list[str]", table["k"]))
+        full_key = tuple(cast("list[str]", table["k"]))
         if "v" in table:
-            self._records[name] = position, record
+            self._records[full_key] = position, record
         else:
-            self._records.pop(name, None)
-        kind, *key = name
+            self._records.pop(full_key, None)
+        kind, *key = full_key
         if kind == "queue":
             self._note_owner(tuple(key), cast(Value, table.get("v", {})))
 
     def _note_owner(self, key: Key, value: Value) -> None:
         """Keep `owners` up to date with the declaration of a queue.  `value` is empty if the queue is deleted."""
-        old = self._numbers.pop(key, None)
-        if old is not None and self.owners.get(old) == owner_of(key):
-            del self.owners[old]
+        old_number = self._numbers.pop(key, None)
+        # In a salvaged journal, a later queue may have taken the number over (salvage.py).
+        if old_number is not None and self.owners.get(old_number) == owner_of(key):
+            del self.owners[old_number]
         number = value.get("number")
         if isinstance(number, int):
             self._numbers[key] = number
@@ -136,26 +144,26 @@ class Definitions:
 
     def put(self, kind: str, key: Key, value: Value) -> None:
         """Add or replace a declaration.  It is written by the next `flush` of the message log."""
-        name = (kind, *key)
-        record = encode_table(cast(Table, {"k": list(name), "v": value}))
-        if not self.waiting and name in self._records:
-            _, stored = self._records[name]
+        full_key = (kind, *key)
+        record = encode_table(cast(Table, {"k": list(full_key), "v": value}))
+        if not self.waiting and full_key in self._records:  # a waiting change could replace the stored record
+            _, stored = self._records[full_key]
             if stored == record:
                 return  # so unchanged definitions can be loaded again on a full disk
-        self.waiting.append((name, True, record))
+        self.waiting.append((full_key, _DECLARED, record))
         if kind == "queue":
             self._note_owner(key, value)
 
     def drop(self, kind: str, key: Key) -> None:
         """Remove a declaration, if it exists."""
-        name = (kind, *key)
-        self.waiting.append((name, False, encode_table({"k": list(name)})))
+        full_key = (kind, *key)
+        self.waiting.append((full_key, _DROPPED, encode_table({"k": list(full_key)})))
         if kind == "queue":
             self._note_owner(key, {})
 
     def is_waiting(self, start: Key) -> bool:
-        """Return whether a change is not written yet whose kind and key begin with the names in `start`."""
-        return any(name[: len(start)] == start for name, _, _ in self.waiting)
+        """Return whether a change is not written yet whose full key begins with the names in `start`."""
+        return any(full_key[: len(start)] == start for full_key, _, _ in self.waiting)
 
     def everything(self) -> Iterator[tuple[str, Key, Value]]:
         """All that is declared: kind, key and value."""
@@ -211,23 +219,28 @@ class Definitions:
         # Compact the journal: write what is still valid in its oldest segment again, and delete that segment.
         journal = self._journal
         if len(journal.segments) > 1:
-            make_private(self._disk, self._folder)
+            make_private(self._disk, self._folder)  # the journal has begun a new file
             end = journal.segments[0].end
-            old = [(name, True, record) for name, (position, record) in self._records.items() if position < end]
-            if old:
-                self._append(old)
+            still_valid = [
+                (full_key, _DECLARED, record)
+                for full_key, (position, record) in self._records.items()
+                if position < end
+            ]
+            if still_valid:
+                self._append(still_valid)
             journal.sync_now()
             journal.drop_before(end)
-            journal.segment_bytes = max(self._segment_bytes_min, 2 * (journal.written - journal.start))
+            bytes_left = journal.written - journal.start
+            journal.segment_bytes = max(self._segment_bytes_min, 2 * bytes_left)
 
-    def _append(self, records: list[Record]) -> None:
+    def _append(self, changes: list[Record]) -> None:
         """Write records to the journal, and remember the position of each declaration."""
-        position = self._journal.append([record for _, _, record in records])
-        for name, declared, record in records:
+        position = self._journal.append([record for _, _, record in changes])
+        for full_key, declared, record in changes:
             if declared:
-                self._records[name] = position, record
+                self._records[full_key] = position, record
             else:
-                self._records.pop(name, None)
+                self._records.pop(full_key, None)
             position += HEADER.size + len(record)
 
     def sync(self) -> None:

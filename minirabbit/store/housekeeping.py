@@ -1,5 +1,8 @@
 """Compaction: deletes and merges segments, to reclaim the space of settled messages.
 
+A message is *alive* while a queue or a dead letter needs it.  A *note* in a segment says, for example, that an earlier
+message is settled; `segment.about` has the other segments that its notes refer to.  A segment may be:
+
     dead          nothing is alive in the segment, and no note in it is about an older one: its file is deleted at once
     nearly dead   a quarter or less of it is alive, and that does not change: what is alive is copied into a smaller file,
                   which takes the place of the old one
@@ -50,7 +53,7 @@ class Housekeeping:
         self._folder = folder
         self._log = log
         self._ledger = ledger
-        self._expected = Expected(disk, folder)
+        self._expected = Expected(disk, folder)  # the marker files that tell a start which segments must exist
         self._task: asyncio.Task[None] | None = None
         self._more_durable = asyncio.Event()
         self._to_shrink: list[Segment] = []  # the partly dead segments; the last one needs the least room, and is next
@@ -58,7 +61,7 @@ class Housekeeping:
     def wake(self) -> None:
         """Start deleting or shrinking segments, now that more batches are durable."""
         self._more_durable.set()
-        if self._ledger.wanted and self._task is None:
+        if self._ledger.wanted and self._task is None:  # `wanted`: some segment may have died
             unneeded = self._unneeded()
             self._ledger.wanted = bool(unneeded)
             if any(map(self._may_delete, unneeded)):
@@ -143,7 +146,7 @@ class Housekeeping:
         size_bytes = 0
         for segment in self._log.segments[:-1]:
             # A segment is steady if it has lost at most half of its live messages since the last look.
-            was_seen = segment.alive_before >= 0
+            was_seen = segment.alive_before >= 0  # it is -1 before the first look
             is_steady = was_seen and segment.alive_before <= 2 * segment.alive
             segment.alive_before = segment.alive
 
@@ -164,7 +167,7 @@ class Housekeeping:
         """Put a small file in the place of a group of segments."""
         log = self._log
         disk = self._log.reserve.borrowing_disk()
-        since = log.batch - 1  # what the copy leaves out was settled by then
+        settled_by = log.batch - 1  # what the copy leaves out was settled in this batch or before
         if not log.may_copy:
             return
         try:
@@ -172,12 +175,12 @@ class Housekeeping:
         except OSError:
             return  # no room: the next check tries again
 
-        # Write the copy.  It replaces the last file only when it and all batches up to `since` are durable.
+        # Write the copy.  It replaces the last file only when it and all batches up to `settled_by` are durable.
         try:
             for _ in copy.pieces():
                 await asyncio.sleep(PAUSE_S)
             await copy.file.fsync()
-            while log.durable_batch < since:
+            while log.durable_batch < settled_by:
                 self._more_durable.clear()
                 await self._more_durable.wait()
             disk.rename(copy.path, group[-1].path)
@@ -204,7 +207,7 @@ class Housekeeping:
         if not await self._sync_folder():
             return
         for segment in with_notes:
-            if segment.last_batch <= since:  # the copy already reflects this segment's notes
+            if segment.last_batch <= settled_by:  # the copy already reflects this segment's notes
                 segment.about.discard(kept)
         for segment in replaced:
             disk.unlink(segment.path)
@@ -213,7 +216,7 @@ class Housekeeping:
 
 
 def octets_alive(segment: Segment) -> int:
-    """Estimate the size of a copy of the segment, in bytes."""
+    """Estimate the size of a copy of the segment, in bytes.  Its `fixed` bytes do not shrink with the messages."""
     part = min(1.0, segment.alive / segment.messages) if segment.messages else 0.0
     return segment.fixed + int((segment.size - segment.fixed) * part)
 

@@ -5,6 +5,9 @@
     a dead letter shares a body    the segment with the body has one more, until the letter is settled
 
 A segment in which nothing is alive is work for housekeeping.py; `wanted` says that there may be one.
+
+A batch records a settled, purged or requeued message in a *note*.  A note must outlive the file with that message, so each
+segment lists the others that its notes are `about` (segment.py).
 """
 
 from __future__ import annotations
@@ -21,12 +24,13 @@ from minirabbit.store.segment import Segment, Segments
 class Ledger:
     """The segments, and the contents of the last one, which grows.
 
-    wanted  a segment may have no live messages left, so housekeeping should check
+    segments  `segments.shares(numbers)` splits message numbers by the segment that contains them
+    wanted    a segment may have no live messages left, so housekeeping should check
     """
 
     def __init__(self) -> None:
         self.segments = Segments()
-        self.contents = Contents(1)
+        self.contents = Contents(first=1)
         self.wanted = True
 
     def begin_segment(self, segment: Segment, doubtful_below: int) -> None:
@@ -36,12 +40,15 @@ class Ledger:
         self.contents = Contents(segment.first)
         self.contents.doubtful_below = doubtful_below
         segment.index = self.contents.index
-        segment.remembers = True
+        segment.remembers = True  # it keeps all its lists of settled messages while it grows
         self.segments.append(segment)
         self.wanted = True
 
     def forget_useless(self) -> None:
-        """Remove unneeded entries from the last segment's table of contents, before the table is written."""
+        """Remove unneeded entries from the last segment's table of contents, before the table is written.
+
+        If nothing is alive, a start need not know its messages.  Its notes then matter only if they are about other segments.
+        """
         segment = self.segments[-1]
         contents = self.contents
         if not segment.alive:
@@ -91,7 +98,7 @@ class Ledger:
         current.size = size
         current.end = end
         contents.end = end
-        if place >= contents.indexed:
+        if place >= contents.indexed:  # the index is sparse, and its next entry is due
             contents.add_place(first, place)
 
         for queue, below in gathered.emptied.items():  # before the queue gets the messages of this batch
@@ -117,7 +124,8 @@ class Ledger:
 
         for queue, values in gathered.returned.items():
             contents.add_note(RETURNED, queue, 0, values)
-            for segment, _ in self.segments.shares(values[::2]):
+            numbers = values[::2]  # each is followed by its count of deliveries
+            for segment, _ in self.segments.shares(numbers):
                 if segment is not current:
                     current.about.add(segment)
 

@@ -7,12 +7,15 @@ A turn of the event loop is one batch.  Its path:
     sync, or 50 ms later            one fsync for all who wait; `on_durable` tells them (log_end.py)
     nothing alive in a segment      its file is deleted, wherever it lies (housekeeping.py)
 
+A *segment* is one file of the log.  Beside new messages, a batch has *notes*, such as "queue 3 has settled message 17".
+
 A queue needs 8 bytes for a waiting message, its number.  The log finds a message by its number with an index that has an
 entry for each 4 KB of a file (log_reader.py).  A message is alive while a queue or a dead letter needs it, and the log counts
 these messages for each segment (ledger.py).
 
 If the disk refuses a write, nothing is lost: the batch stays in memory and is tried again, and new messages are refused until
-there is room (reserve.py).  If an fsync fails, nobody can say what is on the disk, and the log is broken for good.
+there is room.  The log then frees its *reserve*, a file that only holds space, so that notes still fit (reserve.py).
+If an fsync fails, nobody can say what is on the disk, and the log is broken for good.
 
 Where RabbitMQ differs: it keeps small messages in an index of each queue, once for each queue, and large ones in a store that
 all share, with a table in memory that has an entry for each message.  Here is one log for both, and no such table.
@@ -111,13 +114,13 @@ class MessageLog:
 
         # The attributes that `Store` requires.
         self.on_durable: Callable[[int], None] = lambda batch: None
-        self.refusing: OSError | None = None
+        self.refusing: OSError | None = None  # why the last write failed
         self.batch = 1
-        self.doubtful_below = 0
+        self.doubtful_below = 0  # messages below this number may have been delivered before a crash
         self.lost_at_close: OSError | None = None  # why `close` could not write everything
 
         # What the files hold.
-        self._ahead_ms = definitions.ahead_ms  # of the stored deadlines, against those of this process
+        self._ahead_ms = definitions.ahead_ms  # added to each deadline that is stored: see `note_wall_step`
         self._ledger = Ledger()
         self.segments = self._ledger.segments
         self.deliveries: dict[int, dict[int, int]] = {}  # queue -> number -> how often it was delivered and came back
@@ -157,7 +160,7 @@ class MessageLog:
         change.
         """
         number = message.number
-        if number < self._first:
+        if number < self._first:  # it has no number yet (0), or one of an earlier batch
             number = self._next_number
             message.number = number
             self._next_number = number + 1
@@ -311,6 +314,7 @@ class MessageLog:
         ledger = self._ledger
         if gathered.shorten(self._first, ledger.count_held, self.deliveries) or self.reserve.spend_half():
             return True
+        # The reserve's second half is only for a batch after which a segment can be deleted.
         empties_a_queue = self._queue_dropped or bool(gathered.emptied)
         frees_space = self._leaves_segment or empties_a_queue or ledger.frees_a_segment(gathered, self.reserve.size)
         return frees_space and self.reserve.spend()
@@ -328,7 +332,8 @@ class MessageLog:
         """Retry after a refused write.  The notes may now fit into the space of the reserve, or the disk has room again."""
         batch = self.batch
         self._write()
-        if self.batch > batch and self.reserve.make():
+        is_written = self.batch > batch
+        if is_written and self.reserve.make():
             self.refusing = None
         elif self.reserve.is_spent:  # even that space was not enough, so keep it for a shorter batch
             self.reserve.make()
@@ -340,7 +345,7 @@ class MessageLog:
 
     def _write_batch(self) -> None:
         """Append what was gathered, and count what it changes.  Raises OSError: nothing has changed."""
-        # Begin a new segment if this one is full, or if leaving it frees space.
+        # Begin a new segment if this one is full, or if leaving it frees more space than the reserve has.
         end = self._end
         offset = end.size
         is_useless = self._leaves_segment or (self.refusing is not None and not self.segments[-1].alive)
@@ -348,7 +353,7 @@ class MessageLog:
         if wants_new_segment and end.can_turn_over:
             try:
                 self._roll_segment()
-            except OSError:  # the batch may fit although the table does not, and its notes may make the table shorter
+            except OSError:  # no room for its table of contents; the batch may still fit, and may shorten that table
                 if not self._gathered:
                     raise
             offset = end.size
@@ -364,7 +369,7 @@ class MessageLog:
 
         self._ledger.contents.identity = self.identity
         self._count_batch(offset, gathered)
-        if offset <= self.reserve.size:  # the old segment can go only now that the new one has a batch
+        if offset <= self.reserve.size:  # the log has moved to a new segment, whose batch lets the old one go
             self._leaves_segment = False
         self._gathered = Gathering()
         self._first = self._next_number
@@ -372,7 +377,7 @@ class MessageLog:
             end.prepare_next()
 
     def _new_owner(self, queue: int) -> int | None:
-        """Return the owner of a queue number, or None if the last segment names it already.  A transient queue has 0."""
+        """Return the hash of a queue's name (OWNER), or None if the last segment has it.  A transient queue has 0."""
         return None if queue in self._ledger.contents.owners else self._definitions.owners.get(queue, 0)
 
     def _count_batch(self, offset: int, gathered: Gathering) -> None:
@@ -488,7 +493,7 @@ class MessageLog:
             self._schedule_retry()
 
     def _write_mark(self, *notes: bytes) -> None:
-        """Write a batch that holds only notes about the log itself: DOUBTFUL, and these.  Raises OSError."""
+        """Write a batch that holds only notes about the log itself: `doubtful_below`, and these.  Raises OSError."""
         offset = self._end.size
         doubtful = encode_note(DOUBTFUL, array("Q", (self.doubtful_below,)))
         data = encode_batch(self.batch, self._end.promise, self._first, rows=[], notes=[doubtful, *notes], data=())

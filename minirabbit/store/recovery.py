@@ -1,7 +1,8 @@
 """Crash recovery: rebuilds the queues from the log, and checks that no durable batch is missing.
 
-The segments are read from the last to the first.  A note always comes after the messages that it refers to.  So when a
-segment is read, we already know which of its messages were settled, and we can forget those notes afterwards.
+The segments are read from the last to the first.  A *note*, such as "14 settled", always comes after the messages that it
+refers to.  So when a segment is read, we already know which of its messages were settled.  Each segment also learns which
+others its notes are `about`, because it must not be deleted before them.
 
     segment 9      batches, one by one: it has no table of contents yet         "14 settled"
     segment 8      its table: queue 3 got [12 13 14 15]                         12 13 15 are alive
@@ -84,7 +85,7 @@ class Recovery:
     ) -> None:
         """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
 
-        owners         queue number -> owner, as the definitions say
+        owners         queue number -> the hash of that queue's name, as the definitions say
         durable_up_to  the log is corrupt if it ends before this batch
         only_check     change no segment
         """
@@ -150,7 +151,7 @@ class Recovery:
         total_bytes = sum(disk.size(segment_path(folder, serial)) for serial in serials)
         read_bytes = 0
         reported_tenths = 0
-        last_durable = 0
+        last_durable = 0  # the highest batch that any file says was durable
         replaced: set[int] = set()  # segments whose live messages compaction has copied into a later one
         while serials:
             serial = serials.pop()
@@ -230,12 +231,13 @@ class Recovery:
         segment.last_batch = examined.last_batch
         if not self.segments:  # this is the newest segment
             self.last = examined
-            segment.remembers = not examined.finished
+            segment.remembers = not examined.finished  # a growing segment keeps all its lists of settled messages
             # After a crash, any message may have been delivered.
             self.doubtful_below = contents.doubtful_below if contents.clean else contents.end
         self.segments.append(segment)
 
-        # A table has the number of the batch before it, so only a later durable batch covers it.
+        # Rewrite the file unless it is whole and known to be durable.  Its table of contents is written after its last
+        # batch, so only a later durable batch proves that the table is durable too.
         covering_batch = examined.last_batch + 1 if examined.finished else examined.last_batch
         if last_durable < covering_batch or examined.end < examined.size:
             self._undurable.append((examined.path, examined.end))
@@ -259,7 +261,7 @@ class Recovery:
             recovered = self.recovered.get(queue)
             if recovered is None:
                 continue  # the queue was deleted
-            numbers = values[::2]
+            numbers = values[::2]  # the array has pairs: a message's number, and the size of its body
             sizes = values[1::2]
 
             # Leave out the messages that were purged or settled later.
@@ -369,7 +371,8 @@ class Recovery:
         last = self.last
         marker = join(self._folder, FSYNC_FAILED)
         if last is not None and last.contents.clean and last.promised >= last.before_last and not last.finished:
-            # Only the note about the clean stop may not be on the disk.  It has been read, and must go anyway.
+            # The last batch says that the stop was clean, and that all before it is durable.  So nothing is rewritten.
+            # That batch is cut off, or a crash of this run could look like a clean stop.
             with closing(self._disk.open(last.path, "a")) as file:
                 file.truncate(last.last_place)
                 file.fsync_now()

@@ -6,8 +6,11 @@
     4  take out the messages that may belong to another queue, and dead letters whose shared body is lost
     5  remove the stamps                                   the start gives both stores a new identity
 
-The stamps go last, so a crash in between does not hide that the stores did not fit.  With the new identity, a copy from
-before the salvage cannot be mixed in unnoticed.
+The two stores are the journal of definitions and the message log.  Their *stamps* are empty files that say that they belong
+together (stamps.py).  These go last, so a crash in between does not hide that the stores did not fit.  With the new identity,
+a copy from before the salvage cannot be mixed in unnoticed.
+
+For step 4, both stores know the *owner* of each queue number: a hash of that queue's name.
 
 Reading continues after a corrupt record or batch only where its header says that it ends.  To search for the next one would
 be dangerous: the body of a message can look like a batch.
@@ -154,7 +157,7 @@ def _salvage_messages(disk: Disk, folder: str, owners: dict[int, int], numbers_h
     shared: set[int] = set()  # messages whose bodies dead letters share
     for path in _files(disk, folder, SUFFIX):
         contents = _finish(disk, path, identity)
-        shared.update(contents.bodies[1::2])
+        shared.update(contents.bodies[1::2])  # pairs: a dead letter, and the message that has its body
         for queue, owner in contents.owners.items():
             if owners.get(queue) == owner:
                 confirmed.add(queue)

@@ -6,6 +6,9 @@
 
 The copy shows one moment: what was alive when it was begun.  What is settled while it is being made is noted in later
 segments anyway.  `pieces` does the work in small steps, so that others get their turn.
+
+A *row* says that a queue holds a message, and a *note* is about earlier messages (batch.py).  A message is alive while a
+queue holds it, or while it is *pinned*: a dead letter shares its body.  segment.py explains the counts of a segment.
 """
 
 from __future__ import annotations
@@ -72,7 +75,7 @@ class SegmentCopy:
 
         self.file: File = disk.open(self.path, "w")
         for each in group:
-            each.remembers = True
+            each.remembers = True  # its lists of settled messages must stay until the copy ends
 
     def _append(self, data: bytes | bytearray) -> None:
         size = self.file.append(data)
@@ -85,10 +88,10 @@ class SegmentCopy:
         """Copy; the caller may do something else after each piece.  Raises OSError."""
         contents = self.contents
         self._append(FILE_HEADER)
-        for member, segment in enumerate(self.group):
+        for index, segment in enumerate(self.group):
             # Collect the messages that were already settled when the copy began.
             gone: dict[int, set[int]] = {}
-            for queue, count in self._settled_before[member].items():
+            for queue, count in self._settled_before[index].items():
                 numbers = segment.settled[queue]
                 found = gone.setdefault(queue, set())
                 for start in range(0, count, NUMBERS_AT_ONCE):
@@ -104,7 +107,7 @@ class SegmentCopy:
                 copied = 0
                 while position < table_offset:
                     size = header_at(source.pread(HEADER.size, position)).size
-                    self._copy_messages(source.pread(size, position), member, gone)
+                    self._copy_messages(source.pread(size, position), index, gone)
                     position += size
                     copied += size
                     if copied >= OCTETS_AT_ONCE:
@@ -128,7 +131,7 @@ class SegmentCopy:
         trailer = file.pread(TRAILER.size, segment.size - TRAILER.size)
         table_size: int = TRAILER.unpack(trailer)[0]
         offset = segment.size - TRAILER.size - table_size
-        found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, offset))
+        found = read_table(FILE_HEADER + file.pread(table_size + TRAILER.size, offset))  # it expects a whole file
         if found is None:
             raise OSError(f"{segment.path} has no table of contents any more")
         _, old, _ = found
@@ -153,15 +156,15 @@ class SegmentCopy:
                     contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
         return offset
 
-    def _copy_messages(self, source: bytes, member: int, gone: dict[int, set[int]]) -> None:
+    def _copy_messages(self, source: bytes, index: int, gone: dict[int, set[int]]) -> None:
         """Take from one batch the messages that are alive.
 
-        member  the index of the batch's segment in the group
-        gone    queue -> the messages of that segment that it has settled
+        index  the index of the batch's segment in the group
+        gone   queue -> the messages of that segment that it has settled
         """
-        held = self._held[member]
-        emptied = self._emptied[member]
-        pinned = self._pinned[member]
+        held = self._held[index]
+        emptied = self._emptied[index]
+        pinned = self._pinned[index]
         batch = Batch(0, HEADER.unpack_from(source))
         if not self._rows:
             self._first = batch.first
@@ -179,7 +182,7 @@ class SegmentCopy:
             if not alive:
                 if flags & AGAIN or number not in pinned:
                     continue
-                queue = 0  # only its body is needed
+                queue = 0  # the row of no queue: only its body is needed
 
             # The first row that is kept carries the data, even if it was not the first row before.
             if number in copied:
@@ -209,8 +212,10 @@ class SegmentCopy:
         if self._rows:
             if self.size >= self.contents.indexed:
                 self.contents.add_place(self._first, self.size)
-            last = self.group[-1].last_batch
-            self._append(encode_batch(last, last, self._first, self._rows, [], self._data))
+            last = self.group[-1].last_batch  # all batches of the copy have this number
+            self._append(
+                encode_batch(last, durable=last, first=self._first, rows=self._rows, notes=[], data=self._data)
+            )
             self._rows = []
             self._data = []
             self._data_bytes = 0

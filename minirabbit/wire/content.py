@@ -20,15 +20,16 @@ from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
 
 HEARTBEAT = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 ACK_SIZE = 13
-"""The payload of Basic.Ack and of Basic.Nack: the method's id, the delivery tag, and a byte with these bits."""
+"""The payload of Basic.Ack and of Basic.Nack: the method's id, the delivery tag, and a byte with the two bits below."""
 MULTIPLE = 1
 REQUEUE = 2
 
+# Each of these functions packs some fields.  A frame starts with its kind, its channel and its size.
 frame_start = struct.Struct(">BHI").pack
-next_frame = struct.Struct(">BBHI").pack  # after the end of the frame before it
-method_start = struct.Struct(">BHI4s").pack
-delivery = struct.Struct(">Q?").pack
-ack_or_nack = struct.Struct(">BHI4sQBB").pack
+next_frame = struct.Struct(">BBHI").pack  # the end marker of one frame, and the start of the next
+method_start = struct.Struct(">BHI4s").pack  # the start of a frame, and the method's id
+delivery = struct.Struct(">Q?").pack  # the delivery tag and `redelivered`
+ack_or_nack = struct.Struct(">BHI4sQBB").pack  # a whole frame
 
 
 class Deliveries:
@@ -46,7 +47,7 @@ class Deliveries:
         self.channel = channel
         self.frame_max = frame_max
         self._body_max = frame_max - OVERHEAD
-        self.tag = b"%c%b" % (len(raw), raw)
+        self.tag = b"%c%b" % (len(raw), raw)  # the consumer tag as a short string: its length, then its bytes
         # Consecutive messages often have the same address or the same header, so the bytes around them are kept.
         self._address = self._before_tag = b""
         self._header = self._before_body = b""

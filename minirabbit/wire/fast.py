@@ -31,6 +31,10 @@ from minirabbit.wire.reader import (
     frame_start,
 )
 
+METHOD_ID_BYTES = 4
+"""A method's payload begins with its id: the numbers of its class and of the method."""
+
+# These two functions unpack the first fields of a header frame and of a body frame, as `frame_start` does for any frame.
 header_start = struct.Struct(">BHIHHQ").unpack_from  # the start of the frame, then class, weight and body size
 body_start = struct.Struct(">BBHI").unpack_from  # the end of the frame before it, too
 
@@ -51,7 +55,7 @@ class FastReader(Reader):
         after = None
         if not self._contents:  # otherwise a channel is in the middle of a content, or is dropped
             payload_at = position + PAYLOAD_AT
-            method_id = data[payload_at : payload_at + 4]
+            method_id = data[payload_at : payload_at + METHOD_ID_BYTES]
             if method_id not in WITH_CONTENT:
                 after = self._read_method_run(data, position, items)
             elif self._before_body and data.startswith(self._before_body, position):
@@ -80,7 +84,7 @@ class FastReader(Reader):
 
             # Check all that the plain reader checks.
             if not (
-                payload[:4] in WITH_CONTENT
+                payload[:METHOD_ID_BYTES] in WITH_CONTENT
                 and data[method_end] == END
                 and kind == HEADER
                 and header_channel == channel
@@ -123,11 +127,11 @@ class FastReader(Reader):
     def _read_method_run(self, data: bytes, position: int, items: list[Item]) -> int | None:
         """Read the methods without a content at `position` that differ only in their arguments."""
         kind, channel, size = frame_start(data, position)
-        if kind != METHOD or not 4 <= size <= self.frame_max:
+        if kind != METHOD or not METHOD_ID_BYTES <= size <= self.frame_max:
             return None
         payload_at = position + PAYLOAD_AT
         head = data[position:payload_at]
-        method = data[payload_at : payload_at + 4]
+        method = data[payload_at : payload_at + METHOD_ID_BYTES]
         step = size + OVERHEAD
         items_before = len(items)
         if not data.startswith(head, position + step):  # a single method is read by the plain reader
@@ -135,7 +139,7 @@ class FastReader(Reader):
 
         layout = f"{PAYLOAD_AT}s{size}sB"  # the start of the frame, its payload, and the end marker
         for start, payload, end in struct.iter_unpack(layout, _whole_steps(data, position, step)):
-            if start != head or end != END or payload[:4] != method:
+            if start != head or end != END or payload[:METHOD_ID_BYTES] != method:
                 break
             items.append((channel, payload, None, b""))
         count = len(items) - items_before

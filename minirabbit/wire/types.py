@@ -6,6 +6,8 @@ A table on the wire is its length and its entries, each with a key, one byte for
     | length u32 | u8  | key     | tag | value     | u8  | the next entry
     +------------+-----+---------+-----+-----------+-----+----- - - -
 
+The `u8` is the length of the key.  A text, an array or a table begins with a length of 4 bytes, hence the 4s below.
+
 The tags are RabbitMQ's, which differ from the specification's: `s` is a 16-bit integer and not a short string, and every
 text is an `S`.  Python values stand for them so that each value comes back as what it was:
 
@@ -59,7 +61,7 @@ def decode_table(data: bytes, depth_max: int = DEPTH_MAX) -> Table:
     """The entries of a table that begins with its length.  Raises SyntaxFault, also for more than `depth_max` levels."""
     if len(data) < 4 or len(data) != 4 + u32.unpack_from(data)[0]:
         raise SyntaxFault(LENGTHS_DIFFER)
-    depth = DEPTH_MAX - depth_max  # decoding stops at DEPTH_MAX, so another limit begins to count elsewhere
+    depth = DEPTH_MAX - depth_max  # decoding stops at DEPTH_MAX, so this leaves `depth_max` levels
     return _entries(data, 4, len(data), depth)
 
 
@@ -68,7 +70,7 @@ def check_table(data: bytes) -> None:
     if len(data) < 4 or len(data) != 4 + u32.unpack_from(data)[0]:
         raise SyntaxFault(LENGTHS_DIFFER)
     try:
-        _check(data, 4, len(data), True, 0)
+        _check(data, 4, len(data), True, 0)  # a table has keys, and this one is at depth 0
     except (IndexError, KeyError, struct.error):
         raise SyntaxFault(CUT_SHORT) from None
 
