@@ -26,19 +26,8 @@ from . import versions
 from .errors import Conflict, TooLarge, Unavailable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
-from .storage.bitcask import SLICE_KEYS, Bitcask, CorruptRecord
-from .storage.record import (
-    DIGEST_BYTES,
-    DIGEST_FIELD,
-    DROPPED,
-    ENTRY,
-    ENTRY_DIGEST,
-    KIND_AT,
-    TOMBSTONE,
-    VALUE,
-    column,
-    unpack_entry,
-)
+from .storage.bitcask import KIND_AT, SLICE_KEYS, Bitcask, CorruptRecord
+from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
 from .summaries import Summaries
 from .versions import Headers, Vector
 from .wire.riak_http import dated_after
@@ -52,6 +41,8 @@ LOAD_KEYS = 500
 """A start passes over the keys several times.  It takes so few at once that they stay in the processor's caches."""
 PROGRESS_KEYS = 1_000_000
 """A start logs its progress after this many keys."""
+DIGEST_BYTES = 8  # the digest is at the end of an entry
+DIGEST_FIELD = 4  # its index in an unpacked entry
 
 
 class Change(NamedTuple):

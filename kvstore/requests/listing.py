@@ -18,7 +18,8 @@ from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
 from ..network.peers import result_of
 from ..repair.transfer import batches
 from ..replica import Replica
-from ..storage.record import KIND_AT, VALUE
+from ..storage.bitcask import KIND_AT
+from ..storage.record import VALUE
 from ..versions import decode, may_have_siblings
 from ..wire.peer import LIST, REFILLING
 from .coordinator import Coordinator

@@ -31,18 +31,7 @@ from ..errors import UnusableFolder
 from ..keys import PARTITION_SHIFT, partition_of, position_of
 from . import record
 from .inventory import Listed, differences, head_crc_of, tail_crc_of
-from .record import (
-    DROPPED,
-    ENTRY,
-    ENTRY_SIZE,
-    HEADER_BYTES,
-    KIND_AT,
-    VALUE,
-    column,
-    digest_of,
-    pack_entry,
-    unpack_entry,
-)
+from .record import DROPPED, ENTRY, ENTRY_SIZE, HEADER_BYTES, VALUE, column, digest_of, pack_entry, unpack_entry
 from .reserve import Reserve
 
 logger = logging.getLogger("kvstore")
@@ -51,6 +40,8 @@ DATA_FILE = re.compile(r"([0-9]{8,})\.data")
 MERGED_FILE = re.compile(r"([0-9]{8,})\.merged")
 RECENT_MAX = 2048
 """How many entries are encoded together for the hint file."""
+KIND_AT = 0
+"""An entry of the keydir begins with its kind, so `entry[KIND_AT]` reads that without unpacking."""
 NO_ENTRY = bytes(ENTRY.size)
 """Stands for a missing key.  Its size and its digest are 0."""
 PROGRESS_FILES = 10

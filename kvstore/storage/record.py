@@ -27,15 +27,12 @@ MAGIC = b"k1"
 FIELDS = Struct(">2sBHIQ")  # the header of a record without its CRC
 HEADER = Struct(">2sBHIQI")
 HEADER_BYTES = HEADER.size
-CRC_BYTES = 4
-DIGEST_BYTES = 8
+_CRC_BYTES = 4
 
 ENTRY = Struct(">BIIIQ")
 """An entry says where a record is.  The keydir and the hint files consist of entries."""
 pack_entry = ENTRY.pack  # these two are looked up once, and not for each record
 unpack_entry = ENTRY.unpack
-DIGEST_FIELD = 4  # of an unpacked entry
-KIND_AT = 0  # `entry[KIND_AT]` reads only the kind
 ENTRY_SIZE = Struct(">9xI8x")  # reads only the record size
 ENTRY_DIGEST = Struct(">13xQ")  # reads only the digest
 
@@ -54,7 +51,7 @@ def digest_of(key: bytes, value: bytes) -> int:
 def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> bytes:
     """Return the record to be written at `position` of a data file."""
     fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
-    crc = crc32(fields, position).to_bytes(CRC_BYTES)
+    crc = crc32(fields, position).to_bytes(_CRC_BYTES)
     return b"".join((fields, crc, key, value))
 
 
@@ -144,29 +141,29 @@ class GrowingHint:
         checksum = 0
         for piece in body:
             checksum = crc32(piece, checksum)
-        return [checksum.to_bytes(CRC_BYTES), *body]
+        return [checksum.to_bytes(_CRC_BYTES), *body]
 
 
 def size_in_hint_file(content: bytes) -> int:
     """Return the size that the data file had when its hint file was written, or 0 if the hint file is torn."""
     if not _is_whole(content):
         return 0
-    data_size, _keys, _entries = msgpack.unpackb(content[CRC_BYTES:])
+    data_size, _keys, _entries = msgpack.unpackb(content[_CRC_BYTES:])
     return int(data_size)
 
 
 def _is_whole(hint_file: bytes) -> bool:
     """Return whether a hint file matches its checksum."""
-    checksum = hint_file[:CRC_BYTES]
-    body = memoryview(hint_file)[CRC_BYTES:]
-    return len(body) > 0 and crc32(body).to_bytes(CRC_BYTES) == checksum
+    checksum = hint_file[:_CRC_BYTES]
+    body = memoryview(hint_file)[_CRC_BYTES:]
+    return len(body) > 0 and crc32(body).to_bytes(_CRC_BYTES) == checksum
 
 
 def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
     """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
     if not _is_whole(content):
         return None
-    size, keys, entries = msgpack.unpackb(memoryview(content)[CRC_BYTES:])
+    size, keys, entries = msgpack.unpackb(memoryview(content)[_CRC_BYTES:])
     return (keys, entries) if size == data_size else None
 
 

@@ -45,9 +45,8 @@ class Server:
     options: tuple[str, ...] = ()  # the user's words, which follow each command
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
     prepare: Callable[[Mapping[str, int]], Awaitable[None]] = _nothing  # gets the first node's ports once all answer
-    beside_by_name: bool = (
-        False  # `command` gets the ports of each of `beside` as a list, under the name of that server
-    )
+    beside_by_name: bool = False
+    """Whether `command` gets the ports of each of `beside` as a list, under the name of that server."""
     needs_majority: bool = False
     stop_rank: Callable[[Path], int] | None = None  # gets a node's folder; nodes of a lower rank stop earlier
     form: Callable[..., str] | None = None  # makes running nodes a cluster; gets their ports by name, and the password

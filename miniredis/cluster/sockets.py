@@ -19,6 +19,7 @@ from miniredis.cluster import nodes_file
 from miniredis.cluster.cluster import TICK_MS, Cluster
 from miniredis.cluster.gossip import NODES_MAX
 from miniredis.cluster.link import Link, Receiver
+from miniredis.cluster.view import BUS_PORT_OFFSET
 from miniredis.process import stopping
 from miniredis.settings.listening import REFUSALS, outgoing_options
 from miniredis.settings.option_kinds import dialed
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-BUS_PORT_OFFSET = 10_000
 OPEN_BUS = (
     "The cluster bus on port %d has no authentication%s.  Whoever reaches it can join the cluster, take its slots and read "
     "what is published.  Let only the other nodes reach that port"

@@ -22,6 +22,7 @@ from miniredis.cluster import messages
 if TYPE_CHECKING:
     from miniredis.cluster.link import Link
 
+BUS_PORT_OFFSET = 10_000  # by default, the cluster bus listens so far above the clients' port
 NEVER = -(10**15)
 """The time in milliseconds of something that has not happened yet."""
 

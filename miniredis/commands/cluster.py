@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 from mini_former import keep_former_names
 from miniredis.cluster.messages import Type, normal_ip
 from miniredis.cluster.nodes_file import node_line
-from miniredis.cluster.view import Node, new_id
+from miniredis.cluster.view import BUS_PORT_OFFSET, Node, new_id
 from miniredis.command import ADMIN, COMMANDS, FAST, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Flag, command
 from miniredis.errors import RedisError, SyntaxFault, printed, wrong_arity, wrong_subcommand
 from miniredis.introspection.help import help_lines
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from miniredis.session import Session
 
 CHANGING = ADMIN | STALE | NO_ASYNC_LOADING
-BUS_PORT_OFFSET = 10_000  # by default, the cluster bus listens so far above the clients' port
 PORT_MAX = 65535
 BAD_SETSLOT = "ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"
 

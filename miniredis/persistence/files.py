@@ -94,9 +94,8 @@ class FilePersistence:
         self._child = Child(engine, snapshotter, self.state)
         self._saver = Saver(engine, disk, self._child, on_result=self._update_write_error)
         self._rewriter = Rewriter(engine, self.log, self.folder, self._child, on_rewritten=self._measure)
-        self._size_minus_offset = (
-            0  # add the log's offset, which begins at 0 in each process, to get its size on the disk
-        )
+        # The log's size on the disk is this plus its offset, which begins at 0 in each process.
+        self._size_minus_offset = 0
         self.snapshot_is_foreign: Callable[[], bool] = lambda: False  # whether another server saves to `dbfilename`
         self.slice_steps = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices

@@ -329,9 +329,8 @@ class Reading(Client):
             self.positions[partition] = self.history.deleted[partition]
             return True
         if fetched.error == OUT_OF_RANGE and led.epoch < self.history.read_in[partition]:
-            return (
-                False  # a former leader that is isolated; a real client sees that by the epoch of its offset (KIP-320)
-            )
+            # This former leader is isolated.  A real client sees that by the epoch of its offset (KIP-320).
+            return False
         if fetched.error:
             if fetched.error not in MAY_BE_REPEATED:
                 text = f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}"

@@ -22,7 +22,7 @@ HOLDERS = {
     "Split": "lb/.*: split",
     "Idempotency": "lb/l7/(idempotency|stores).py: settings",
     "CacheSettings": "lb/cache/caches.py: settings",
-    "Certificate": "lb/config/reading.py: tls|lb/config/listeners.py: each",
+    "Certificate": "lb/config/reading.py: tls|lb/config/listeners.py: certificate",
     "FixedResponse": "lb/.*: (fixed|page)",
     "PoolSettings": "lb/(?!main|options).*: settings",
     "BackendSettings": "lb/pool.py: member",
