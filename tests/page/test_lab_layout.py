@@ -1,6 +1,5 @@
 """The dashboard with all ten views, on a laptop and on a phone."""
 
-
 from tests.page.visitor import expect, node, press, visit
 
 SERVERS = ()  # those of a bare `mini up`
