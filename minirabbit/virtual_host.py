@@ -130,6 +130,7 @@ class VirtualHost:
             return existing
         check_new(declared, self.name)
         refuse_reserved("exchange", name)
+        self.routing.check_exchange(declared)
         if durable:
             value = {"kind": kind, "auto_delete": auto_delete, "internal": internal, "arguments": declared.arguments}
             self.broker.remember("exchange", (self.name, name), value)
@@ -507,7 +508,7 @@ class VirtualHost:
     # -- the start and the end ------------------------------------------------------------------------------------
 
     def restore_exchange(self, name: str, value: Mapping[str, Any]) -> None:
-        """Restore an exchange of an earlier run."""
+        """Restore an exchange of an earlier run.  Raises PreconditionFailed if its arguments are wrong for its kind."""
         exchange = Exchange(
             name, value["kind"], True, value["auto_delete"], value["internal"], arguments=value["arguments"]
         )

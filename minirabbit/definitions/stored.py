@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.definitions.access import Permission, TopicPermission
 from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, operator_policy_of
+from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.rules import DROP_HEAD
 from minirabbit.virtual_host import VirtualHost
 
@@ -37,7 +38,11 @@ def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, An
 
     # Exchanges and queues come before the bindings that refer to them.
     for (vhost, name), value in stored["exchange"]:
-        _host(broker, vhost).restore_exchange(name, value)
+        try:
+            _host(broker, vhost).restore_exchange(name, value)
+        except PreconditionFailed as error:  # earlier releases stored such an exchange before they refused it
+            logger.warning("The exchange '%s' in vhost '%s' is removed: %s", name, vhost, error.explanation)
+            broker.forget("exchange", (vhost, name))
     queues = [_host(broker, vhost).restore_queue(name, value) for (vhost, name), value in stored["queue"]]
     for (vhost, *binding), value in stored["binding"]:
         try:

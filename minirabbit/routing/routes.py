@@ -84,6 +84,10 @@ class Routing(Generic[Q]):
 
     # -- exchanges and queues -----------------------------------------------------------------------------------------
 
+    def check_exchange(self, exchange: Exchange) -> None:
+        """Raise PreconditionFailed if `add_exchange` would.  A matcher checks the arguments when it is created."""
+        self._kinds[exchange.kind](exchange)
+
     def add_exchange(self, exchange: Exchange) -> None:
         """Add an exchange whose name is free.  Raises PreconditionFailed if its arguments are wrong for its kind."""
         self._matchers[exchange] = self._kinds[exchange.kind](exchange)

@@ -257,3 +257,14 @@ def test_arguments_that_a_single_node_could_not_store_are_refused_and_all_others
     copy = restored(cluster, cluster.a.snapshot())
     assert (type(reply), copy.queue_names()) == (m.QueueDeclareOk if names else m.ChannelClose, names)
     assert state(copy) == state(cluster.a)
+
+
+def test_a_refused_exchange_comes_back_neither_from_the_log_nor_from_a_snapshot(cluster):
+    before = export_definitions(cluster.a.broker)
+    typo = m.ExchangeDeclare(exchange="x", type="x-consistent-hash", durable=True, arguments={"hash-property": "typo"})
+    (reply,) = cluster.b.client().call(typo)
+    assert reply.reply_code == 406
+    replayed = cluster.start("b")
+    cluster.settle()
+    for node in (replayed, restored(cluster, cluster.a.snapshot())):
+        assert export_definitions(node.broker) == before

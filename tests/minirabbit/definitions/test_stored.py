@@ -1,10 +1,10 @@
-"""A declaration that cannot be stored changes nothing, and incomplete records do not stop a start."""
+"""A declaration that is refused changes nothing, and incomplete or invalid records do not stop a start."""
 
 import pytest
 
-from minirabbit.definitions.access import Permission
+from minirabbit.definitions.access import Permission, TopicPermission
 from minirabbit.definitions.policies import Policy
-from minirabbit.definitions.transfer import export_definitions
+from minirabbit.definitions.transfer import export_definitions, import_definitions
 from minirabbit.errors import PreconditionFailed
 from tests.minirabbit.brokers import MemoryDefinitions, make_broker
 
@@ -64,3 +64,56 @@ def test_the_queues_of_a_virtual_host_that_was_never_stored_come_back():
     make_broker(definitions).add_virtual_host("shop").declare_queue(None, "q", durable=True)
     definitions.drop("vhost", ("shop",))
     assert list(make_broker(definitions).virtual_hosts["shop"].queues) == ["q"]
+
+
+HASH = "x-consistent-hash"
+TYPO = {"hash-property": "typo"}
+TWO_INPUTS = {"hash-property": "timestamp", "hash-header": "h"}
+
+
+def import_one(host, section, **entry):
+    import_definitions(host.broker, {section: [{"vhost": "/", "name": "new", **entry}]})
+
+
+INVALID = {
+    "hash property": lambda host: host.declare_exchange("new", HASH, durable=True, arguments=TYPO),
+    "two hash inputs": lambda host: host.declare_exchange("new", HASH, durable=True, arguments=TWO_INPUTS),
+    "alternate": lambda host: host.declare_exchange("new", durable=True, arguments={"alternate-exchange": 1}),
+    "queue": lambda host: host.declare_queue(None, "new", durable=True, arguments={"x-max-priority": "high"}),
+    "weight": lambda host: host.bind_queue(None, "q", "hash", "heavy"),
+    "x-match": lambda host: host.bind_exchange("amq.headers", "hash", "", {"x-match": "some"}),
+    "vhost": lambda host: host.broker.add_virtual_host("new", {"default_queue_type": "typo"}),
+    "user": lambda host: host.broker.put_user("guest", "new", hashing="typo"),
+    "permission": lambda host: host.broker.put_permission("guest", "/", Permission("(", "", "")),
+    "topic permission": lambda host: host.broker.put_topic_permission("guest", "/", "x", TopicPermission("(", "")),
+    "policy": lambda host: host.broker.put_policy(Policy("/", "p", "", {"max-length": -1})),
+    "operator policy": lambda host: host.broker.put_parameter("operator_policy", "/", "p", {"pattern": "("}),
+    "imported exchange": lambda host: import_one(host, "exchanges", type=HASH, durable=True, arguments=TYPO),
+}
+
+
+@pytest.mark.parametrize("change", INVALID)
+def test_a_refused_declaration_leaves_nothing_after_a_restart(change):
+    definitions = MemoryDefinitions()
+    broker = make_broker(definitions)
+    host = broker.virtual_hosts["/"]
+    host.declare_queue(None, "q", durable=True)
+    host.declare_exchange("hash", HASH, durable=True)
+    exported = export_definitions(broker)
+    kept = dict(definitions.kept)
+    with pytest.raises((PreconditionFailed, ValueError)):
+        INVALID[change](host)
+    assert definitions.kept == kept
+    assert export_definitions(broker) == export_definitions(make_broker(definitions)) == exported
+
+
+@pytest.mark.parametrize("arguments", [TYPO, TWO_INPUTS])
+def test_a_refused_exchange_that_was_stored_is_removed_at_the_start(arguments, caplog):
+    definitions = MemoryDefinitions()
+    make_broker(definitions).virtual_hosts["/"].declare_exchange("good", durable=True)
+    kept = dict(definitions.kept)
+    record = {"kind": HASH, "auto_delete": False, "internal": False, "arguments": arguments}
+    definitions.put("exchange", ("/", "x"), record)
+    assert [each["name"] for each in export_definitions(make_broker(definitions))["exchanges"]] == ["good"]
+    assert "The exchange 'x' in vhost '/' is removed" in caplog.text
+    assert definitions.kept == kept
