@@ -25,7 +25,14 @@ from minirabbit.definitions.catalog import Catalog
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, items_of, items_of_files
 from minirabbit.definitions.parameters import LIMITS_NAME, VHOST_LIMITS
 from minirabbit.definitions.policies import OPERATOR_POLICY, Policy
-from minirabbit.definitions.transfer import APPLY, check_item, checked, import_files, import_items
+from minirabbit.definitions.transfer import (
+    APPLY,
+    check_item,
+    check_policy_patterns,
+    checked,
+    import_files,
+    import_items,
+)
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.queue import Queue
 from minirabbit.routing.exchanges import PREDECLARED
@@ -195,6 +202,7 @@ def pieces_of(catalog: Catalog, items: list[Item]) -> list[Entries]:
 
 def _entries_of(catalog: Catalog, items: list[Item]) -> Entries:
     """Return the entries of a document, with hashes in place of passwords.  Raises BadDefinitions."""
+    check_policy_patterns(items)
     entries = []
     for section, where, value in items:
         if section == "users":

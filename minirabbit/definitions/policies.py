@@ -219,8 +219,7 @@ class Policy:
         try:
             compiled(self.pattern)
         except re.error as error:
-            reason = f'{{"{error.msg}",{error.pos or 0}}}'
-            raise BadPolicy(f"pattern should be regular expression but is invalid: {reason}") from None
+            raise _bad_pattern(error) from None
         if self.apply_to not in APPLY_TO:
             choices = ", ".join(f"'{choice}'" for choice in APPLY_TO[:-1])
             raise BadPolicy(f"apply-to '{self.apply_to}' unrecognised; should be one of: {choices}, or 'all'")
@@ -243,6 +242,27 @@ class Policy:
         if self._finder is None:
             self._finder = finder(self.pattern)
         return bool(self._finder(name))
+
+
+def check_matchable(pattern: object) -> None:
+    """Raise BadPolicy if a pattern is a text that `finder` cannot read, even if it compiles.
+
+    Call this before a policy is stored or proposed.  It is no part of `Policy.check`, which also runs for the entries in
+    a cluster's log: an old import must have the same effect each time that it is applied.
+    """
+    if not isinstance(pattern, str):
+        return  # `Policy.check` refuses it
+    try:
+        finder(pattern)
+    except re.error as error:
+        raise _bad_pattern(error) from None
+    except RecursionError:
+        raise _bad_pattern(re.error("too many brackets")) from None
+
+
+def _bad_pattern(error: re.error) -> BadPolicy:
+    reason = f'{{"{error.msg}",{error.pos or 0}}}'
+    return BadPolicy(f"pattern should be regular expression but is invalid: {reason}")
 
 
 def operator_policy_of(vhost: str, name: str, value: object) -> Policy:

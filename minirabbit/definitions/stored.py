@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.definitions.access import Permission, TopicPermission
-from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, operator_policy_of
+from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, check_matchable, operator_policy_of
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.rules import DROP_HEAD
 from minirabbit.virtual_host import VirtualHost
@@ -96,12 +96,20 @@ def _restore_users(broker: Catalog, stored: ByKind) -> None:
 
 def _restore_policies_and_parameters(broker: Catalog, stored: ByKind) -> None:
     for (vhost, name), value in stored["policy"]:
-        broker.policies.put(Policy(vhost, name, **value))
+        try:
+            check_matchable(value["pattern"])
+        except BadPolicy as error:  # earlier releases stored such a policy before they failed to apply it
+            logger.warning("The policy '%s' in vhost '%s' is removed: %s", name, vhost, error)
+            broker.forget("policy", (vhost, name))
+        else:
+            broker.policies.put(Policy(vhost, name, **value))
     for (component, vhost, name), value in stored["parameter"]:
         broker.parameters[component, vhost, name] = value["value"]
         if component == OPERATOR_POLICY:
             try:
-                broker.operator_policies.put(operator_policy_of(vhost, name, value["value"]))
+                policy = operator_policy_of(vhost, name, value["value"])
+                check_matchable(policy.pattern)
+                broker.operator_policies.put(policy)
             except BadPolicy as error:
                 logger.warning("The operator policy '%s' in vhost '%s' has no effect: %s", name, vhost, error)
     for (name,), value in stored["global_parameter"]:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.definitions.access import Permission, TopicPermission, check_hash, check_limits, check_patterns
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, Item, document_of, items_of, items_of_files
 from minirabbit.definitions.parameters import COMPONENTS, VHOST_LIMITS
-from minirabbit.definitions.policies import Policy, settings_in
+from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, check_matchable, settings_in
 from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
 from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
@@ -47,10 +47,12 @@ def import_definitions(broker: Catalog, document: Any, vhost: str | None = None)
 
     Returns one line for each entry that was left out or has no effect here, with the reason.
     """
+    items = items_of_files(document) if isinstance(document, DefinitionFiles) else items_of(document, vhost)
+    check_policy_patterns(items)
     with broker.batching_policies():
         if isinstance(document, DefinitionFiles):
-            return import_files(broker, items_of_files(document), document.digest)
-        return import_items(broker, items_of(document, vhost))
+            return import_files(broker, items, document.digest)
+        return import_items(broker, items)
 
 
 def import_files(broker: Catalog, items: list[Item], digest: str) -> list[str]:
@@ -136,6 +138,18 @@ def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
             check_declaration(value["name"], value["vhost"], value["arguments"], **lasting, version=version)
     except (AmqpError, ValueError) as error:
         raise BadDefinitions(f"{where}: {_explanation(error)}") from error
+
+
+def check_policy_patterns(items: list[Item]) -> None:
+    """Raise BadDefinitions if `check_matchable` refuses a policy or an operator policy of a new import."""
+    for section, where, value in items:
+        try:
+            if section == "policies":
+                check_matchable(value["pattern"])
+            elif value.get("component") == OPERATOR_POLICY and isinstance(value["value"], Mapping):
+                check_matchable(value["value"].get("pattern"))
+        except BadPolicy as error:
+            raise BadDefinitions(f"{where}: {error}") from error
 
 
 def _explanation(error: Exception) -> str:

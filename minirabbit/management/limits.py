@@ -7,7 +7,7 @@ from typing import Any
 
 from minirabbit.definitions.access import check_limits
 from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, BadParameter, check_vhost_limits
-from minirabbit.definitions.policies import OPERATOR_POLICY
+from minirabbit.definitions.policies import OPERATOR_POLICY, check_matchable
 from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
 from minirabbit.management.call import Call, bad_request, not_found
@@ -43,6 +43,8 @@ def store(call: Call, component: str, name: str, value: Any) -> int:
     call.check_may_change(component)
     check_value = COMPONENTS[component]
     check_value(vhost, name, value)
+    if component == OPERATOR_POLICY:
+        check_matchable(value["pattern"])
     was_there = (component, vhost, name) in call.broker.parameters
     call.change("put_parameter", component, vhost, name, value)
     return answer_created(was_there)

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from minirabbit.cluster.changes import IMPORT_PIECE, apply_change, encode_change, first_changes, pieces_of
-from minirabbit.definitions.document import DefinitionFiles, items_of
+from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, items_of
 from minirabbit.definitions.transfer import import_definitions
 from tests.minirabbit.brokers import make_broker, publish
 
@@ -47,3 +47,13 @@ def test_only_the_strongest_policy_is_applied_and_only_once(queue, load, documen
 def test_an_import_in_an_older_log_drops_the_same_messages_again(queue):
     in_pieces(queue.host.broker, {"policies": POLICIES[-2:]}, "import")
     assert queue.ready == 5
+
+
+@pytest.mark.parametrize("load", [import_definitions, in_pieces, at_a_join])
+def test_a_pattern_that_cannot_be_matched_is_refused_before_the_import(queue, load):
+    broker = queue.host.broker
+    policy = {**POLICIES[0], "pattern": r"caf\u00e9"}
+    for document in ({"policies": [policy]}, {"parameters": [{**OPERATOR_POLICIES[0], "value": policy}]}):
+        with pytest.raises(BadDefinitions, match="pattern should be regular expression"):
+            load(broker, document)
+    assert (broker.policies.of("/"), broker.parameters) == ([], {})

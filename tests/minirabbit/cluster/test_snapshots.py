@@ -268,3 +268,11 @@ def test_a_refused_exchange_comes_back_neither_from_the_log_nor_from_a_snapshot(
     cluster.settle()
     for node in (replayed, restored(cluster, cluster.a.snapshot())):
         assert export_definitions(node.broker) == before
+
+
+def test_a_log_and_a_snapshot_open_with_a_policy_whose_pattern_cannot_be_matched(cluster):
+    cluster.b.client().declare("q", QUORUM)
+    cluster.a.change("put_policy", "/", "p", r"caf\u00e9", {"max-length": 1}, 0, "all")
+    replayed = cluster.start("b")
+    cluster.settle()
+    assert replayed.queue_names() == restored(cluster, cluster.a.snapshot()).queue_names() == ["q"]

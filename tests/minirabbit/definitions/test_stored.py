@@ -117,3 +117,15 @@ def test_a_refused_exchange_that_was_stored_is_removed_at_the_start(arguments, c
     assert [each["name"] for each in export_definitions(make_broker(definitions))["exchanges"]] == ["good"]
     assert "The exchange 'x' in vhost '/' is removed" in caplog.text
     assert definitions.kept == kept
+
+
+@pytest.mark.parametrize("pattern", [r"caf\u00e9", "(" * 400 + ")" * 400], ids=["escape", "deep"])
+def test_stored_policies_whose_pattern_cannot_be_matched_do_not_stop_the_start(pattern, caplog):
+    definitions = MemoryDefinitions()
+    make_broker(definitions).virtual_hosts["/"].declare_queue(None, "café", durable=True)
+    policy = {"pattern": pattern, "definition": {"max-length": 1}}
+    definitions.put("policy", ("/", "p"), policy)
+    definitions.put("parameter", ("operator_policy", "/", "p"), {"value": policy})
+    assert make_broker(definitions).virtual_hosts["/"].queues["café"].rules.max_length is None
+    assert "The policy 'p' in vhost '/' is removed" in caplog.text
+    assert ("policy", ("/", "p")) not in definitions.kept

@@ -61,6 +61,16 @@ async def test_what_was_answered_survives_a_power_failure(disk):
         assert (host.queues["jobs"].ready, host.limits) == (1, {"max-queues": 7})
 
 
+@pytest.mark.parametrize("path", ["/policies", "/operator-policies"])
+async def test_a_policy_whose_pattern_cannot_be_matched_leaves_nothing_after_a_restart(disk, path):
+    async with site(disk=disk, dir="data") as (_, ask, _):
+        status, _ = await ask("PUT", f"{path}/%2F/p", {"pattern": r"caf\u00e9", "definition": {"max-length": 1}})
+        assert status == 400
+        assert await ask("GET", path) == (200, [])
+    async with live_server(disk=disk, dir="data") as live:
+        assert (live.broker.policies.of("/"), live.broker.parameters) == ([], {})
+
+
 async def test_a_change_that_the_disk_refuses_is_not_reported_as_done(disk):
     async with site(disk=disk, dir="data") as (_, ask, _):
         await add_user(ask, "ann", "")
