@@ -261,7 +261,12 @@ class Fetcher:
             return
 
         self._session_id = response.session_id
-        self._session_epoch = self._session_epoch + 1 if response.session_id else 0
+        if not response.session_id:
+            self._session_epoch = 0
+        elif self._session_epoch < 2**31 - 1:
+            self._session_epoch += 1
+        else:
+            self._session_epoch = 1  # the 32-bit epoch wraps, and skips 0, which would open a new session
         for topic in response.responses:
             for partition_response in topic.partitions:
                 yield

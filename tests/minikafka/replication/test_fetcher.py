@@ -119,6 +119,15 @@ def test_the_first_fetch_is_full_and_later_ones_are_incremental(pair):
     assert [asked.fetch_offset for topic in third.topics for asked in topic.partitions] == [1]
 
 
+def test_the_session_epoch_wraps_to_one_on_both_sides(pair):
+    _, response = pair.exchange()
+    pair.sessions._open[response.session_id].epoch = 2**31 - 1
+    pair.fetcher._session_epoch = 2**31 - 1
+    pair.exchange()
+    request, response = pair.exchange()
+    assert (request.session_epoch, response.error_code) == (1, ErrorCode.NONE)
+
+
 def test_a_batch_that_found_no_room_beside_another_partitions_comes_first_in_the_next_answer():
     large, small = leader(), leader()
     keys = [(bytes(15) + bytes([number]), 0) for number in (1, 2)]
