@@ -190,6 +190,8 @@ class Remover:
                 may_have_more = SEGMENTS_IN_A_STEP in (deleted, removed)  # one of the two has reached its limit
             except KafkaError as error:
                 self._failed(log, error)
+            except OSError as error:
+                logger.warning("A deleted segment of %s cannot be removed: %s", log.name, error)
             await turns.give()
 
     def _is_usable(self, log: PartitionLog) -> bool:

@@ -4,6 +4,7 @@ import asyncio
 from copy import deepcopy
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -352,6 +353,28 @@ def test_followers_forget_old_segments_as_leaders_do(leading):
         return log.log_start_offset
 
     assert in_process(story) == [7]
+
+
+def test_retention_goes_on_after_a_file_that_cannot_be_removed(caplog):
+    async def story(host: Host, folders: DataFolders) -> list[int]:
+        settings = {"segment_bytes": 100, "max_message_bytes": 90, "retention_ms": -1, "retention_bytes": 200}
+        logs = [opened(folders, index, **settings) for index in range(2)]
+        for log in logs:
+            append(log, 10)
+            log.high_watermark = log.log_end_offset
+        unlink = host.disk.unlink
+
+        def failing_unlink(path: str) -> None:
+            if "orders-0" in path and path.endswith(".deleted"):
+                raise PermissionError(path)
+            unlink(path)
+
+        with patch.object(host.disk, "unlink", failing_unlink):
+            await folders.retention([SimpleNamespace(log=log) for log in logs], needs_room=True)  # type: ignore[misc]
+        return [log.log_start_offset for log in logs]
+
+    assert in_process(story) == [[7, 7]]
+    assert "A deleted segment of orders-0 cannot be removed" in caplog.text
 
 
 def test_a_log_that_was_deleted_while_others_were_looked_at_is_left_alone():
