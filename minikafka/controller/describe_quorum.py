@@ -65,7 +65,8 @@ def metadata_log(quorum: Quorum, waiting: dict[int, int]) -> Partition:
     raft = quorum.driver.node
     ends = {member: progress.match_index for member, progress in raft.progress.items()}
     ends[quorum.me] = raft.log.last_index
-    read = {broker: waiting.get(broker, UNKNOWN) for broker in quorum.image.brokers if broker not in ends}
+    observers = sorted(broker for broker in quorum.image.brokers if broker not in ends)
+    observer_ends = {broker: last_read + 1 for broker, last_read in waiting.items()}
     return Partition(
         partition_index=0,
         error_message="",
@@ -73,7 +74,7 @@ def metadata_log(quorum: Quorum, waiting: dict[int, int]) -> Partition:
         leader_epoch=quorum.term,
         high_watermark=quorum.image.offset + 1,
         current_voters=[ReplicaState(replica_id=id, log_end_offset=ends[id] + 1) for id in sorted(ends)],
-        observers=[ReplicaState(replica_id=id, log_end_offset=read[id] + 1) for id in sorted(read)],
+        observers=[ReplicaState(replica_id=id, log_end_offset=observer_ends.get(id, UNKNOWN)) for id in observers],
     )
 
 
