@@ -42,7 +42,8 @@ def read_identity(disk: Disk, folder: str, node_id: int) -> Meta:
         return {}
     if not meta.get("node.id"):
         raise FolderError(f"{path} is damaged: it has no node.id")
-    if directory_id := meta.get("directory.id"):
+    directory_id = meta.get("directory.id")
+    if directory_id is not None:
         try:
             uuid_bytes(directory_id)
         except ValueError:

@@ -31,6 +31,13 @@ def test_a_folder_of_kafka_before_3_7_has_no_directory_id():
     assert read_identity(on, "data", 1) == {"version": "1", "node.id": "1", "cluster.id": "ours"}
 
 
+def test_an_empty_directory_id_is_refused():
+    on = disk()
+    on.mkdir("data")
+    on.open("data/meta.properties", "w").append(b"version=1\nnode.id=1\ndirectory.id=\n")
+    assert refusal(read_identity, on, "data", 1) == "data/meta.properties is damaged: '' is not a valid directory.id"
+
+
 def test_folders_of_one_cluster_fit_together_with_new_ones():
     metas = {"a": {"directory.id": ONE}, "b": {"directory.id": TWO, "cluster.id": "ours"}, "c": {}, "d": {}}
     assert check_together(metas, "") == check_together(metas, "ours") == "ours"
