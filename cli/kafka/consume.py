@@ -6,7 +6,9 @@ members and commits its offsets, so that the next consumer continues from there.
 
 import asyncio
 import json
+import signal
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 
@@ -132,6 +134,7 @@ def consume(
             # Join the group, or choose the partitions here.
             consumer: Consumer
             if group is not None:
+                _cancel_at_sigterm()
                 member = MemberSettings(assignors=(assignor,), instance_id=instance_id)
                 consumer = await stack.enter_async_context(GroupConsumer(cluster, group, [topic], settings, member))
             else:
@@ -153,8 +156,17 @@ def consume(
 
     try:
         with_cluster(bootstrap, work, is_stuck=lambda: not reading)
+    except asyncio.CancelledError:
+        sys.exit(128 + signal.SIGTERM)  # what a shell reports for a process that this signal has ended
     finally:
         click.echo(f"Processed a total of {count} messages", err=True)
+
+
+def _cancel_at_sigterm() -> None:
+    """Let SIGTERM cancel the running task, as Ctrl-C does, so that a member commits and leaves its group."""
+    task = asyncio.current_task()
+    if task is not None and threading.current_thread() is threading.main_thread():  # no other thread gets signals
+        task.get_loop().add_signal_handler(signal.SIGTERM, task.cancel)
 
 
 def begin(offset: str | None, from_beginning: bool) -> int:

@@ -281,6 +281,20 @@ def test_ctrl_c_ends_a_consumer_without_a_word_of_python(mini, kafka):
 
 
 @pytest.mark.slow
+def test_a_member_commits_and_leaves_at_sigterm(mini, kafka):
+    mini("topics create ended --partitions 1")
+    mini("produce ended first")
+    consumer = started("consume", "ended", "--from-beginning", "--group", "ended", "--address", kafka.bootstrap)
+    assert consumer.stdout is not None and consumer.stdout.readline() == "first\n"
+    consumer.terminate()
+    _, error = consumer.communicate(timeout=20)
+    assert re.search(r"^ended\s+Empty", mini("groups list --state")[1], re.MULTILINE)
+    assert (consumer.returncode, error) == (143, "Processed a total of 1 messages\n")
+    mini("produce ended second")
+    assert mini("consume ended --from-beginning --group ended --count 1")[1] == "second\n"
+
+
+@pytest.mark.slow
 def test_a_producer_waits_at_the_terminal_and_hears_ctrl_c(mini, kafka):
     mini("topics create typed --partitions 1")
     words = ["produce", "typed", "--bootstrap-server", kafka.bootstrap]
