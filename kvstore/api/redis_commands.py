@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from ..cluster.buckets import Quorum, quorum_of
-from ..errors import BadRequest, KvError, TooLarge
+from ..errors import BadRequest, KvError, NoAnswer, TooLarge
 from ..keys import DEFAULT_TYPE, PARTITIONS, key_of, prefix_of
 from ..network.peers import Reply, result_of
 from ..node import Node
@@ -139,7 +139,7 @@ class Session:
         for batch in batches(all_keys, KEYS_AT_ONCE):
             batch_results = await asyncio.gather(*map(work, batch), return_exceptions=True)
             for result in batch_results:
-                if isinstance(result, KvError):
+                if isinstance(result, BaseException):
                     raise result
                 if isinstance(result, bytes):
                     reply_bytes += len(result)
@@ -156,6 +156,9 @@ class Session:
                 result = convert(await work)
             except KvError as error:
                 self.reply(error)
+            except Exception:  # a bug: the client must not wait forever, and `background` reports it
+                self.reply(NoAnswer("internal error: the command may have been carried out in part"))
+                raise
             else:
                 self.reply(result)
 

@@ -2,11 +2,11 @@
 
 import asyncio
 from asyncio import sleep
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
-from kvstore.api.redis_commands import Keyspace
+from kvstore.api.redis_commands import Keyspace, Session
 from kvstore.api.redis_connection import COMMANDS_PER_TURN, RedisConnection
 from kvstore.errors import Conflict, NoQuorum
 from kvstore.network.route import ignore
@@ -108,6 +108,18 @@ async def test_a_flood_gets_one_share_of_each_turn_and_is_carried_out_although_i
 
     await rig.world.spawn("n1", flood())
     assert done == [*(turn * COMMANDS_PER_TURN for turn in range(1, 5)), 4 * COMMANDS_PER_TURN + 4]
+
+
+@simulated(nodes=1)
+async def test_a_bug_in_a_command_with_several_keys_is_reported_and_answered_with_an_error(rig):
+    bug = RuntimeError("a bug")
+    with (
+        patch.object(Session, "write", side_effect=bug),
+        patch("serving.background.report") as report,
+        pytest.raises(ReplyError, match="internal error"),
+    ):
+        await rig.call("n1", "MSET", "a", "1", "b", "2")
+    report.assert_called_once_with("a command with several keys failed", bug)
 
 
 # Repair
