@@ -30,6 +30,7 @@ class Http2Forward(Forward):
     is_call = False
     _body_is_kept = True
     _refusals = 0
+    _left_after_refusal: tuple[Backend, ...] = ()
 
     @property
     def timeouts(self) -> Timeouts:
@@ -112,11 +113,12 @@ class Http2Forward(Forward):
         if all(backend in self.tried for backend in self.pool.tier((), now)):
             self.use(self.backend, now)  # a GOAWAY may only mean that the connection was too old
         else:
+            self._left_after_refusal += (self.backend,)
             self.release()
             self.seek(now)
 
     def has_attempts_left(self, now: float) -> bool:
         """Return whether another attempt is allowed and possible.  Refused attempts do not count."""
-        attempts = len(self.tried) - self._refusals
-        allowed = attempts < self.settings.retry.attempts and now < self.deadline
+        counted = [backend for backend in self.tried if backend not in self._left_after_refusal]
+        allowed = len(counted) < self.settings.retry.attempts and now < self.deadline
         return allowed and bool(self.pool.tier(self.tried, now))

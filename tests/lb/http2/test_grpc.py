@@ -226,6 +226,36 @@ async def test_a_refused_call_moves_for_free_if_its_body_is_kept(rig, size, stat
     assert (rig.pool.budget.spent, rig.backend(rig.origins[0]).failures) == (0, 0)
 
 
+@pytest.mark.parametrize(("attempts", "status"), [(1, 502), (2, 200)])
+@simulated
+async def test_a_refusal_that_is_repeated_on_the_same_backend_earns_no_attempt(rig, attempts, status):
+    codes = [ErrorCodes.REFUSED_STREAM, ErrorCodes.INTERNAL_ERROR]
+
+    async def refuses_and_then_fails(call):
+        call.reset(codes.pop(0))
+
+    await start(rig, refuses_and_then_fails, echo)
+    primary, standby = rig.origins
+    backends = f"[{primary.port}, {{ address = {standby.port}, standby = true }}]"
+    await rig.reload(ON, ON + f"retry.attempts = {attempts}", backends)
+    assert (await rig.ask()).status == status
+
+
+@pytest.mark.parametrize(("attempts", "status"), [(1, 502), (2, 200)])
+@simulated
+async def test_a_backend_that_is_left_after_its_refusal_costs_no_attempt(rig, attempts, status):
+    codes = [ErrorCodes.REFUSED_STREAM, ErrorCodes.INTERNAL_ERROR]
+
+    async def answers_the_third(call):
+        if codes:
+            call.reset(codes.pop(0))
+        else:
+            await echo(call)
+
+    await start(rig, *[answers_the_third] * 3, pool=f"retry.attempts = {attempts}")
+    assert (await rig.ask()).status == status
+
+
 @simulated
 async def test_refusals_do_not_go_on_forever(rig):
     channel, server = await start(rig, refuses)
