@@ -57,7 +57,7 @@ def store_of(
         raise StartError(str(error)) from None
     timeout_ms = settings.store_timeout_ms
     memory = MemoryStore(settings.max_keys) if "max-keys" in settings.where else None  # for the time of an outage
-    breaker = store_breaker()
+    breaker = store_breaker(timeout_ms)
     return GuardedStore(RedisStore(link), timeout_ms=timeout_ms, nodes=settings.nodes, breaker=breaker, memory=memory)
 
 

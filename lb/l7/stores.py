@@ -30,7 +30,8 @@ class Stores:
             self._keys = idempotency.MemoryStore(now_ms)
         else:
             link = RedisLink(url, timeout_ms=timeout_ms, random=random, dial=create_connection)
-            self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=store_breaker(), now_ms=now_ms)
+            breaker = store_breaker(timeout_ms)
+            self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=breaker, now_ms=now_ms)
             self._keys = KeysInRedis(link)
         self._random = random
         self._handlers: dict[Idempotency, Handler] = {}

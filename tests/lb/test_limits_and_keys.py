@@ -1,10 +1,12 @@
 """Rate limits and idempotency keys in front of the backends."""
 
 import asyncio
+from random import Random
 
 import pytest
 
 from lab.processes.redis import mini_redis
+from lb.l7.stores import Stores
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'
@@ -19,6 +21,16 @@ async def test_a_limit_answers_429_and_keeps_counting_through_a_reload(rig):
     await rig.reload('limit = "2/minute"')
     denied = await rig.ask(fields="X-Forwarded-For: 203.0.113.9\r\n")
     assert (denied.status, denied["retry-after"], len(origin.requests)) == (429, "30", 2)
+
+
+def test_a_slow_probe_within_the_timeout_of_the_store_closes_its_breaker():
+    breaker = Stores("redis://127.0.0.1:1", 5000, lambda: 0, Random(1)).limits.breaker
+    for _ in range(breaker.failures):
+        breaker.end(breaker.begin(0), False, 0)
+    probe = breaker.begin(10_000)
+    assert breaker.begin(14_000) is None
+    breaker.end(probe, True, 14_500)
+    assert breaker.retry_after_ms(14_500) == 0
 
 
 @simulated

@@ -131,6 +131,17 @@ def test_max_keys_bounds_the_memory_that_stands_in_for_redis():
     assert store_of(settings, Random(1))._substitute.memory.max_keys == 7
 
 
+def test_a_slow_probe_within_the_timeout_of_the_store_closes_its_breaker():
+    settings = OPTIONS.load([Given("store", ["redis://127.0.0.1:1"], ""), Given("store-timeout-ms", ["5000"], "")])
+    breaker = store_of(settings, Random(1)).breaker
+    for _ in range(breaker.failures):
+        breaker.end(breaker.begin(0), False, 0)
+    probe = breaker.begin(10_000)
+    assert breaker.begin(14_000) is None
+    breaker.end(probe, True, 14_500)
+    assert breaker.retry_after_ms(14_500) == 0
+
+
 def test_the_refusal_of_a_store_does_not_show_its_password(capsys):
     assert main(["--store", "reddis://:hidden@127.0.0.1"]) == 1
     assert "hidden" not in capsys.readouterr().err
