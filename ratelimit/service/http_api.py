@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from ..server import Awaited, Server
 
 TOP_MOST = 200
+TOP_DIGITS_MAX = 100  # `int` refuses thousands of digits
 CHECKS_PER_TURN = 32
 """After this many checks of batches, the other connections are served."""
 READ_BUFFER_BYTES = 16 * 1024
@@ -250,7 +251,8 @@ class HttpApi:
 
     async def _get_busiest(self, request: web.Request) -> web.Response:
         text = request.query.get("top", "20")
-        if not text.isdecimal() or not 1 <= int(text) <= TOP_MOST:
+        is_number = text.isdecimal() and len(text) <= TOP_DIGITS_MAX
+        if not is_number or not 1 <= int(text) <= TOP_MOST:
             raise questions.BadQuestion(f"top: expected 1 to {TOP_MOST}")
         busy = self._server.busiest.top(int(text), self._server.now_ms())
         rows = []
