@@ -89,8 +89,11 @@ def debug_help(session: Session) -> list[Status]:
 @subcommand("SLEEP", 1)
 def sleep(session: Session, seconds: bytes) -> Any:
     """Answer no client and no other server for the given number of seconds."""
-    milliseconds = round((parse_float(seconds) or 0.0) * 1000)
-    if milliseconds <= 0:
+    exact_ms = (parse_float(seconds) or 0.0) * 1000
+    if exact_ms > INT64_MAX:
+        raise RedisError("ERR timeout is out of range")
+    milliseconds = round(max(exact_ms, 0.0))  # `round` refuses -inf
+    if milliseconds == 0:
         return OK
     session.engine.pause.sleep(milliseconds)
     return Wait((), milliseconds, timeout_reply=OK, spent_us=milliseconds * 1000)

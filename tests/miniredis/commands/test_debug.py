@@ -37,6 +37,18 @@ def test_the_digest_does_not_know_the_order_of_keys_but_their_database():
     assert one("DEBUG", "DIGEST") != two("DEBUG", "DIGEST")
 
 
+@pytest.mark.parametrize("seconds", ["inf", "1e308", "1e300"])
+def test_an_endless_sleep_is_refused(seconds):
+    redis = Redis(**OPEN)
+    assert redis("DEBUG", "SLEEP", seconds) == b"-ERR timeout is out of range\r\n"
+    assert redis("PING") == b"+PONG\r\n"
+
+
+@pytest.mark.parametrize("seconds", ["-1", "-inf", "nan"])
+def test_a_sleep_that_is_negative_or_no_number_ends_at_once(seconds):
+    assert Redis(**OPEN)("DEBUG", "SLEEP", seconds) == b"+OK\r\n"
+
+
 def test_debug_sleep_delays_all_clients():
     redis = Redis(**OPEN)
     other = redis.connect()
