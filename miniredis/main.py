@@ -7,7 +7,6 @@ import logging
 import os
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -40,10 +39,12 @@ from serving.readers import read_arguments, read_environment, read_redis_conf
 
 logger = logging.getLogger("miniredis")
 
-GARBAGE_THRESHOLDS = (YOUNG_OBJECTS // 10, YOUNG_LOOKS, MIDDLE_LOOKS * 10)
-"""Python's garbage collector runs after fewer new objects than in the other servers, so that its pauses stay short.
+_MORE_OFTEN = 10
+GARBAGE_THRESHOLDS = (YOUNG_OBJECTS // _MORE_OFTEN, YOUNG_LOOKS, MIDDLE_LOOKS * _MORE_OFTEN)
+"""The thresholds of Python's garbage collector for its three generations, from the youngest to the oldest.
 
-Here one object may be a bucket of keyspace/buckets.py, in which the collector must visit a dozen keys.
+New objects are collected more often than in the other servers, so that each pause stays short: here one object may be a
+bucket with a dozen keys.  The last threshold counts collections, so it is raised to keep full collections just as rare.
 """
 
 USAGE = """Usage: mini redis start [redis.conf] [--directive value ...]
@@ -60,23 +61,12 @@ machine can see the arguments of a program: write a password into a file.
 def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Server:
     """Create the server of this process, which was started with `arguments`.  Raises StartError."""
     settings = process.settings
-    start_folder = ""
-    with suppress(FileNotFoundError):  # a process may be started in a folder that was removed
-        start_folder = os.getcwd()
+
+    # `Machine` checks that a rewritten configuration file would pass the next start.  So it must know how this one began.
+    start_folder = _current_folder()
     overrides = [*read_environment(os.environ, PROGRAM.environment, OPTIONS), *read_arguments(arguments).given]
 
-    # Check that the server can run here.
-    try:
-        enter_folder(settings)
-    except OSError as error:
-        raise StartError(f"cannot enter the folder {settings.dir!r}: {error.strerror}") from None
-    has_tcp = settings.bind and (settings.port or settings.tls_port)
-    if not has_tcp and not settings.unixsocket:
-        raise StartError("there is no address to listen on: set port and bind, or unixsocket")
-    if taken := claim_files(settings):
-        raise StartError(f"another miniredis writes {taken} in {settings.dir}: give this one its own --dir")
-    allow_clients(settings)
-
+    _prepare_process(settings)
     server = Server(
         settings,
         clock=with_jumps(SystemClock()),
@@ -91,15 +81,42 @@ def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Ser
         server.persistence.snapshot_is_foreign = lambda: is_claimed(settings.dir, settings.dbfilename)
     follow_settings(process, server)
 
-    if jumps:  # a test moves the clock of this process
-        clock_jumps = jumps[0]
-        follower = Follower(server.engine, server.after_background_work, clock_jumps)
-        clock_jumps.follow(follower.catch_up)
+    if jumps:
+        _expire_keys_after_clock_jumps(server)
     if settings.admin_port:
         from miniredis.monitoring.metrics import admin_of  # aiohttp, which takes a while to import
 
         server.admin = admin_of(server)
     return server
+
+
+def _current_folder() -> str:
+    """Return the working directory, or "" if it has been removed."""
+    try:
+        return os.getcwd()
+    except FileNotFoundError:
+        return ""
+
+
+def _prepare_process(settings: RedisSettings) -> None:
+    """Enter the data folder, claim its files and make room for the clients.  Raises StartError if no server can run."""
+    try:
+        enter_folder(settings)
+    except OSError as error:
+        raise StartError(f"cannot enter the folder {settings.dir!r}: {error.strerror}") from None
+    has_tcp = settings.bind and (settings.port or settings.tls_port)
+    if not has_tcp and not settings.unixsocket:
+        raise StartError("there is no address to listen on: set port and bind, or unixsocket")
+    if taken := claim_files(settings):
+        raise StartError(f"another miniredis writes {taken} in {settings.dir}: give this one its own --dir")
+    allow_clients(settings)
+
+
+def _expire_keys_after_clock_jumps(server: Server) -> None:
+    """Whenever the test fixture that has started this process moves its clock forward, remove what has expired."""
+    clock_jumps = jumps[0]  # the fixture has put in this one item
+    expirer = Follower(server.engine, server.after_background_work, clock_jumps)
+    clock_jumps.follow(expirer.catch_up)
 
 
 def follow_settings(process: Process[RedisSettings], server: Server) -> None:
@@ -113,32 +130,40 @@ def follow_settings(process: Process[RedisSettings], server: Server) -> None:
     settings.on_change(change_folder, "dir")
     settings.on_change(refuse_too_many_clients, "maxclients")
     settings.on_change(lambda changed: logging.getLogger().setLevel(LEVELS[changed.loglevel]), "loglevel")
+    process.stop_on = partial(_handle_stop_signal, process, server)
 
-    def stop_on(signal_name: str) -> bool:
-        """Shut down as the settings say for this signal.  Return False if they leave it to the usual stop."""
-        modes = settings.shutdown_on_sigint if signal_name == "SIGINT" else settings.shutdown_on_sigterm
-        options = wish_of(modes)
-        if process.exit_code is not None and server.engine.shutdown.is_waiting:
-            options = ShutdownOptions(now=True)  # this second signal ends the process, and the data is not saved yet
-        if options is not None and not server.shut_down(options):
-            logger.warning(
-                "Not stopping: the data could not be saved, and shutdown-on-%s does not say force", signal_name.lower()
-            )
-        return options is not None
 
-    process.stop_on = stop_on
+def _handle_stop_signal(process: Process[RedisSettings], server: Server, signal_name: str) -> bool:
+    """Return whether the signal is handled here, even by a refusal to stop.  If not, the caller stops the server."""
+    options = _shutdown_options(process, server, signal_name)
+    if options is None:
+        return False
+    if not server.shut_down(options):
+        logger.warning(
+            "Not stopping: the data could not be saved, and shutdown-on-%s does not say force", signal_name.lower()
+        )
+    return True
+
+
+def _shutdown_options(process: Process[RedisSettings], server: Server, signal_name: str) -> ShutdownOptions | None:
+    """Return how to shut down on this signal, or None if its `shutdown-on-...` setting says `default`."""
+    is_already_stopping = process.exit_code is not None
+    if is_already_stopping and server.engine.shutdown.is_waiting:
+        return ShutdownOptions(now=True)  # this second signal ends the process, and the data is not saved yet
+    settings = process.settings
+    modes = settings.shutdown_on_sigint if signal_name == "SIGINT" else settings.shutdown_on_sigterm
+    return wish_of(modes)
 
 
 def log_file(settings: RedisSettings) -> str:
-    """Return the path of the log, or "".  A relative path begins in `dir`, as in Redis.
-
-    Settings for 0.3.0 may say `dir data` and `logfile data/x.log`.  So the path begins in the current folder if only that
-    has the log's folder.
-    """
+    """Return the path of the log, or "".  A relative path begins in `dir`, as in Redis."""
     if not settings.logfile:
         return ""
-    folder = os.path.dirname(settings.logfile)
-    if os.path.isdir(folder) and not os.path.isdir(os.path.join(settings.dir, folder)):
+
+    # A configuration for mini 0.3.0 may say `dir data` and `logfile data/x.log`, and does not mean data/data/x.log.
+    folder_as_written = os.path.dirname(settings.logfile)
+    folder_in_dir = os.path.join(settings.dir, folder_as_written)
+    if os.path.isdir(folder_as_written) and not os.path.isdir(folder_in_dir):
         return settings.logfile
     return os.path.join(settings.dir, settings.logfile)
 

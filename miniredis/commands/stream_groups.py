@@ -15,7 +15,7 @@ Source: Redis 7.2 `t_stream.c`.  Next: stream_reading.py.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from miniredis.command import DENYOOM, WRITE, command
 from miniredis.commands.options import named_options
@@ -64,7 +64,7 @@ def seen_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consum
 def _add_consumer(db: Database, key: bytes, group: Group, name: bytes) -> Consumer:
     consumer = Consumer(name, db.now_ms)
     group.add_consumer(consumer)
-    db.metadata_changed(key, "xgroup-createconsumer", 1, group)
+    db.metadata_changed(key, "xgroup-createconsumer", group=group)
     return consumer
 
 
@@ -100,38 +100,36 @@ def log_position(db: Database, key: bytes, group: Group) -> None:
 @command("XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]", WRITE | DENYOOM, since="5.0.0")
 def xgroup_create(db: Database, key: bytes, name: bytes, id_text: bytes, *words: bytes) -> Status:
     """Create a group that reads the entries after an id; `$` means the last id of the stream.  O(1)."""
-    create, entries_read = _parse_options(db, words, flags=(b"MKSTREAM",))
-    stream = db.write(key, Stream) if create else _existing_stream(db, key)
-    if len(words) > 3:
-        raise _wrong_options(db)
-    if id_text != b"$":
-        last_id = parse_id(id_text)
-    elif stream is not None:
-        last_id = stream.last_id
-    else:
-        last_id = 0
+    options = _parse_options(db, words, flags=(b"MKSTREAM",))
+    stream = _find_stream(db, key) if options.make_stream else _existing_stream(db, key)
+    _refuse_extra_words(db, words, longest_form=("MKSTREAM", "ENTRIESREAD", "entries-read"))
+    last_id = _starting_id(stream, id_text)
 
     if stream is None:
         stream = db.get_or_create(key, Stream)
-        db.invalidate(key)
+        db.invalidate(key)  # a new key concerns WATCH and the clients' caches, whereas a new group does not
     if name in stream.groups:
         raise RedisError("BUSYGROUP Consumer Group name already exists")
-    group = stream.groups[name] = Group(name, last_id, entries_read)
-    db.metadata_changed(key, "xgroup-create", 1, group)
+    group = Group(name, last_id, options.entries_read)
+    stream.groups[name] = group
+    db.metadata_changed(key, "xgroup-create", group=group)
     return OK
 
 
 @command("XGROUP SETID key group <id | $> [ENTRIESREAD entries-read]", WRITE, since="5.0.0")
 def xgroup_setid(db: Database, key: bytes, name: bytes, id_text: bytes, *words: bytes) -> Status:
     """Let a group go on reading after another id.  O(1)."""
-    _, entries_read = _parse_options(db, words)
+    options = _parse_options(db, words)
     stream = _existing_stream(db, key)
     group = group_of(stream, key, name)
-    if len(words) > 2:
-        raise _wrong_options(db)
-    group.last_id = stream.last_id if id_text == b"$" else parse_bound(id_text)
-    group.entries_read = entries_read
-    db.metadata_changed(key, "xgroup-setid", 1, group)
+    _refuse_extra_words(db, words, longest_form=("ENTRIESREAD", "entries-read"))
+
+    if id_text == b"$":
+        group.last_id = stream.last_id
+    else:
+        group.last_id = parse_bound(id_text)  # as in Redis, SETID also accepts `-` and `+`, and CREATE does not
+    group.entries_read = options.entries_read
+    db.metadata_changed(key, "xgroup-setid", group=group)
     return OK
 
 
@@ -164,12 +162,20 @@ def xgroup_delconsumer(db: Database, key: bytes, name: bytes, consumer: bytes) -
     if consumer not in group.consumers:
         return 0
     dropped = group.remove_consumer(consumer)
-    db.metadata_changed(key, "xgroup-delconsumer", 1, group)
+    db.metadata_changed(key, "xgroup-delconsumer", group=group)
     return dropped
 
 
+# -- the arguments of XGROUP -------------------------------------------------------------------------------------------
+
+
+def _find_stream(db: Database, key: bytes) -> Stream | None:
+    """Look up the stream at `key` in order to change it.  Raises WRONGTYPE."""
+    return db.write(key, Stream)
+
+
 def _existing_stream(db: Database, key: bytes) -> Stream:
-    stream = db.write(key, Stream)
+    stream = _find_stream(db, key)
     if stream is None:
         raise RedisError(
             "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM "
@@ -178,18 +184,36 @@ def _existing_stream(db: Database, key: bytes) -> Stream:
     return stream
 
 
-def _parse_options(db: Database, words: Sequence[bytes], flags: Sequence[bytes] = ()) -> tuple[bool, int]:
-    """Return whether `words` say MKSTREAM, and the value of ENTRIESREAD.  Raises RedisError."""
-    create = False
+def _starting_id(stream: Stream | None, id_text: bytes) -> StreamId:
+    """Return the id after which a new group reads.  For a stream that does not exist yet, `$` is the smallest id."""
+    if id_text != b"$":
+        return parse_id(id_text)
+    return 0 if stream is None else stream.last_id
+
+
+class _Options(NamedTuple):
+    make_stream: bool
+    entries_read: int
+
+
+def _parse_options(db: Database, words: Sequence[bytes], flags: Sequence[bytes] = ()) -> _Options:
+    """Read ENTRIESREAD from `words`, and MKSTREAM if `flags` allows it.  Raises RedisError."""
+    make_stream = False
     entries_read = UNKNOWN
     for option, value in named_options(words, flags, (b"ENTRIESREAD",), unknown=lambda _: _wrong_options(db)):
         if option == b"MKSTREAM":
-            create = True
+            make_stream = True
         else:
             entries_read = integer(value)
-            if entries_read < UNKNOWN:
+            if entries_read < 0 and entries_read != UNKNOWN:
                 raise RedisError("ERR value for ENTRIESREAD must be positive or -1")
-    return create, entries_read
+    return _Options(make_stream, entries_read)
+
+
+def _refuse_extra_words(db: Database, words: Sequence[bytes], longest_form: Sequence[str]) -> None:
+    """Raise if repeated options make the request too long.  Redis checks this only after it has looked up the key."""
+    if len(words) > len(longest_form):
+        raise _wrong_options(db)
 
 
 def _wrong_options(db: Database) -> RedisError:

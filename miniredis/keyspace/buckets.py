@@ -95,7 +95,9 @@ class Buckets:
         """Add a bucket at the end.  It takes those keys of the next unsplit bucket whose hash has the next bit set."""
         bit = self._mask + 1
         seed = self._seed
-        stay = self._buckets[self._split]  # the garbage collector would have to scan a new list
+
+        # The old bucket's list is emptied and reused, because the garbage collector would have to scan a new one.
+        stay = self._buckets[self._split]
         move: list[bytes] = []
         keys = stay.copy()  # this also fetches all keys into the processor's cache at once
         stay.clear()
@@ -148,7 +150,8 @@ class Buckets:
         buckets = self._buckets
         draw = random.random  # `randrange` takes several times as long
         count = len(buckets)
-        longest = 3 * self.count / count + 4  # a bucket that is not split yet holds up to twice the average
+        # A bucket that is not split yet expects up to twice the average.  The rest is a margin for chance.
+        longest = 3 * self.count / count + 4
         while True:
             bucket = buckets[floor(draw() * count)]
             if draw() * longest < len(bucket):

@@ -127,7 +127,7 @@ class Eviction:
         settings = self.engine.settings
         for _ in range(min(settings.maxmemory_samples, len(candidates))):
             key = candidates.pick(engine.random)
-            stamp = database.touched.get(key, 0)
+            stamp = database.touched.get(key, 0)  # when (LRU) or how often (LFU) the key was used
             deadline_ms = database.expires.get(key, 0)
             score = rules.badness(self.policy, stamp, deadline_ms, engine.now_ms, settings.lfu_decay_time)
             entry = (score, database.index, key)

@@ -31,9 +31,6 @@ if TYPE_CHECKING:
     from miniredis.scripting.functions import Functions
 
 KEY_BYTES_MIN = 3  # in a file: the type, and the lengths of an empty name and an empty value
-REPLICATION_FIELDS = (b"repl-id", b"repl-offset", b"repl-stream-db")
-REPLICATION_VALUES = re.compile(rb"(?P<id>\w{40}) (?P<offset>\d{1,18}) (?P<database>\d{1,9})")
-"""Valid values of these three fields, with a space between them."""
 
 
 def snapshot(
@@ -53,7 +50,7 @@ def snapshot(
     aof_base  whether the file is the base of an append-only file
     progress  counts the keys as they are written
     position  where the data is in the stream of replication
-    parts     if given, the keys are left out, and the functions too unless it holds b"functions"
+    parts     write only these parts, or everything for None.  The one part that can be named is b"functions"
     """
     settings = engine.settings
     progress = progress or Progress()
@@ -99,6 +96,19 @@ def _counted(database: Database, progress: Progress) -> Iterator[tuple[bytes, An
         progress.keys += len(shard.values)
 
 
+REPLICATION_FIELDS = (b"repl-id", b"repl-offset", b"repl-stream-db")
+REPLICATION_VALUES = re.compile(rb"(?P<id>\w{40}) (?P<offset>\d{1,18}) (?P<database>\d{1,9})")
+
+
+def _replication_position(fields: dict[bytes, bytes], database_count: int) -> Position | None:
+    """Return the position that a file's fields give, or None unless all three are present and valid."""
+    values = [fields.get(name, b"") for name in REPLICATION_FIELDS]
+    valid = REPLICATION_VALUES.fullmatch(b" ".join(values))  # one pattern checks them all
+    if valid is None or int(valid["database"]) >= database_count:
+        return None
+    return Position(id=valid["id"].decode(), offset=int(valid["offset"]), database=int(valid["database"]))
+
+
 class Loading:
     """Loads one file into an engine.  Its progress can be read between two steps."""
 
@@ -115,7 +125,7 @@ class Loading:
 
         keep_expired  load expired keys too, because the commands after the base of a log may still use them
         replace       overwrite a key that exists already; otherwise such a key is an error
-        beside        load into these databases and functions, and leave those of the engine as they are
+        beside        separate databases and functions to load into, while the engine keeps its own
         """
         self.engine = engine
         self.reader = reader
@@ -130,17 +140,12 @@ class Loading:
         self._databases, self._functions = beside or (engine.databases, engine.functions)
         self._is_merging = any(self._databases)  # some database has keys already
         self._counts_for_maxmemory = beside is None
-        self._aux: dict[bytes, bytes] = {}  # the file's fields about replication
+        self._replication_fields: dict[bytes, bytes] = {}
 
     @property
     def history(self) -> Position | None:
         """The replication id and offset at which the snapshot was taken, or None if the file does not have them."""
-        values = b" ".join(self._aux.get(name, b"") for name in REPLICATION_FIELDS)
-        found = REPLICATION_VALUES.fullmatch(values)
-        if found is None:
-            return None
-        position = Position(found["id"].decode(), int(found["offset"]), int(found["database"]))
-        return position if position.database < len(self._databases) else None
+        return _replication_position(self._replication_fields, len(self._databases))
 
     @property
     def position(self) -> int:
@@ -150,10 +155,7 @@ class Loading:
     def steps(self) -> Iterator[None]:
         """Load some keys, or a part of a large one, at each `next`.  Raises RdbError, and keeps what was loaded."""
         now_ms = self.engine.now_ms
-
-        # If there are no old keys to look for, a *run* of consecutive small keys can be stored in one step.  The reader
-        # yields a run of plain strings as `Strings`, and `_load_runs` reads the runs of other keys.
-        in_runs = not (self.replace or self._is_merging)
+        in_runs = not (self.replace or self._is_merging)  # the fast path, below, does not look for existing keys
         for event in self.reader.events(in_runs):
             if type(event) is Entry:
                 yield from self._load_key(event, now_ms)
@@ -184,21 +186,22 @@ class Loading:
         key = entry.key
         value = entry.value
         if type(value) is not bytes:
-            yield from index_in_steps(value, self.engine.bucket_seed)
+            yield from index_in_steps(value, self.engine.bucket_seed)  # a large collection needs an index for scans
 
         if self.replace:
             database.delete(key)
-        elif self._is_merging and key in database.values:  # the key that is there must stay as it is
-            raise RdbError(f"database {database.index} has the key {key[:100]!r} twice", self.position)
-        self._put(database, (key, value))
-        database.note_deadlines(key, value)
-        database.wake(key)
-        self._annotate(database, key, expires_at_ms, entry.idle_seconds, entry.frequency)
+        elif self._is_merging and key in database.values:  # `_put` would notice only after overwriting the old value
+            raise self._duplicate_error(database, key)
 
-    def _annotate(
+        self._put(database, (key, value))
+        database.note_deadlines(key, value)  # the fields of a hash may have deadlines of their own
+        database.wake(key)  # a client may be blocked on this key, as in BLPOP
+        self._restore_expiry_and_usage(database, key, expires_at_ms, entry.idle_seconds, entry.frequency)
+
+    def _restore_expiry_and_usage(
         self, database: Database, key: bytes, expires_at_ms: int | None, idle_seconds: int | None, frequency: int | None
     ) -> None:
-        """Give a loaded key its time to live, and the stamp that the eviction policy uses, if the file has that."""
+        """Give a loaded key its deadline, and how often (LFU) or how recently (LRU) it was used, if the file has them."""
         if expires_at_ms is not None:
             database.set_expiry(key, expires_at_ms)
         eviction = self.engine.eviction
@@ -211,16 +214,19 @@ class Loading:
         """Put alternating keys and values into `database`.  Raises RdbError if one of the keys is there already."""
         count = len(pairs) // 2
         expected_total = database.keys.count + count
-        database.put_quietly(pairs)
-        if database.keys.count != expected_total:
-            first_key = pairs[0]
-            which = "the key" if count == 1 else "one of the keys after"
-            raise RdbError(f"database {database.index} has {which} {first_key[:100]!r} twice", self.position)
+        database.put_quietly(pairs)  # without keyspace notifications
+        if database.keys.count != expected_total:  # a key has overwritten another
+            raise self._duplicate_error(database, first_key=pairs[0], count=count)
 
-        if self.engine.weighing and self._counts_for_maxmemory:
+        if self.engine.weighing and self._counts_for_maxmemory:  # add the size of each key to the used memory
             for key in pairs[::2]:
                 self.engine.weigh(database, key)
         self.keys_loaded += count
+
+    def _duplicate_error(self, database: Database, first_key: bytes, count: int = 1) -> RdbError:
+        """Return the error for a duplicate among `count` consecutive keys."""
+        which = "the key" if count == 1 else "one of the keys after"
+        return RdbError(f"database {database.index} has {which} {first_key[:100]!r} twice", self.position)
 
     # -- the other records ------------------------------------------------------------------------------------------
 
@@ -240,14 +246,18 @@ class Loading:
     def _note_aux(self, field: Aux) -> None:
         """Keep an auxiliary field of the file, if it is about replication."""
         if field.name.startswith(b"repl-"):
-            self._aux[field.name] = field.value
+            self._replication_fields[field.name] = field.value
             if self.history is not None:
                 self.keep_expired = True  # the master deletes such keys, and tells its replicas
 
     # -- the fast path for small keys (fast/runs.py) ----------------------------------------------------------------
 
     def _load_runs(self, database: Database, now_ms: int) -> Iterator[None]:
-        """Load the small keys that come next in a large file, one run at each `next`."""
+        """Load the small keys that come next in a large file, one *run* of consecutive keys at each `next`.
+
+        The reader itself finds only runs of plain strings (`Strings`).  The other runs are taken directly from its source.
+        That is safe after an `Entry`: the reader is paused between two keys, and goes on wherever the source then stands.
+        """
         keys_read = self.keys_loaded + self.keys_expired
         if not self.reader.source.fast_paths or keys_read < RUNS_FROM:
             return
@@ -261,7 +271,7 @@ class Loading:
             pairs = list(chain.from_iterable(run.values.items()))
             self._put(database, pairs)
             for key, (expires_at_ms, idle_seconds, frequency) in run.annotations.items():
-                self._annotate(database, key, expires_at_ms, idle_seconds, frequency)
+                self._restore_expiry_and_usage(database, key, expires_at_ms, idle_seconds, frequency)
             yield
 
     def _drop_expired(self, run: Run, now_ms: int) -> None:

@@ -52,7 +52,7 @@ class Keyspace(NamedTuple):
 
 
 class Encoding(NamedTuple):
-    """How values are written."""
+    """How values are written to a file.  A value's own `encoding` is something else: what OBJECT ENCODING reports."""
 
     version: int = VERSION  # 10, 11 or 12
     compress: bool = True  # rdbcompression

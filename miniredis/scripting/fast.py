@@ -118,8 +118,8 @@ class FastCalls:
                 engine.pending.append((database.index, request))
         engine.replaced = False  # for the next command
 
-        # Count the call, and convert its reply in the sandbox that the script is `running_in`.  The frequent kinds of reply
-        # are handled here, if the call was too quick for the slow log and the latency monitor (`ordinary_us`).
+        # Count the call and convert its reply for Lua.  The shortcut is for the frequent kinds of reply, if the call was
+        # too quick for the slow log and the latency monitor.
         kind = type(reply)
         if spent_us < engine.ordinary_us and (kind is int or kind is bytes or kind is list or reply is OK):
             engine.stats.commands[command.name][spent_us] += 1  # a histogram: the number of calls for each duration

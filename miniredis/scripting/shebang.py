@@ -58,6 +58,8 @@ def with_flags(command: Command, declared: frozenset[bytes]) -> Command:
         flags |= Flag.WRITE
     if ALLOW_STALE in declared:
         flags |= Flag.STALE
-    row = copy.copy(command)
-    row.flags = flags  # `writes` stays False, because the log gets the script's commands and not the script
-    return row
+
+    # Even with the flag WRITE, `Command.writes` stays False: the log gets the script's commands, and not the script.
+    flagged_command = copy.copy(command)
+    flagged_command.flags = flags
+    return flagged_command
