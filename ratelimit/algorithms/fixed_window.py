@@ -45,8 +45,11 @@ class FixedWindow(Algorithm):
                 if ends_in > per:  # the clock was set back: hold it
                     ends_in = per
                 if left >= 0:
+                    # The count is in the low bits, so adding to the state adds to the count.
                     return state + cost, make(Decision, (True, left, 0, ends_in, 0))
-                return state, make(Decision, (False, left + cost, ends_in, ends_in, 0))
+                remaining = capacity - count
+                retry_after_ms = ends_in
+                return state, make(Decision, (False, remaining, retry_after_ms, ends_in, 0))
 
         # Open a new window, whose count is only this hit's cost.  The old count is forgotten.
         elapsed = now_ms % per if self._aligned else 0

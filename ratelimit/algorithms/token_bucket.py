@@ -69,7 +69,9 @@ class TokenBucket(Algorithm):
             elif elapsed < 0:  # the clock went back
                 if elapsed < -per:  # by more than a period: treat the key as new
                     credit = self._initial_credit
-                    state = None if credit else now_ms << self._credit_bits  # as above, only an empty one is stored
+                    state = None
+                    if not credit:
+                        state = now_ms << self._credit_bits  # the empty bucket begins to fill now
                 else:  # hold the clock, so that no time refills the bucket twice
                     now_ms = last_ms
 

@@ -3,9 +3,15 @@
                       begin               complete
      no record ──────────────▶ ACQUIRED ───────────▶ CONSUMED ── ttl ──▶ no record
                               ▲  │   ▲ │ renew
-                        begin │  │   └─┘             begin, while the lease runs      in progress
-                              │  ▼ release           begin, after it has run out      acquired, by a successor
-                             RELEASED                begin, when consumed             the response, once more
+                        begin │  │   └─┘
+                              │  ▼ release
+                             RELEASED
+
+What `begin` answers for a key that has been acquired:
+
+    while the lease runs      in progress
+    after it has run out      acquired, by a successor
+    when it is consumed       the response, once more
 
 A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead worker from a slow one, so a successor may
 begin while its predecessor still runs.  Three things are done about that, and the third is left to the application:

@@ -7,11 +7,11 @@ sure that no hit waits longer than `timeout_ms`, apart from pauses of this proce
     closed   deny it.  For limits that protect secrets: logins, one-time codes, payments
     local    let a limiter in this process decide.  With n nodes each admits R/n (`nodes`), or R if nobody knows n
 
-      hit ──▶ breaker ──▶ store, at most timeout_ms ──▶ decision
-                 │ open            │ error, too late
-                 └────────┬────────┘
-                          ▼
-                    open / closed / local
+      hit ──▶ circuit breaker ──▶ store, at most timeout_ms ──▶ decision
+                     │ has tripped     │ error, too late
+                     └────────┬────────┘
+                              ▼
+                      the rule's policy
 
 A slow store may still count a hit that timed out, so callers may spend more than they were told.  The store counts
 every hit that it admitted itself, but it never learns of the hits that `open` and `local` let through.  outage.py logs
@@ -52,8 +52,10 @@ CONNECT_MS = 1000
 """How long `connect` waits for a store at the start."""
 RETRY_MS = 1000
 """The shortest wait that a closed rule reports, since nobody knows when the store will be back."""
+_FIRST_BLOCK_MS = 1000
+"""How long a circuit breaker that has just tripped blocks all calls.  Then it lets one through, as a probe."""
 PROBE_MS = 2000
-"""The longest time for which a store's circuit breaker stays open.  Limits are not enforced until a probe succeeds."""
+"""The longest time for which a tripped circuit breaker blocks calls.  Limits are not enforced until a probe succeeds."""
 LOCAL_KEYS = 100_000
 """How many keys `local` remembers for each limit."""
 
@@ -176,7 +178,7 @@ class Guard:
         self._substitute = Substitute(on_failure, nodes, memory or MemoryStore(LOCAL_KEYS, now_ms))
 
     def _begin(self) -> int | None:
-        """Return the circuit breaker's ticket for a call of the store, or None if the breaker is open."""
+        """Return the circuit breaker's ticket for a call of the store, or None if the breaker blocks the call."""
         if not self.breaker:
             return 0  # any ticket will do
         return self.breaker.begin(self._now_ms())
@@ -190,7 +192,11 @@ class Guard:
             self.breaker.end(ticket, True, self._now_ms())
 
     def _failed(self, ticket: int, error: OSError, answers_before: int) -> None:
-        """Record a failed call.  It counts towards opening the circuit breaker only if the whole store is to blame."""
+        """Record a failed call.  It counts towards tripping the circuit breaker only if the whole store is to blame.
+
+        answers_before  how many calls the store had answered when this one began.  If it has answered others since, a
+                        timeout shows our own overload, and not an outage
+        """
         self.last_error = error
         is_outage = self.outage.blames_store(error, answers_before)
         if self.breaker and is_outage:
@@ -207,6 +213,11 @@ class Guard:
         retry_after_ms = self.breaker.retry_after_ms(self._now_ms()) if self.breaker else 0
         return self._substitute.hit(asks, now_ms, policies, retry_after_ms)
 
+    def _give_back_without_store(self, asks: Sequence[Ask], error: OSError, answers_before: int) -> None:
+        """Log why the store did not take the hits back, and give them to the fallback."""
+        self.outage.blames_store(error, answers_before)  # this logs; only hits report the verdict to the breaker
+        self._substitute.give_back(asks)
+
     def _reset_local(self, limit: Limit, key: str) -> None:
         local_limit = share(limit, self._substitute.nodes)
         self._substitute.memory.reset(local_limit, key)
@@ -215,6 +226,8 @@ class Guard:
 class GuardedStore(Guard):
     """A store that always answers, within `timeout_ms`.
 
+    store       an AsyncStore.  A RedisStore has more, which the guard uses where it exists: `connect`,
+                `first_connection` and `close` for the connection, and `link` and `node_failure` to explain an error
     timeout_ms  for a whole hit; None leaves it to the store.  A RedisLink's own timeout bounds one round trip, of which
                 a hit may need two
     breaker     None asks the store every time
@@ -236,12 +249,7 @@ class GuardedStore(Guard):
         if timeout_ms is not None and timeout_ms < 1:
             raise ValueError(f"timeout_ms {timeout_ms}: expected 1 or more, or None")
         check_for_loops(store)  # a store that blocks must not run on an event loop
-
-        # Warn a caller who has raised the timeout above its default, if the link gives up before it is reached.
-        link_ms = _link_timeout_ms(store)
-        longest_hit_ms = 2 * link_ms  # a hit may need two round trips
-        if link_ms and timeout_ms and timeout_ms > max(TIMEOUT_MS, longest_hit_ms):
-            logger.warning("GuardedStore: timeout_ms has no effect, since its RedisLink gives up after %d ms", link_ms)
+        _warn_if_link_gives_up_first(store, timeout_ms)
 
         self.store = store
         self._timeout_s = None if timeout_ms is None else timeout_ms / 1000
@@ -260,39 +268,6 @@ class GuardedStore(Guard):
                 return False
         return True
 
-    async def hit(
-        self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
-    ) -> list[Decision]:
-        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
-        ticket = self._begin()
-        if ticket is not None:  # None means that the circuit breaker is open
-            answers_before = self.outage.answers
-            try:
-                if self._connected_on is not asyncio.get_running_loop():
-                    await self._wait_for_the_first_connection()
-                with PauseAwareTimeout(self._timeout_s):
-                    decisions = await self.store.hit(asks, now_ms)
-            except OSError as error:  # this includes TimeoutError and StoreUnavailable
-                self._failed(ticket, self._with_reason(error, asks), answers_before)
-            else:
-                self._succeeded(ticket)
-                return decisions
-        return self._decide_without_store(asks, now_ms, on_failure)
-
-    def _with_reason(self, error: OSError, asks: Sequence[Ask]) -> OSError:
-        """Return `error`, or one that says more: which node of a cluster is silent, or why there is no connection."""
-        # Only a RedisStore has `node_failure` and `link`.  CLUSTERDOWN is about the whole cluster, and not one node.
-        node_failure = getattr(self.store, "node_failure", None)
-        if node_failure is not None and "CLUSTERDOWN" not in str(error):
-            waited_s = self._timeout_s or inf
-            error = node_failure(asks, waited_s) or error
-
-        link: Any = getattr(self.store, "link", None)
-        is_connected = getattr(link, "connected", True)  # a store without a link needs no connection
-        if isinstance(error, TimeoutError) and not is_connected:
-            return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
-        return error
-
     async def close(self) -> None:
         """Close the store's connection, if it has one."""
         close: Any = getattr(self.store, "close", None)
@@ -305,6 +280,25 @@ class GuardedStore(Guard):
         if first_connection is not None:
             await first_connection()
         self._connected_on = asyncio.get_running_loop()
+
+    async def hit(
+        self, asks: Sequence[Ask], now_ms: int | None = None, on_failure: Sequence[OnFailure] | None = None
+    ) -> list[Decision]:
+        """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
+        ticket = self._begin()
+        if ticket is not None:  # the circuit breaker allows the call
+            answers_before = self.outage.answers
+            try:
+                if self._connected_on is not asyncio.get_running_loop():
+                    await self._wait_for_the_first_connection()
+                with PauseAwareTimeout(self._timeout_s):
+                    decisions = await self.store.hit(asks, now_ms)
+            except OSError as error:  # this includes TimeoutError and StoreUnavailable
+                self._failed(ticket, self._with_reason(error, asks), answers_before)
+            else:
+                self._succeeded(ticket)
+                return decisions
+        return self._decide_without_store(asks, now_ms, on_failure)
 
     async def peek(self, asks: Sequence[Ask], now_ms: int | None = None) -> list[Decision]:
         """Peek in the store.  A peek has no fallback, so this raises StoreUnavailable or TimeoutError."""
@@ -325,8 +319,29 @@ class GuardedStore(Guard):
             with PauseAwareTimeout(self._timeout_s):
                 await store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(self._with_reason(error, asks), answers_before)  # only to log the failure
-            self._substitute.give_back(asks)
+            self._give_back_without_store(asks, self._with_reason(error, asks), answers_before)
+
+    def _with_reason(self, error: OSError, asks: Sequence[Ask]) -> OSError:
+        """Return `error`, or one that says more."""
+        error = self._silent_node_error(error, asks) or error
+        return self._no_connection_error(error) or error
+
+    def _silent_node_error(self, error: OSError, asks: Sequence[Ask]) -> OSError | None:
+        """Return an error that names one node of a cluster, if its silence has caused `error`."""
+        node_failure = getattr(self.store, "node_failure", None)
+        if node_failure is None or "CLUSTERDOWN" in str(error):  # that reply is about the whole cluster
+            return None
+        longest_wait_s = inf if self._timeout_s is None else self._timeout_s
+        node_error: OSError | None = node_failure(asks, longest_wait_s)
+        return node_error
+
+    def _no_connection_error(self, error: OSError) -> OSError | None:
+        """Return an error that says why there is no connection, if the call has timed out without one."""
+        link: Any = getattr(self.store, "link", None)
+        is_connected = getattr(link, "connected", True)  # a store without a link needs no connection
+        if isinstance(error, TimeoutError) and not is_connected:
+            return TimeoutError(f"Redis at {link.address}: no connection: {link.last_error}")
+        return None
 
 
 class SyncGuardedStore(Guard):
@@ -355,7 +370,7 @@ class SyncGuardedStore(Guard):
     ) -> list[Decision]:
         """Ask the store, or decide without it if it fails.  `on_failure` has one entry per ask.  Raises CostTooHigh."""
         ticket = self._begin()
-        if ticket is not None:  # None means that the circuit breaker is open
+        if ticket is not None:  # the circuit breaker allows the call
             answers_before = self.outage.answers
             try:
                 decisions = self.store.hit(asks, now_ms)
@@ -382,13 +397,12 @@ class SyncGuardedStore(Guard):
         try:
             store.give_back(asks)
         except OSError as error:
-            self.outage.blames_store(error, answers_before)  # only to log the failure
-            self._substitute.give_back(asks)
+            self._give_back_without_store(asks, error, answers_before)
 
 
 def store_breaker(timeout_ms: int = TIMEOUT_MS) -> CircuitBreaker:
-    """Return the circuit breaker for a store.  It stays open for at least `timeout_ms`, or a slow probe would not count."""
-    return CircuitBreaker(open_ms=max(RETRY_MS, timeout_ms), open_ms_max=max(PROBE_MS, timeout_ms))
+    """Return a store's circuit breaker.  It blocks calls for at least `timeout_ms`, or a slow probe would not count."""
+    return CircuitBreaker(open_ms=max(_FIRST_BLOCK_MS, timeout_ms), open_ms_max=max(PROBE_MS, timeout_ms))
 
 
 def guarded_with_timeout(store: Any, on_failure: OnFailure, timeout_ms: int) -> MemoryStore | GuardedStore:
@@ -414,12 +428,7 @@ def guarded(store: Any, on_failure: OnFailure = "open") -> Any:
         return store
     if not awaits(store):
         return SyncGuardedStore(store, on_failure=on_failure, breaker=store_breaker())
-
-    # Warn a caller who has raised the link's timeout, because the new guard gives up before it is reached.
-    link_default_ms = 2 * TIMEOUT_MS
-    if _link_timeout_ms(store) > link_default_ms:
-        advice = "to wait longer, give RouteLimit a timeout_ms, or pass GuardedStore(store, timeout_ms=...)"
-        logger.warning("RedisLink: timeout_ms has no effect, since a hit gets %d ms; %s", TIMEOUT_MS, advice)
+    _warn_if_default_guard_gives_up_first(store)
     return GuardedStore(store, on_failure=on_failure, breaker=store_breaker())
 
 
@@ -432,6 +441,29 @@ async def hit(store: Any, asks: Sequence[Ask], on_failure: OnFailure | None) -> 
         result = store.hit(asks)
     decisions: list[Decision] = await awaited(result)
     return decisions
+
+
+# -- a guard and a RedisLink each have a timeout, and raising only one of them does not help ---------------------------
+
+_LINK_DEFAULT_TIMEOUT_MS = 100
+_MOST_ROUND_TRIPS_PER_HIT = 2
+
+
+def _warn_if_link_gives_up_first(store: object, guard_ms: int | None) -> None:
+    link_ms = _link_timeout_ms(store)
+    if not link_ms or guard_ms is None:
+        return
+    guard_timeout_was_raised = guard_ms > TIMEOUT_MS
+    longest_hit_ms = _MOST_ROUND_TRIPS_PER_HIT * link_ms
+    if guard_timeout_was_raised and guard_ms > longest_hit_ms:
+        logger.warning("GuardedStore: timeout_ms has no effect, since its RedisLink gives up after %d ms", link_ms)
+
+
+def _warn_if_default_guard_gives_up_first(store: object) -> None:
+    link_timeout_was_raised = _link_timeout_ms(store) > _LINK_DEFAULT_TIMEOUT_MS
+    if link_timeout_was_raised:
+        advice = "to wait longer, give RouteLimit a timeout_ms, or pass GuardedStore(store, timeout_ms=...)"
+        logger.warning("RedisLink: timeout_ms has no effect, since a hit gets %d ms; %s", TIMEOUT_MS, advice)
 
 
 def _link_timeout_ms(store: object) -> int:
