@@ -92,8 +92,8 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
-        accepted = False
-        node.send(AppendReply(node.id, message.sender, node.term, accepted, previous, hint_index, hint_term))
+        agreed = False
+        node.send(AppendReply(node.id, message.sender, node.term, agreed, previous, hint_index, hint_term))
         return
 
     # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
@@ -108,8 +108,8 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     # The leader needs no reply to a message that only raises the commit index, so a setting can omit it.
     if only_raises_commit and not node.settings.answers_commits:
         return  # if the leader was probing, it asks again after the next heartbeat
-    accepted = True
-    node.send(AppendReply(node.id, message.sender, node.term, accepted, last_new))
+    agreed = True
+    node.send(AppendReply(node.id, message.sender, node.term, agreed, last_new))
 
 
 def receive_heartbeat(node: "Node", message: Heartbeat) -> None:

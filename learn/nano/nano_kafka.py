@@ -427,6 +427,7 @@ class Controller:
         self.brokers = brokers
         self.saved = json.loads(self.path.read_text()) if self.path.exists() else {"partitions": {}, "processes": []}
         self.partitions = {name: PartitionState(**state) for name, state in self.saved["partitions"].items()}
+        # A process is one run of a broker: its node_id, host and port, and an incarnation that differs after each restart.
         self.processes: dict[int, Message] = {process["node_id"]: process for process in self.saved["processes"]}
         self.heard_at = dict.fromkeys(brokers, clock.now())
 
@@ -691,7 +692,7 @@ def partitions_in(request: Message) -> list[tuple[str, Message]]:
 
 
 async def for_each_partition(request: Message, handle: Callable[[str, Message], Awaitable[Message]]) -> Message:
-    """Handle all partitions of a request at once.  The response has the same nesting, with a result or an error for each."""
+    """Handle all partitions of a request at once.  The request, with the results written into it, becomes the response."""
 
     async def fill_in(partition: str, fields: Message) -> None:
         fields.update(await or_error(handle(partition, fields)))

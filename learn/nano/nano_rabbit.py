@@ -60,6 +60,7 @@ say = logging.getLogger(__name__).info  # prints what the node decides
 
 HOST = "127.0.0.1"
 HEARTBEAT = 60  # seconds; the client may choose another value
+MAX_CHANNEL = 2047
 MAX_FRAME_BYTES = 128 << 10
 MAX_BODY_BYTES = 16 << 20
 
@@ -496,7 +497,7 @@ class Connection:
             if await self.reader.readexactly(len(PROTOCOL_HEADER)) != PROTOCOL_HEADER:
                 self.writer.write(PROTOCOL_HEADER)  # tell the client which protocol we speak
                 return
-            self.send(0, "connection_start", minor=9, properties=server_properties(), mechanisms=b"PLAIN")
+            self.send(0, "connection_start", major=0, minor=9, properties=server_properties(), mechanisms=b"PLAIN")
 
             try:
                 while not self.writer.is_closing():
@@ -544,7 +545,7 @@ class Connection:
         """Handle the handshake, and the opening and closing of channels.  Hand any other request to its channel."""
         match request.method:
             case "connection_start_ok":
-                self.send(0, "connection_tune", channel_max=2047, frame_max=MAX_FRAME_BYTES, heartbeat=HEARTBEAT)
+                self.send(0, "connection_tune", channel_max=MAX_CHANNEL, frame_max=MAX_FRAME_BYTES, heartbeat=HEARTBEAT)
             case "connection_tune_ok":
                 self.heartbeat = request.heartbeat
             case "connection_open":

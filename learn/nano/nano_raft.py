@@ -73,7 +73,7 @@ class Lists:
         if command["type"] == "read":
             return list(self.lists.get(command["key"], []))
         session = self.sessions.setdefault(command["client"], {"number": 0})
-        if command["number"] > session["number"]:
+        if command["number"] > session["number"]:  # each client numbers its writes, and a retry keeps its number
             values = self.lists.setdefault(command["key"], [])
             values.append(command["value"])
             session.update(number=command["number"], result=len(values))

@@ -36,7 +36,7 @@ class Deletion:
     """A deleted topic whose offsets are still being removed.
 
     again           the (group, partition) pairs whose offset was committed again after the deletion.  These offsets
-                    belong to a new topic with the same name, so they stay.
+                    belong to a new topic with the same name, so they stay.  offsets.py adds them.
     earlier_ended   whether all commits that were in flight at the deletion have succeeded or failed by now
     """
 
@@ -58,7 +58,7 @@ class OffsetStore:
         self.membership = membership
         self.by_group: dict[str, dict[TopicPartition, bytes]] = {}
         self.pending = PendingOffsets()
-        self.in_flight: Counter[str] = Counter()  # group -> how many of its commits are being written
+        self.in_flight: Counter[str] = Counter()  # group -> how many of its commits offsets.py is writing
         self.deletions: list[Deletion] = []  # those in progress; nearly always none
 
     def keep(self, group_id: str, offsets: Iterable[tuple[TopicPartition, bytes | None]]) -> None:
@@ -238,13 +238,14 @@ class OffsetStore:
         group_id = group.group_id
         partitions = self._partitions(group.group_id)
         generation = classic.generation
-        pending_ids = set(classic.pending_members)
+        joining_ids = set(classic.pending_members)
 
         def ended(committed: bool) -> None:
             if not committed:
                 return
             self.drop(group_id, partitions)
-            joined_since = classic.generation != generation or not pending_ids.issuperset(classic.pending_members)
+            has_given_new_id = not joining_ids.issuperset(classic.pending_members)
+            joined_since = classic.generation != generation or has_given_new_id
             unused = classic.state is EMPTY and not joined_since
             is_same_group = self.membership.groups.get(group_id) is classic
             if unused and is_same_group and group_id not in self.by_group:

@@ -3,7 +3,9 @@
 Offsets are separate from membership, but the group decides whether an offset may be committed.  A group may have
 offsets and no members, if its consumers choose their own partitions.  Tools call such a group Empty.
 
-Source: Kafka `OffsetMetadataManager.java`; KIP-496 (OffsetDelete), KIP-709.  Next: offset_store.py keeps the offsets.
+Each change is a record in the coordinator's log.  It takes effect when it is replicated: below the high watermark.
+
+Source: Kafka `OffsetMetadataManager.java`; KIP-496 (OffsetDelete), KIP-709.  The base class is in offset_store.py.
 """
 
 from __future__ import annotations
@@ -37,6 +39,9 @@ FetchedGroup = OffsetFetchResponse.Group
 FetchedTopic = OffsetFetchResponse.Group.Topic
 FetchedPartition = OffsetFetchResponse.Group.Topic.Partition
 
+_Accepted = tuple[TopicPartition, Record, OffsetCommitResponse.Topic.Partition]
+"""An offset that will be written: its partition, its record, and its result in the response."""
+
 
 class Offsets(OffsetStore):
     """The offsets of all groups of one coordinator, and the requests that read and change them."""
@@ -51,13 +56,53 @@ class Offsets(OffsetStore):
         reply: Callable[[OffsetCommitResponse], None],
         transaction: InTransaction | None = None,
     ) -> None:
-        """Store offsets, and answer when their records are committed.
+        """Store offsets, and answer when their records are replicated.
 
         exists        whether there is such a partition in the cluster
         transaction   if given, the offsets are pending until it ends
         """
-        # Refuse the partitions that do not exist.
+        group_id = request.group_id
         responses = CommitAnswers()
+        accepted = self._accept_offsets(request, version, exists, responses, transactional=transaction is not None)
+        if not accepted:
+            reply(responses.response())
+            return
+
+        if self.deletions:
+            self._exempt_from_topic_deletions(group_id, accepted)
+        self.in_flight[group_id] += 1  # the group's offsets do not expire during the write
+
+        def apply(replicated: bool) -> None:
+            """Store the offsets in memory, unless the write has failed."""
+            self.in_flight[group_id] -= 1
+            if not self.in_flight[group_id]:
+                del self.in_flight[group_id]
+            if replicated and transaction is not None:
+                self._ensure_group(group_id)
+                for partition, record, _ in accepted:
+                    self.pending.add(transaction.producer_id, group_id, partition, record.value)
+            elif replicated:
+                self.keep(group_id, [(partition, record.value) for partition, record, _ in accepted])
+
+        def answer(error: ErrorCode) -> None:
+            """Reply, with the outcome of the write for each accepted partition."""
+            for _, _, result in accepted:
+                result.error_code = answer_for(error)
+            reply(responses.response())
+
+        # `apply` runs just before `answer`.  But a write that times out is answered first, and may still be applied later.
+        records = [record for _, record, _ in accepted]
+        self.membership.writes.add(records, self.membership.now.now_ms, answer, apply, transaction)
+
+    def _accept_offsets(
+        self,
+        request: OffsetCommitRequest,
+        version: int,
+        exists: Callable[[str, int], bool],
+        responses: CommitAnswers,
+        transactional: bool,
+    ) -> list[_Accepted]:
+        """Add a result for each partition to `responses`, and return the offsets that may be written."""
         known = []
         for topic in request.topics:
             for partition in topic.partitions:
@@ -65,69 +110,22 @@ class Offsets(OffsetStore):
                     known.append((topic.name, partition))
                 else:
                     responses.add(topic.name, partition.partition_index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+        if not known:
+            return []
 
-        # Check the sender, and build a record for each accepted offset.
-        accepted: list[OffsetCommitResponse.Topic.Partition] = []
-        records: list[Record] = []
-        partitions: list[TopicPartition] = []
-        error = self._check_sender(request, version, transaction is not None) if known else ErrorCode.NONE
+        sender_error = self._check_sender(request, version, transactional)
+        accepted: list[_Accepted] = []
         for name, partition in known:
             index = partition.partition_index
-            if error is not ErrorCode.NONE:
-                responses.add(name, index, error)
+            if sender_error is not ErrorCode.NONE:
+                responses.add(name, index, sender_error)
             elif self._too_long(partition.committed_metadata):
                 responses.add(name, index, ErrorCode.OFFSET_METADATA_TOO_LARGE)
             else:
-                accepted.append(responses.add(name, index, ErrorCode.NONE))
-                partitions.append((name, index))
-                records.append(offset_record(request.group_id, name, index, self._value(request, partition)))
-        response = responses.response()
-        if not records:
-            reply(response)
-            return
-
-        # Protect the new offsets from a topic deletion that is in progress, and from expiry.
-        group_id = request.group_id
-        for deletion in self.deletions:
-            for name, index in partitions:
-                if name == deletion.topic:
-                    deletion.again.add((group_id, (name, index)))
-        self.in_flight[group_id] += 1
-
-        # Write the records.  The offsets become visible only when the records are committed.
-        def ended(committed: bool) -> None:
-            """Store the offsets if their records are committed.  Those of a transaction stay pending."""
-            self.in_flight[group_id] -= 1
-            if not self.in_flight[group_id]:
-                del self.in_flight[group_id]
-            offsets = zip(partitions, (record.value for record in records), strict=True)
-            if committed and transaction is not None:
-                self._ensure_group(group_id)
-                for topic_partition, value in offsets:
-                    self.pending.add(transaction.producer_id, group_id, topic_partition, value)
-            elif committed:
-                self.keep(group_id, offsets)
-
-        def on_outcome(error: ErrorCode) -> None:
-            """Reply, with the outcome of the write for each accepted partition."""
-            for result in accepted:
-                result.error_code = answer_for(error)
-            reply(response)
-
-        self.membership.writes.add(records, self.membership.now.now_ms, on_outcome, ended, transaction)
-
-    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, settled: OnOutcome) -> None:
-        """Write the marker of a transaction.  When it is committed, apply or drop the producer's pending offsets."""
-
-        def ended(committed: bool) -> None:
-            if committed:
-                # `keep` would not do: it also overrules the pending offsets whose records are later in the log.
-                for group_id, partition, value in self.pending.end(producer_id, marker.kind == COMMIT):
-                    self.by_group.setdefault(group_id, {})[partition] = value
-                    self._ensure_group(group_id)
-
-        transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
-        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, ended, transaction)
+                result = responses.add(name, index, ErrorCode.NONE)
+                record = offset_record(request.group_id, name, index, self._value(request, partition))
+                accepted.append(((name, index), record, result))
+        return accepted
 
     def _check_sender(self, request: OffsetCommitRequest, version: int, transactional: bool) -> ErrorCode:
         """Return the error that forbids this commit, or NONE.  A classic member's commit also extends its session."""
@@ -138,9 +136,11 @@ class Offsets(OffsetStore):
                 return ErrorCode.NONE
             return ErrorCode.GROUP_ID_NOT_FOUND if version >= GROUP_NOT_FOUND_SINCE else ErrorCode.ILLEGAL_GENERATION
         try:
-            if isinstance(group, ConsumerGroup):
+            if isinstance(group, ConsumerGroup):  # the newer protocol (KIP-848) has one check for both kinds of commit
                 group.check_commit(request.member_id, generation, version, transactional)
                 return ErrorCode.NONE
+
+            # The classic protocol has one check for each kind.
             if transactional:
                 group.check_transactional_commit(request.member_id, request.group_instance_id, generation)
                 return ErrorCode.NONE
@@ -174,6 +174,30 @@ class Offsets(OffsetStore):
             expire_timestamp=-1 if retention_ms == -1 else wall_ms + retention_ms,
         )
 
+    def _exempt_from_topic_deletions(self, group_id: str, accepted: list[_Accepted]) -> None:
+        """Keep new offsets from being removed with those of a deleted topic that had the same name."""
+        for deletion in self.deletions:
+            committed_again = deletion.again
+            for (topic, index), _, _ in accepted:
+                if topic == deletion.topic:
+                    committed_again.add((group_id, (topic, index)))
+
+    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, settled: OnOutcome) -> None:
+        """Write the marker of a transaction.  COMMIT makes the producer's pending offsets visible, and ABORT drops them.
+
+        settled   is called with the outcome of the write, to answer the request
+        """
+
+        def apply(replicated: bool) -> None:
+            if replicated:
+                # Another transaction may have a newer offset pending.  `keep` would overrule it, so store these directly.
+                for group_id, partition, value in self.pending.end(producer_id, marker.kind == COMMIT):
+                    self.by_group.setdefault(group_id, {})[partition] = value
+                    self._ensure_group(group_id)
+
+        transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
+        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, apply, transaction)
+
     # -- fetch --------------------------------------------------------------------------------------------------------
 
     def fetch(
@@ -181,14 +205,14 @@ class Offsets(OffsetStore):
     ) -> None:
         """Answer with the committed offsets, and with -1 for a partition that has none.
 
-        require_stable   wait until all earlier commits are committed.
+        require_stable   wait until all earlier writes are replicated.
                          A partition with a pending offset is answered with UNSTABLE_OFFSET_COMMIT.
         """
         if not require_stable:
             reply(self._fetched(asked))
             return
 
-        def on_outcome(error: ErrorCode) -> None:
+        def answer(error: ErrorCode) -> None:
             """Reply with the offsets as they are now, or with the error."""
             if error is ErrorCode.NONE:
                 reply(self._fetched(asked, self.pending.places(asked.group_id)))
@@ -196,7 +220,7 @@ class Offsets(OffsetStore):
                 reply(FetchedGroup(group_id=asked.group_id, error_code=answer_for(error)))
 
         # A write without records ends when all earlier writes have ended.
-        self.membership.writes.add([], self.membership.now.now_ms, on_outcome)
+        self.membership.writes.add([], self.membership.now.now_ms, answer)
 
     def _fetched(self, request: OffsetFetchRequest.Group, unstable: Collection[TopicPartition] = ()) -> FetchedGroup:
         """Build the response from the offsets in memory.  The `unstable` partitions get an error instead."""
@@ -227,7 +251,7 @@ class Offsets(OffsetStore):
         exists: Callable[[str, int], bool],
         reply: Callable[[OffsetDeleteResponse], None],
     ) -> None:
-        """Delete a group's offsets in topics that it does not read, and answer when that is committed."""
+        """Delete a group's offsets in topics that it does not read, and answer when that is replicated."""
         group_id = request.group_id
         try:
             group = self.membership.of_any_protocol(group_id)
@@ -258,13 +282,13 @@ class Offsets(OffsetStore):
             topics.append(OffsetDeleteResponse.Topic(name=topic.name, partitions=unknown + known))
 
         # Write the tombstones.
-        def on_outcome(error: ErrorCode) -> None:
+        def answer(error: ErrorCode) -> None:
             if error is ErrorCode.NONE:
                 reply(OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics))
             else:
                 reply(OffsetDeleteResponse(error_code=answer_for(error)))
 
-        self._write_tombstones(group_id, to_delete, on_outcome)
+        self._write_tombstones(group_id, to_delete, answer)
 
 
 def fetched_partition(index: int, value: bytes | None) -> FetchedPartition:

@@ -42,16 +42,18 @@ def verify(broker: Broker, request: ProduceRequest, context: RequestContext, the
 
     # If a producer's first batch is refused, a later one must not be appended before its retry.  So tell each log
     # with which sequence number the producer begins.
-    add = context.api_version >= ADDS_PARTITIONS_SINCE
+    adds_partitions = context.api_version >= ADDS_PARTITIONS_SINCE
     for partition, batch in batches.items():
-        sequence = 0 if add else batch.base_sequence  # in the second protocol, each transaction counts from 0
+        sequence = 0 if adds_partitions else batch.base_sequence  # the second protocol begins each transaction at 0
         partition.log.producers.expect(batch.producer_id, FirstBatch(batch.producer_epoch, sequence, broker.wall_ms()))
 
     def verified(refused: Errors) -> None:
         then(dict.fromkeys(partitions, ErrorCode.NONE) | refused)
         context.resume_connection()
 
-    verification = Verification(broker, request.transactional_id, producers.pop(), list(batches), add, verified)
+    verification = Verification(
+        broker, request.transactional_id, producers.pop(), list(batches), adds_partitions, verified
+    )
     verification.begin()
     if not verification.done:
         context.hold_connection()  # otherwise the next batch of the producer could overtake this one
@@ -82,7 +84,7 @@ def check_verified(verdicts: Errors | None, partition: Partition, records: Buffe
         raise KafkaError(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
     error = verdicts.get((partition.topic, partition.index))
     if error is None:  # nobody was asked, because the batch is corrupt or another broker was the leader
-        examine(records, partition.log.name, partition.log.settings, Origin.CLIENT)
+        examine(records, partition.log.name, partition.log.settings, Origin.CLIENT)  # raises if it is corrupt
         raise KafkaError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     busy = error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDS_PARTITIONS_SINCE
     if busy or error is ErrorCode.COORDINATOR_NOT_AVAILABLE:

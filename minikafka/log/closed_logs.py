@@ -39,7 +39,7 @@ TopicPartition = tuple[str, int]
 
 
 class DamagedLog(Exception):
-    """A log holds less than it did at its clean stop, or something else.  The message says what differs."""
+    """Records that a log held at its clean stop are missing or were replaced.  The message says what differs."""
 
 
 class ClosedLog(NamedTuple):
@@ -49,28 +49,34 @@ class ClosedLog(NamedTuple):
     end_offset: int
     topic_id: str = ""  # in hexadecimal digits
     size: int = UNKNOWN  # bytes in all segments
-    derived_crc: int = UNKNOWN  # see `derived_crc`
-    headers_crc: int = UNKNOWN  # see `headers_crc`
+    derived_crc: int = UNKNOWN  # of the files derived from the batches; recovery.py rebuilds them if it differs
+    headers_crc: int = UNKNOWN  # of the first batch header of each segment
 
     def check_size(self, disk: Disk, folder: str) -> None:
-        """Raise DamagedLog if the segments in `folder` are smaller than they were, or are others.  Raises OSError."""
-        size = size_of(disk, folder)
-        if size < self.size:
-            raise DamagedLog(f"its segments have {size} bytes, but had {self.size} at the last stop")
-        if self.headers_crc not in (UNKNOWN, headers_crc(disk, folder, self.end_offset)):
+        """Raise DamagedLog if the segments in `folder` have shrunk, or if one was replaced.  Raises OSError."""
+        size_now = size_of(disk, folder)
+        if self.size != UNKNOWN and size_now < self.size:
+            raise DamagedLog(f"its segments have {size_now} bytes, but had {self.size} at the last stop")
+
+        # The size does not reveal a segment that was replaced by one at least as large.
+        crc_now = headers_crc(disk, folder, self.end_offset)
+        if self.headers_crc != UNKNOWN and crc_now != self.headers_crc:
             raise DamagedLog("a segment begins with another batch than at the last stop")
 
     def check_end(self, end_offset: int, size: int) -> None:
-        """Raise DamagedLog if a log of `size` bytes ends too early, or ends elsewhere although it has not grown."""
-        if end_offset < self.end_offset or (end_offset > self.end_offset and size == self.size):
+        """Raise DamagedLog if the log, which now has `size` bytes, ends at the wrong offset.
+
+        A log that has grown in both offsets and bytes is accepted, because that is no sign of a loss.
+        """
+        has_lost_records = end_offset < self.end_offset
+        has_more_offsets_in_same_bytes = end_offset > self.end_offset and size == self.size
+        if has_lost_records or has_more_offsets_in_same_bytes:
             raise DamagedLog(f"it ends at offset {end_offset}, but ended at {self.end_offset} at the last stop")
 
 
 def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
     """Return the entry for a log that was just closed.  Raises OSError."""
-    # The next start finds the end in the batches.  After a truncation of a compacted log, that is below `log_end_offset`.
-    tail = log.active.batches(log.active.index.batch_at(log.active.size))
-    end_offset = max((batch.last_offset + 1 for _, batch in tail), default=log.active.base_offset)
+    end_offset = _end_of_last_batch(log)
     return ClosedLog(
         start_offset=log.log_start_offset,
         end_offset=end_offset,
@@ -79,6 +85,17 @@ def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:
         derived_crc=derived_crc(log.disk, log.folder),
         headers_crc=headers_crc(log.disk, log.folder, end_offset),
     )
+
+
+def _end_of_last_batch(log: PartitionLog) -> int:
+    """Return the end offset that the next start will find in the active segment.  Raises OSError.
+
+    It can be below `log_end_offset`: a compacted log has gaps, and a truncation may have ended in one.
+    """
+    segment = log.active
+    last_indexed_position = segment.index.batch_at(segment.size)  # the index is sparse, so more batches may follow
+    end_offsets = (batch.last_offset + 1 for _, batch in segment.batches(last_indexed_position))
+    return max(end_offsets, default=segment.base_offset)
 
 
 def segments_in(disk: Disk, folder: str) -> list[int]:

@@ -241,7 +241,7 @@ class ProducerState:
         # A marker ends a transaction.  Any other batch is remembered for its retries, and may begin a transaction.
         if attributes & CONTROL:
             return self._end_transaction(batch.producer_id, producer, last_offset, marker) if marker else None
-        if batch.base_sequence >= 0:
+        if batch.base_sequence >= 0:  # otherwise the batch has no sequence numbers
             seen = producer.batches
             last_sequence = (batch.base_sequence + delta) & SEQUENCE_MASK
             seen.append(SeenBatch(last_sequence, last_offset, delta, batch.max_timestamp))

@@ -54,7 +54,8 @@ class Partition:
     settings         the topic's settings; min.insync.replicas is capped at the number of replicas
     flush_counts     a replica counts only its durable records (log.flush.interval.messages=1)
     under_min_isr    too few replicas are in sync: acks=all is refused, and the high watermark does not move
-    acknowledged_end the end of the last batch whose producer did not wait for the followers (acks=1 or 0)
+    acknowledged_end the end of the last batch whose producer did not wait for the followers (acks=1 or 0).  A handover
+                     of the leadership waits for the followers to reach it (cluster/handover.py).
     is_stopping      the broker is about to stop, so acks=1 is refused if there are followers
     """
 
@@ -231,6 +232,7 @@ class Partition:
         """Return whether a follower outside the in-sync set keeps up, and its broker may join.
 
         `caught_up_ms` may be as old as `lag_time_ms`.  `keeps_up` is stricter: it is about the follower's last fetch.
+        A follower that is at the high watermark already need not pass that stricter test: it has all committed records.
         """
         return (
             follower.log_end_offset != NOT_KNOWN

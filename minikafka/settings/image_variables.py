@@ -5,14 +5,12 @@
     KAFKA_SSL_KEY_CREDENTIALS=key.txt       ssl.key.password     is the text of /etc/kafka/secrets/key.txt
     KAFKA_CLIENT_USERS=ann                  is a user of PLAIN and SCRAM, as in Bitnami's image: see bitnami.py
     KAFKA_HEAP_OPTS=-Xmx1G                  is no property, and is ignored with a warning
-    KAFKA_TLS_MODE=strict                   is no property, but asks for a protection, so it refuses the start
+    KAFKA_TLS_MODE=strict                   is no property, but asks for TLS or a login (a protection), so it is refused
 
 It takes a flag, because applications have variables such as KAFKA_LISTENERS of their own.  A value may be a password, so
 errors and warnings show only the names.
 
-A *protection* is TLS or a login.  A `Given` is one setting: its name, its value as `words[0]`, and `where` it came from.
-`with refusals:` collects a SettingError and goes on after the block, so that one start reports all mistakes.  Only the
-default, AT_ONCE, lets the error propagate.
+So that one start reports all mistakes, `with refusals:` collects a SettingError and goes on (refusals.py).
 
 Source: the start scripts of the images apache/kafka, confluentinc/cp-kafka and bitnami/kafka.
 """
@@ -55,7 +53,7 @@ JAAS_OPTION = re.compile(rf"""-D{re.escape(JAAS_FILE)}=+["']?([^\s"']+)""")
 # Names that Kafka's listeners ignore too, each with the protection that a user who sets it expects.  Such a variable
 # refuses the start if a listener for clients lacks that protection.  Otherwise it causes only a warning.
 _NO_PROTECTION = ""
-_NAMED_BY_VALUE = "{value}"
+_NAMED_BY_VALUE = "{value}"  # as in KAFKA_SECURITY_PROTOCOL=SSL
 IGNORED_BY_KAFKA = {
     r"zookeeper\..*": _NO_PROTECTION,
     r"(.*\.)?security\.protocol": _NAMED_BY_VALUE,
@@ -96,7 +94,7 @@ def image_variables(
                 (value,) = option.groups()
         # An empty variable counts as unset, but an empty ssl.endpoint.identification.algorithm turns a check off.
         if value or name.endswith("identification.algorithm"):
-            yield Given(RENAMED.get(name, name), [value], variable)
+            yield Given(name=RENAMED.get(name, name), words=[value], where=variable)
 
 
 def variables_of(environment: Mapping[str, str]) -> list[str]:
@@ -131,26 +129,26 @@ def completed(
     Raises SettingError if one asks for a protection and would have no effect.  `exists` tells whether a file is there.
     """
     given = {dotted(each.name): each for each in from_files + variables}  # `dotted` unifies the spellings of a name
-    derived = _default_listeners(given)
-    # The block says which listeners all these settings describe, and how each is protected.
-    block = Block({each.name: " ".join(each.words) for each in [*derived, *given.values()]})
+    defaults = _default_listeners(given)
+    listeners = _listeners_described_by([*defaults, *given.values()])
+    accepted = _accepted_variables(variables, table, listeners, refusals)
 
-    settings = _accepted_variables(variables, table, block, refusals)
     if bitnami.is_for_bitnami(variables):
         with refusals:
-            file = bitnami.mounted(block, "server.properties")
-            if not from_files and exists(file):
-                raise refusal_at(file, "Bitnami's image would read this file: name it after `mini kafka start`")
-        with refusals:
-            derived += bitnami.tls_settings(block, variables)
-        with refusals:
-            derived += bitnami.login_settings(block, variables, exists)
+            _refuse_unread_file(from_files, listeners, exists)
+        defaults += _bitnami_defaults(variables, listeners, exists, refusals)
+    settings = [default for default in defaults if dotted(default.name) not in given] + accepted
 
-    # A derived setting counts only if the user has not given it.
-    settings = [each for each in derived if dotted(each.name) not in given] + settings
-    if "zookeeper.connect" in given and "process.roles" not in given:
-        settings += own_controller({each.name.lower(): each for each in from_files + settings}, refusals)
+    expects_zookeeper = "zookeeper.connect" in given and "process.roles" not in given
+    if expects_zookeeper:
+        by_name = {each.name.lower(): each for each in from_files + settings}
+        settings += own_controller(by_name, refusals)
     return settings
+
+
+def _value_of(setting: Given) -> str:
+    """Return the value of a variable or a property, which is not split into words."""
+    return setting.words[0]
 
 
 def _default_listeners(given: Mapping[str, Given]) -> list[Given]:
@@ -158,11 +156,35 @@ def _default_listeners(given: Mapping[str, Given]) -> list[Given]:
     advertised = given.get("advertised.listeners")
     if advertised is None:
         return []
-    listeners = re.sub(r"://[^,]*:", "://0.0.0.0:", advertised.words[0])
+    listeners = re.sub(r"://[^,]*:", "://0.0.0.0:", _value_of(advertised))
     return [Given("listeners", [listeners], advertised.where)]
 
 
-def _accepted_variables(variables: list[Given], table: Table, block: Block, refusals: Collector) -> list[Given]:
+def _listeners_described_by(settings: list[Given]) -> Block:
+    """Return a view of the settings that tells which listeners there are, and how each is protected."""
+    return Block({each.name: " ".join(each.words) for each in settings})
+
+
+def _refuse_unread_file(from_files: list[Given], listeners: Block, exists: Callable[[str], bool]) -> None:
+    """Raise SettingError if a server.properties is mounted for Bitnami's image, but no setting came from a file."""
+    file = bitnami.mounted(listeners, "server.properties")
+    if not from_files and exists(file):
+        raise refusal_at(file, "Bitnami's image would read this file: name it after `mini kafka start`")
+
+
+def _bitnami_defaults(
+    variables: list[Given], listeners: Block, exists: Callable[[str], bool], refusals: Collector
+) -> list[Given]:
+    """Return the settings for TLS and for logins that Bitnami's image derives from its own variables."""
+    defaults: list[Given] = []
+    with refusals:
+        defaults += bitnami.tls_settings(listeners, variables)
+    with refusals:
+        defaults += bitnami.login_settings(listeners, variables, exists)
+    return defaults
+
+
+def _accepted_variables(variables: list[Given], table: Table, listeners: Block, refusals: Collector) -> list[Given]:
     """Return the variables, without the refused ones and those that bitnami.py turns into other settings."""
     accepted = []
     for variable in variables:
@@ -171,66 +193,73 @@ def _accepted_variables(variables: list[Given], table: Table, block: Block, refu
         with refusals:
             is_property = table.find(variable.name) or overridden(variable.name)  # for all listeners, or for one
             if not is_property:
-                _refuse_if_it_protects(variable, block)
+                _refuse_if_it_protects(variable, listeners)
             accepted.append(variable)
     return accepted
 
 
-def _refuse_if_it_protects(unknown: Given, block: Block) -> None:
+def _refuse_if_it_protects(unknown: Given, listeners: Block) -> None:
     """Raise SettingError if a variable that is no property could make a user rely on a protection that is not there."""
     name = unknown.name
-    value = unknown.words[0]
+    value = _value_of(unknown)
     if not PROTECTS.search(name) or value.lower() in TURNED_OFF:
         return
-    for pattern, protection in IGNORED_BY_KAFKA.items():
-        if not re.fullmatch(pattern, name):
-            continue
-        expected = protection
-        if protection == _NAMED_BY_VALUE:
-            expected = value.upper().removesuffix("_PLAINTEXT")  # SASL_PLAINTEXT asks for SASL, which SASL_SSL has too
-        unprotected = block.open_to_clients(expected)  # the clients' listeners that lack it
-        if unprotected:
-            reason = (
-                f"Kafka ignores this name, so it does not protect the listener {unprotected[0]}: use {PROTOCOL_MAP}"
-            )
-            raise refusal_at(unknown.where, f"{reason}, or leave it out")
-        return
 
+    for pattern, protection in IGNORED_BY_KAFKA.items():
+        if re.fullmatch(pattern, name):
+            _refuse_if_a_listener_lacks(protection, unknown, listeners)
+            return
     for pattern, reason in MISSING.items():
         if re.fullmatch(pattern, name):
             raise refusal_at(unknown.where, reason)
 
 
-def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) -> Iterator[Given]:
-    """Yield the settings that replace ZooKeeper by a controller in this process.  Raises SettingError.
+def _refuse_if_a_listener_lacks(protection: str, ignored: Given, listeners: Block) -> None:
+    """Raise SettingError if a listener for clients lacks the protection that an ignored variable asks for."""
+    if protection == _NO_PROTECTION:
+        return
+    if protection == _NAMED_BY_VALUE:
+        protocol = _value_of(ignored).upper()
+        protection = protocol.removesuffix("_PLAINTEXT")  # SASL_PLAINTEXT asks for SASL, which SASL_SSL has too
+    unprotected = listeners.open_to_clients(protection)
+    if unprotected:
+        reason = f"Kafka ignores this name, so it does not protect the listener {unprotected[0]}: use {PROTOCOL_MAP}"
+        raise refusal_at(ignored.where, f"{reason}, or leave it out")
 
-    Such a broker is a cluster of its own.  An id above 1 shows that a larger cluster was meant, so it is refused.
-    """
+
+def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) -> Iterator[Given]:
+    """Yield the settings that replace ZooKeeper by a controller in this process.  Raises SettingError."""
     where = given["zookeeper.connect"].where
-    broker_id = given.get("broker.id")
-    if broker_id is not None and broker_id.words[0].strip() not in ("0", "1"):
-        reason = (
-            "minikafka has no ZooKeeper, and only a single broker with the id 0 or 1 runs without it: "
-            f"set {broker_id.where} to 1, or for several brokers set process.roles and controller.quorum.voters"
-        )
-        with refusals:
-            raise refusal_at(where, reason)
-    else:
+    with refusals:
+        _refuse_larger_cluster(given.get("broker.id"), where)
         logger.warning(
             "%s: minikafka has no ZooKeeper, so this broker is its own controller, and a cluster of one.  "
             "Other brokers do not join it: for that, set process.roles and controller.quorum.voters on all",
             where,
         )
 
-    # Add the controller's listener to the listeners, and to the map of their protocols.
+    # The controller needs a listener, and that needs a protocol.  The default of `listeners` has such a listener already.
     if "listeners" in given:
+        yield _with_item(given["listeners"], "CONTROLLER://127.0.0.1:0")
+    if "listeners" in given or PROTOCOL_MAP in given:
         default_map = ",".join(f"{protocol}:{protocol}" for protocol in PROTOCOLS)
-        given = {PROTOCOL_MAP: Given(PROTOCOL_MAP, [default_map], where), **given}
-    additions = {"listeners": "CONTROLLER://127.0.0.1:0", PROTOCOL_MAP: "CONTROLLER:PLAINTEXT"}
-    for name, addition in additions.items():
-        if name in given:
-            setting = given[name]
-            yield setting._replace(words=[f"{setting.words[0]},{addition}"])
+        protocol_map = given.get(PROTOCOL_MAP, Given(PROTOCOL_MAP, [default_map], where))
+        yield _with_item(protocol_map, "CONTROLLER:PLAINTEXT")
+
+
+def _refuse_larger_cluster(broker_id: Given | None, where: str) -> None:
+    """Raise SettingError if the broker's id shows that it was meant to be one of several."""
+    if broker_id is not None and _value_of(broker_id).strip() not in ("0", "1"):
+        reason = (
+            "minikafka has no ZooKeeper, and only a single broker with the id 0 or 1 runs without it: "
+            f"set {broker_id.where} to 1, or for several brokers set process.roles and controller.quorum.voters"
+        )
+        raise refusal_at(where, reason)
+
+
+def _with_item(setting: Given, item: str) -> Given:
+    """Return the setting with one more item in its comma-separated list."""
+    return setting._replace(words=[f"{_value_of(setting)},{item}"])
 
 
 def without_value(error: SettingError) -> SettingError:

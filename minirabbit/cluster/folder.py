@@ -22,7 +22,9 @@ from raft.storage import was_founded
 
 FORMAT = 2
 GUARDED_FORMAT = 3
-"""The second has the same fields.  It keeps 0.4.0 and 0.5.0 away from a log that may follow RabbitMQ 4.2 (log_format.py)."""
+"""The same fields as FORMAT, under a number that minirabbit 0.4.0 and 0.5.0 refuse.  It guards a log that may have been
+written with `rabbitmq_version = 4.2`, which they would replay under the wrong rules (log_format.py).
+"""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 

@@ -91,8 +91,10 @@ def confirm(channel: Channel, confirms: Confirms, message: Message, accepted: bo
     elif not waits_for_fsync(message):
         confirms.accept()
         session.to_confirm[channel] = None
-    elif confirms.wait_for(session.broker.store.batch):  # true for the first publish that waits for this batch
-        channel.wait_for_disk()
+    else:
+        is_first_to_wait = confirms.wait_for(session.broker.store.batch)
+        if is_first_to_wait:
+            channel.wait_for_disk()
 
 
 def find_destination(channel: Channel, payload: bytes) -> Destination:
@@ -110,17 +112,17 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
     size = len(payload)
     bits = payload[-1]
     name_size = payload[EXCHANGE_AT] if size > EXCHANGE_AT else 0  # a payload that is cut short fails `has_right_size`
-    key_at = EXCHANGE_AT + 1 + name_size  # where the byte with the key's length is
-    encoded_name = payload[EXCHANGE_AT:key_at]
+    key_size_at = EXCHANGE_AT + 1 + name_size
+    encoded_name = payload[EXCHANGE_AT:key_size_at]
     exchange = destinations.exchanges.get(encoded_name)
-    has_right_size = key_at < size and size == key_at + payload[key_at] + 2  # 2: that byte, and the bits
+    has_right_size = key_size_at < size and size == key_size_at + payload[key_size_at] + 2  # 2: size and bits
     is_regular = has_right_size and payload.startswith(BasicPublish.ID)
     if exchange is None or not is_regular or bits & IMMEDIATE:
         exchange = find_exchange(channel, payload)
         destinations.exchanges[encoded_name] = exchange
 
     # Route by the key alone, as for a message without properties.
-    key = payload[key_at + 1 : -1].decode("utf-8", "surrogateescape")
+    key = payload[key_size_at + 1 : -1].decode("utf-8", "surrogateescape")
     user = channel.session.user
     if user is not None and user.topic_permissions:
         check_keys(user, "write", vhost, exchange.name, key)

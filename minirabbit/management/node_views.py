@@ -56,7 +56,7 @@ SITES = {"Management": ("RabbitMQ Management", ""), "Metrics": ("RabbitMQ Promet
 
 
 def broker_counters(broker: Broker) -> Counters:
-    """What `Rates` samples for the broker: TOTALS, CHURN and DEPTHS, in this order."""
+    """What `Rates` samples for the broker: TOTALS, CHURN and `views.DEPTHS`, in this order."""
     queues = list(broker.all_queues())
     sums = broker.counts.totals(queues)
     ready = sum(queue.ready for queue in queues)

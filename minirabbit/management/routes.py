@@ -22,6 +22,7 @@ ADMIN = Needs.ADMINISTRATOR
 LEADERLESS = "/health/checks/quorum-queues-without-elected-leaders"
 BETWEEN = "/bindings/{vhost}/e/{source}/{kind:[eq]}/{destination}"
 
+# Method, path after /api, required access level, and the function that responds.
 ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     # The broker as a whole.
     ("GET", "/overview", ANY, node.overview),
@@ -156,8 +157,8 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", LEADERLESS + "/vhost/{vhost}", ANY, readiness.has_leaders),
     ("GET", LEADERLESS + "/vhost/{vhost}/pattern/{pattern}", ANY, readiness.has_leaders),
 )
-"""Method, path after /api, required access level, and the function that responds."""
 
+# What the nodes of a cluster are asked before these functions run.  Each subject is a method in reports.py.
 REPORTS: dict[Answer, tuple[str, ...]] = {
     node.overview: ("totals", "tallies"),
     summary.summary: ("totals", "tallies"),
@@ -178,4 +179,3 @@ REPORTS: dict[Answer, tuple[str, ...]] = {
     clients.channels: ("channels",),
     clients.channel: ("channels",),
 }
-"""What the nodes of a cluster are asked (reports.py) before these functions run."""

@@ -163,7 +163,7 @@ async def respond(
         return login_wanted(request)
 
     # Run the function, and wait until its changes hold.
-    server.begin_turn()  # the end of this turn writes and sends what the function changes
+    server.begin_turn()  # the end of this turn of the event loop writes and sends what the function changes
     call = Call(server, rates, user, request, body)
     call.reports |= reports
     try:

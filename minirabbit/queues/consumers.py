@@ -190,7 +190,7 @@ class Subscribers:
         self._line(self.active.priority).pop(self.active, None)
         self.active.stalled = True
         self.is_yielding = True
-        self.join(self.active)  # if it holds nothing, this replaces it at once
+        self.join(self.active)  # it stays out of its line now; but if it holds nothing, it is replaced at once
 
     def join(self, consumer: Consumer) -> None:
         """Put a consumer at the end of the line of its priority: it is new, or it has room again.
@@ -257,6 +257,8 @@ def requeue_in_turn(returned: Mapping[Queue, list[Entry]], budget: Budget | None
 
     A queue delivers a requeued message at once.  In a full budget, a message that always fails would thus never give up
     its place.  So the freed places are reserved until all messages are back.
+
+    lost   the client did not ask for the requeue: its channel has ended
     """
     if budget is not None:
         budget.is_reserved = budget.unacked >= budget.limit

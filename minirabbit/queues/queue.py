@@ -108,7 +108,7 @@ class Queue(DeclaredQueue):
         consumer = None if self.ready else self.subscribers.next()  # a new message must not overtake older ones
         if consumer is not None and consumer.no_ack:  # no ack will come, so there is nothing to remember
             self.delivered_no_ack += 1
-            consumer.deliver(message, False, None)
+            consumer.deliver(message, False, None)  # not redelivered, and without an entry
             return True
 
         entry = self._admit(message, properties)
@@ -261,7 +261,8 @@ class Queue(DeclaredQueue):
         """Record in the log that this queue no longer holds the message."""
         if entry.number and not self.deleted:
             self.store.settle(entry.number, self.number)
-            # Paging also logs transient messages, and those of a transient queue, whose count stays 0.
+            # If memory is short, `page_out` also logs messages that were never counted: transient ones, and all those of
+            # a transient queue, whose count is always 0.
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
 

@@ -14,10 +14,6 @@ channel held comes first in any case.
 
 With `x-dead-letter-strategy: at-least-once` the queue holds its dead letters until their targets have them (held_letters.py).
 
-The calls of `_leniency` change nothing.  They log a warning where RabbitMQ would have been stricter (leniency.py).
-For example, RabbitMQ lets a queue expire that is only declared again and again.  `check_expiry` warns of that when such a
-queue gets a consumer, is asked for a message, or dead-letters one.
-
 Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` of RabbitMQ 3.13's rabbit_fifo.erl.
 """
 
@@ -75,20 +71,17 @@ class QuorumQueue(Queue):
         # Every message is written, whatever its delivery mode, and a confirm waits for that.  A classic queue that gets the
         # same message after this one keeps it over a restart too, which does no harm.
         message.persistent = True
-        if self.rules.overflow == DROP_HEAD:  # such a queue is never too full, so `_leniency` has nothing to watch
+        if self.rules.overflow == DROP_HEAD:  # such a queue makes room, so it is never too full
             return Queue.publish(self, message, properties)  # faster than `super()`
-        self._leniency.before_publish()
-        accepted = super().publish(message, properties)
-        self._leniency.after_publish(accepted)
-        return accepted
+        return self._publish_unless_full(message, properties)
 
     def add_consumer(self, consumer: Consumer) -> None:
         """Start deliveries to a consumer.  Raises AccessRefused, and NotImplemented_ if its channel has a common limit."""
         if consumer.budget is not None and consumer.budget.limit:
             raise NotImplemented_(f"queue '{self.name}' in vhost '{self.host.name}' does not support global qos")
         consumer.prefetch = consumer.prefetch or QUORUM_PREFETCH
-        self._leniency.check_expiry()
-        self._leniency.idle_since_ms = None  # RabbitMQ counts a consumer as a use too
+        self._warn_if_expired_in_rabbitmq()
+        self._note_use_that_rabbitmq_counts()
         super().add_consumer(consumer)
 
         # In RabbitMQ 4, the single active consumer gives way to one with a higher priority.
@@ -98,7 +91,8 @@ class QuorumQueue(Queue):
             self.deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
-        """Stop deliveries to a consumer.  The version of RabbitMQ says which one follows a single active consumer."""
+        """Stop deliveries to a consumer.  If it was the single active consumer, another one takes over."""
+        # The removal chooses that successor: by priority in the versions where an active consumer yields, and else by age.
         self.subscribers.by_priority = self.host.version.active_consumer_yields
         super().remove_consumer(consumer)
 
@@ -114,13 +108,19 @@ class QuorumQueue(Queue):
         """
         if priority <= NORMAL_MAX or not self.host.version.has_quorum_priorities:
             return NORMAL
-        if isinstance(self.waiting, Line):
-            # The first high message needs a second line.  Two of three turns go to that line, and the third to the oldest
-            # message.  Each message that has left the queue so far has used one turn.
-            published_before = self.published - 1
-            turns_used = published_before - self.ready
-            self.waiting = WeightedLines(self, self.waiting, turn=turns_used)
+        if isinstance(self.waiting, Line):  # a single line, because no other high message is waiting
+            self._add_high_line(normal_line=self.waiting)
         return HIGH
+
+    def _add_high_line(self, normal_line: Line) -> None:
+        """Open a second line, for the high message that is being published.
+
+        Of every three messages that leave, two come from that line, and the third is the oldest of all.  This cycle also
+        counts the messages that have left already.
+        """
+        earlier_messages = self.published - 1  # without the new one
+        already_gone = earlier_messages - self.ready
+        self.waiting = WeightedLines(self, normal_line, turn=already_gone)
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
         """Requeue a failed delivery, or dead-letter it if it has reached the delivery limit."""
@@ -144,7 +144,7 @@ class QuorumQueue(Queue):
 
     def _dead_letter(self, message: Message, reason: str) -> None:
         """Dead-letter a message through the host, or hold it here if the strategy is at-least-once."""
-        self._leniency.check_expiry()
+        self._warn_if_expired_in_rabbitmq()
         if not self.rules.at_least_once:
             super()._dead_letter(message, reason)
             return
@@ -166,25 +166,30 @@ class QuorumQueue(Queue):
             )
 
     def recover(self, recovered: Recovered) -> None:
-        """Take over what the log held for this queue: its messages, and its held dead letters."""
-        by_priority = dict(recovered.numbers)  # the numbers that the messages have in the log
-        ready_bytes = recovered.bytes
+        """Take over what the log held for this queue.  It lists the messages by priority: HELD, HIGH or NORMAL."""
+        held_bytes = self._recover_held_letters(recovered)
+        self._recover_high_line(recovered)
 
-        # The log marks held dead letters by a priority of their own.  Here they move into a queue of their own.
-        if HELD in by_priority:
-            held = Recovered(numbers={NORMAL: by_priority.pop(HELD)}, bytes=recovered.bytes_by_priority[HELD])
-            self.held_letters = HeldLetters(self)
-            self.held_letters.recover(held)
-            ready_bytes -= held.bytes
+        # The base class fills the normal line.  It also sets `ready_bytes`, which covers both lines.
+        normal = {priority: numbers for priority, numbers in recovered.numbers.items() if priority not in (HELD, HIGH)}
+        super().recover(Recovered(numbers=normal, bytes=recovered.bytes - held_bytes))
 
-        high = by_priority.pop(HIGH, None)
+    def _recover_held_letters(self, recovered: Recovered) -> int:
+        """Put the held dead letters into a queue of their own, and return their size in bytes."""
+        if HELD not in recovered.numbers:
+            return 0
+        held = Recovered(numbers={NORMAL: recovered.numbers[HELD]}, bytes=recovered.bytes_by_priority[HELD])
+        self.held_letters = HeldLetters(self)
+        self.held_letters.recover(held)
+        return held.bytes
+
+    def _recover_high_line(self, recovered: Recovered) -> None:
+        """Put the high messages into a line of their own, and count them as ready."""
+        high = recovered.numbers.get(HIGH)
         if high:
-            self.waiting = WeightedLines(self, Line(self), turn=0)
-            self.waiting.recover_high(high, normal=by_priority.get(NORMAL, ()))
+            self.waiting = WeightedLines(self, normal=Line(self), turn=0)
+            self.waiting.recover_high(high, normal=recovered.numbers.get(NORMAL, ()))
             self.ready = len(high)
-
-        # The base class adds the normal messages to `ready`.  It sets `ready_bytes`, so it gets the bytes of both lines.
-        super().recover(Recovered(by_priority, ready_bytes))
 
     @property
     def delivery_limit(self) -> int | None:
@@ -202,18 +207,35 @@ class QuorumQueue(Queue):
 
     @cached_property
     def _leniency(self) -> Leniency:
+        """Follows what RabbitMQ would do with this queue.  It only logs warnings, and never changes the queue."""
         return Leniency(self)
+
+    def _publish_unless_full(self, message: Message, properties: Properties) -> bool:
+        """Publish, and warn if RabbitMQ would still refuse the message because the queue was full."""
+        leniency = self._leniency
+        leniency.before_publish()
+        accepted = Queue.publish(self, message, properties)
+        leniency.after_publish(accepted)
+        return accepted
+
+    def _warn_if_expired_in_rabbitmq(self) -> None:
+        """Warn if only repeated declarations have kept the queue from expiring.  RabbitMQ does not count them as uses."""
+        self._leniency.check_expiry()
+
+    def _note_use_that_rabbitmq_counts(self) -> None:
+        """Record that the queue is no longer idle by RabbitMQ's rules."""
+        self._leniency.idle_since_ms = None
 
     def get(self, no_ack: bool) -> Entry | None:
         """Take the first message for Basic.Get, or None if no message is ready."""
-        self._leniency.check_expiry()
+        self._warn_if_expired_in_rabbitmq()
         if self.subscribers.single_active:
             self._leniency.warn(GET_REFUSED)
         return super().get(no_ack)
 
     def touch(self) -> None:
         """Record that the queue was used, in a way that renews `x-expires` in RabbitMQ too."""
-        self._leniency.idle_since_ms = None
+        self._note_use_that_rabbitmq_counts()
         super().touch()
 
     def redeclare(self) -> None:

@@ -56,12 +56,15 @@ def tls_of(settings: RabbitSettings, group: str = "ssl_options") -> ssl.SSLConte
 
     listed = [version.lower() for version in setting("versions").values()]
     versions = [version for version in listed if version in TLS_VERSIONS] or listed
+
     ciphers = list(setting("ciphers").values())
     of_tls_1_3 = {cipher for cipher in ciphers if cipher.startswith("TLS_")}
     restricts_tls_1_3 = of_tls_1_3 and not of_tls_1_3.issuperset(CIPHERS_OF_TLS_1_3)
     if restricts_tls_1_3 and versions != ["tlsv1.2"]:
-        some = ", ".join(sorted(CIPHERS_OF_TLS_1_3))
-        raise ListenError(f"TLS: the ciphers of TLS 1.3 cannot be chosen here: list {some}, or allow tlsv1.2 alone")
+        all_three = ", ".join(sorted(CIPHERS_OF_TLS_1_3))
+        raise ListenError(
+            f"TLS: the ciphers of TLS 1.3 cannot be chosen here: list {all_three}, or allow tlsv1.2 alone"
+        )
 
     context = tls_context(
         certificate=setting("certfile"),

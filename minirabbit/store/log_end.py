@@ -1,4 +1,4 @@
-"""The end of the log: the active segment, the roll to the next one, and how far everything is durable.
+"""The end of the log: the active segment, the turn-over to the next one, and how far everything is durable.
 
 The log moves from a full segment to the next one without waiting for the disk.  That takes two preparations:
 
@@ -31,20 +31,26 @@ from minirabbit.store.definitions import Definitions
 from minirabbit.store.segment import segment_path
 from minirabbit.store.segment_markers import Expected
 
-_Mark = tuple[Appender, int, int, int, int]
-"""What a batch waits for: a segment's file, the offset in it, and the position in the definitions that must be durable.
-The batch's own number follows, and then that of the last batch that was written.
-"""
+_Mark = tuple[
+    Appender,  # appender: the file of a segment
+    int,  # bytes_needed: how far that file must be durable
+    int,  # definitions_needed: how far the journal of declarations must be durable
+    int,  # batch: the batch that is durable then
+    int,  # written_batch: the last batch up to that one that was not empty
+]
+"""What a batch waits for until it is durable."""
 
 
 class LogEnd:
     """Appends to the last segment, and begins new ones.
 
+    The caller first `append`s a batch, unless it is empty, and then `mark`s it to wait for its fsync.
+
     serial         the number of the segment that grows
     checksum       the crc32c of that file
     durable_batch  all batches up to this one are durable
-    promise        the last of them that was written.  An empty batch is not written, so recovery never sees it,
-                   and later batches must not name it as durable.
+    promise        the last durable batch that was not empty.  The header of each new batch holds this number, and so
+                   promises recovery that it will find that batch whole (batch.py).
     """
 
     def __init__(
@@ -66,19 +72,23 @@ class LogEnd:
         self._definitions = definitions
         self._on_durable = on_durable
         self._on_broken = on_broken
-        self.serial = serial
-        self.checksum = checksum
+
+        # The batches.
+        self._last_marked = durable_batch
+        self._marks: deque[_Mark] = deque()  # of the batches that are not durable yet, the oldest first
         self.durable_batch = durable_batch
         self.promise = durable_batch if promise is None else promise
-        self._last_written = self.promise
-        self._marks: deque[_Mark] = deque()  # of the batches that are not durable yet, the oldest first
-        self._last_marked = durable_batch
-        self._left: list[Appender] = []  # files that were left and are not durable yet
-        self._next: File | None = None
-        self._next_is_named = False  # the name of the next file is durable
+        self._last_written = self.promise  # becomes the `promise` when it is durable
+
+        # The files.
+        self.serial = serial
+        self.checksum = checksum
+        self._old_appenders: list[Appender] = []  # of the full segments that are not durable yet
         self._appender = self._appender_of(disk.open(segment_path(folder, serial), "a"))
-        self._expected = Expected(disk, folder)
-        self._expected.add(serial)
+        self._next_file: File | None = None
+        self._next_name_is_durable = False
+        self._expected_segments = Expected(disk, folder)  # tells the next start which segments must exist
+        self._expected_segments.add(serial)
         definitions.on_durable = self._advance
 
     def _appender_of(self, file: File) -> Appender:
@@ -112,42 +122,48 @@ class LogEnd:
     def sync_now(self) -> None:
         """Make everything written so far durable, and wait for that.  Raises OSError."""
         self._definitions.sync_now()
-        for appender in [*self._left, self._appender]:
+        for appender in [*self._old_appenders, self._appender]:
             appender.sync_now()
         self._advance()
 
-    def _advance(self, _: int = 0) -> None:
-        """Advance `durable_batch` as far as all files are durable, and report it."""
-        reached = 0
+    def _advance(self, _position: int = 0) -> None:
+        """Advance `durable_batch` as far as all files are durable, and report it.
+
+        Each file calls this after an fsync.  The position that it passes is ignored, because a batch waits for several files.
+        """
+        newly_durable = 0
         marks = self._marks
         definitions_durable = self._definitions.durable
         while marks:
-            appender, offset, definitions_needed, batch, last_written = marks[0]
-            if appender.durable < offset or definitions_durable < definitions_needed:
+            appender, bytes_needed, definitions_needed, batch, written_batch = marks[0]
+            if appender.durable < bytes_needed or definitions_durable < definitions_needed:
                 break
             marks.popleft()
-            reached = batch
-            self.promise = last_written
+            newly_durable = batch
+            self.promise = written_batch
 
-        finished = [each for each in self._left if each.durable == each.written]  # the files of earlier segments
+        if self._old_appenders:
+            self._close_durable_old_files()
+        if newly_durable:
+            self.durable_batch = newly_durable
+            self._on_durable(newly_durable)
+
+    def _close_durable_old_files(self) -> None:
+        finished = [appender for appender in self._old_appenders if appender.durable == appender.written]
         for appender in finished:
-            self._left.remove(appender)
+            self._old_appenders.remove(appender)
             appender.close()
-
-        if reached:
-            self.durable_batch = reached
-            self._on_durable(reached)
 
     # -- the next file ----------------------------------------------------------------------------------------------
 
     @property
     def can_turn_over(self) -> bool:
         """Whether the next file is ready to be written to."""
-        return self._next_is_named
+        return self._next_name_is_durable
 
     def prepare_next(self) -> None:
         """Create the next file, unless it is there or on its way."""
-        if self._next is not None:
+        if self._next_file is not None:
             return
         path = segment_path(self._folder, self.serial + 1)
         with suppress(OSError):  # no room, perhaps: this file goes on growing, and the next batch tries again
@@ -159,7 +175,7 @@ class LogEnd:
             if written < len(FILE_HEADER):
                 file.close()
                 return
-            self._next = file
+            self._next_file = file
             fsync_dir_soon(self._disk, self._folder).add_done_callback(self._on_folder_synced)
 
     def _on_folder_synced(self, ended: asyncio.Future[None]) -> None:
@@ -171,25 +187,26 @@ class LogEnd:
         elif error is not None:
             raise error
         else:
-            self._next_is_named = True
+            self._next_name_is_durable = True
 
     def turn_over(self, table: bytes) -> None:
         """Write this segment's table of contents and switch to the next file.  Raises OSError, and then does not switch."""
-        assert self._next is not None
+        assert self._next_file is not None
         self._appender.append(table)
         self.mark(self._last_marked)  # later batches must wait for the table: without it the segment looks torn
         self._appender.sync()
-        self._left.append(self._appender)
-        self._appender = self._appender_of(self._next)
+        self._old_appenders.append(self._appender)
+
+        self._appender = self._appender_of(self._next_file)
         self.checksum = crc32c(FILE_HEADER)
         self.serial += 1
-        self._expected.add(self.serial)
-        self._next = None
-        self._next_is_named = False
+        self._expected_segments.add(self.serial)
+        self._next_file = None
+        self._next_name_is_durable = False
 
     def close(self) -> None:
         """Close the files; what is not durable by then may never be."""
-        for appender in [*self._left, self._appender]:
+        for appender in [*self._old_appenders, self._appender]:
             appender.close()
-        if self._next is not None:
-            self._next.close()
+        if self._next_file is not None:
+            self._next_file.close()

@@ -66,7 +66,7 @@ BUGS = [
 
     # The offsets of consumers
     Bug("offsets-outside-transaction", "A consumer's offsets are committed at once instead of with the transaction.",
-        Change(Offsets.commit, "committed and transaction is not None", "False"),
+        Change(Offsets.commit, "replicated and transaction is not None", "False"),
         verdict="once:", needs=under("kill"), seed=2),
     Bug("older-offset-wins", "At its marker, a transaction's offset replaces one that was committed later.",
         Change(PendingOffsets.supersede, "place in self.places(group_id)", "False"),
